@@ -40,6 +40,12 @@ ALIASES: Final = {
     ("republish",): ("sparkplug", "republish"),
 }
 """First words that stand for others."""
+DEVICE_HELP: Final = """\
+Usage: forebay device add NAME [OPTIONS]
+
+  add  Add the login of an MQTT device. forebay device add --help has the options.
+
+To list, rename or retire devices, use forebay source. To read a PLC, use forebay input."""
 COLLECTOR_VERBS: Final = ("add", "set", "list", "show", "remove")
 EVERYDAY: Final = (
     "demo",

@@ -9,7 +9,7 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
-from gateway.cli.help import ALIASES, COLLECTOR_VERBS, EVERYDAY, EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
+from gateway.cli.help import ALIASES, COLLECTOR_VERBS, DEVICE_HELP, EVERYDAY, EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
 from gateway.cli.local_only import check_remote
 from gateway.common.errors import UsageError
 
@@ -118,6 +118,9 @@ class Commands(TyperGroup):
                 args = [*words, *args[len(alias) :]]
         if _means_collector(args) and not ctx.resilient_parsing:
             raise UsageError(f"did you mean forebay collector {args[1]}? forebay collect writes messages into a file")
+        if args[:1] == ["device"] and {*args[1:]} & {*HELP_OPTIONS} and not ctx.resilient_parsing:
+            typer.echo(DEVICE_HELP)
+            raise typer.Exit
         if args and args[0] in GUESSES and not ctx.resilient_parsing:
             raise UsageError(f"no such command '{args[0]}': {GUESSES[args[0]]}")
         if (ctx.params.get("url") or ctx.params.get("gateway")) and args:

@@ -1,15 +1,16 @@
-"""Say how long the buffer lasts, for ``forebay status`` and the Overview."""
+"""Say for how long an outage the queues have room, for ``forebay status`` and the web UI."""
 
 from gateway.common.base.destinations import describe
 from gateway.common.status.broker import Status
-from gateway.common.util.units import hours
+from gateway.common.util.units import about
 
 
-def buffer_lasts(status: Status) -> str | None:
-    """Return the time to the first limit, with its name; None if no queue gets traffic."""
+def room_for_outage(status: Status) -> str | None:
+    """Return the time to the first limit; None if no queue gets traffic. A limit of one queue is named."""
     limit = status.get("first_limit")
-    if limit is None:  # an earlier release knows only the quota
+    if limit is None:  # an earlier release knows only the disk limit
         lasts_s = status["store"].get("lasts_s")
-        return None if lasts_s is None else hours(lasts_s)
-    whose = "" if limit["destination"] is None else f" of {describe(limit['destination']).label}"
-    return f"{hours(limit['lasts_s'])} (limited by {limit['setting']}{whose})"
+        return None if lasts_s is None else about(lasts_s)
+    if limit["destination"] is None:
+        return about(limit["lasts_s"])
+    return f"{about(limit['lasts_s'])} (limited by {limit['setting']} of {describe(limit['destination']).label})"

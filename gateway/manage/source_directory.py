@@ -11,15 +11,20 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.services.report.coverage import FilterIndex
-from gateway.broker.services.report.known_sources import KnownSource, stored_sources
+from gateway.broker.services.report.known_sources import MACHINE_PREFIX, KnownSource, machine_in, stored_sources
 from gateway.broker.services.report.sources import node_of, of_node
 from gateway.broker.services.report.traffic_summary import Seen, machine_of
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
 from gateway.common.base import acl
-from gateway.common.problems import catalogue
+from gateway.common.problems import catalogue, states
+from gateway.common.problems.problem import Found
+from gateway.common.problems.remedies import remedy_for_client
+from gateway.common.problems.states import OFFLINE, REFUSED
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.table import Settings
+from gateway.common.status.health import OK, VERDICTS
+from gateway.common.status.inputs import CONNECTED
 from gateway.common.status.sources import (
     ADDED,
     CLIENT,
@@ -38,12 +43,8 @@ from gateway.common.status.sources import (
 QUIET_MS: Final = 300_000  # for a source without a permitted silence of its own
 LISTED_MS: Final = 86_400_000  # a source that was not added is listed so long after its last message
 REFUSED_MS: Final = 900_000  # longer than clients wait between two attempts
-REFUSED: Final = "refused"
-UNCOLLECTED: Final = "not collected"
-SILENT: Final = "silent"
 SENDING: Final = "sending"
 ONLINE: Final = "online"
-OFFLINE: Final = "offline"
 NO_FACTS: Final[SourceFacts] = {
     "known": [],
     "clients": [],
@@ -141,6 +142,10 @@ class _Directory:
                 "name": name,
                 "kind": kind,
                 "state": "",
+                "level": OK,
+                "cause": None,
+                "next_step": None,
+                "reasons": [],
                 "login": None,
                 "has_account": False,
                 "input": None,
@@ -230,6 +235,9 @@ class _Directory:
                 for topic in known.topics:
                     retired.add(topic, known.retired)
         nodes = {of_node(key): Seen() for key in self._facts["nodes"]}
+        for machine in filter(None, map(machine_in, self._known)):  # it stays listed for as long as it has a problem
+            if machine in self._facts["uncollected"] and not any(map(self._owners, self._known_topics(machine))):
+                self._other(machine)
         for topic, traffic in (nodes | dict(seen)).items():
             owners = self._owners(topic)
             is_recent = now - traffic.last < LISTED_MS and traffic.last > max(retired.overlapping(topic), default=0)
@@ -241,22 +249,24 @@ class _Directory:
                 source["messages"] += traffic.messages
                 source["last_seen"] = max(source["last_seen"] or 0, traffic.last) or None
 
+    def _known_topics(self, machine: str) -> Iterable[str]:
+        return self._known[MACHINE_PREFIX + machine].topics
+
     def add_states(self, now: int) -> None:
         uncollected = set(self._facts["uncollected"])
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
-        alarms: dict[str | None, set[str]] = {}
-        for row in self._facts["alarms"]:
-            alarms.setdefault(row["subject"], set()).add(row["alarm"])
+        problems: dict[str | None, list[Found]] = {}
+        for found in map(catalogue.from_row, self._facts["alarms"]):
+            if found is not None and found.problem.alarm in states.OF_SOURCES:
+                problems.setdefault(found.subject, []).append(found)
         for source in self.sources:
             source["uncollected"] = [topic for topic in source["topics"] if topic in uncollected]
             if source["kind"] == DEVICE or source["clients"]:
                 source["refusals"] = self._refusals_of(source)
-            own: set[str] = set()
-            if source["kind"] in ADDED:
-                for subject in (source["name"], source["login"], source["input"], source["declaration"]):
-                    own.update(alarms.get(subject, ()))
             quiet_ms = silences.get(source["declaration"] or "") or QUIET_MS
-            source["state"] = _trouble(source, own, now) or self._activity(source, now - quiet_ms)
+            source["state"] = self._activity(source, now - quiet_ms)
+            own = [found for subject in _subjects(source) for found in problems.get(subject, ())]
+            _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])
 
     def _refusals_of(self, source: SourceSummary) -> list[RefusalRow]:
         """A failed handshake names nobody, so it counts for the offline device that has last had its address."""
@@ -272,6 +282,9 @@ class _Directory:
         ]
 
     def _activity(self, source: SourceSummary, active_since: int) -> str:
+        connection = self._facts.get("inputs", {}).get(source["input"] or "", CONNECTED)
+        if connection != CONNECTED:
+            return connection
         nodes = [self._facts["nodes"].get(node_of(topic)) for topic in source["topics"]]
         if nodes and None not in nodes:
             return ONLINE if any(nodes) else OFFLINE
@@ -284,15 +297,43 @@ class _Directory:
         return "quiet" if source["last_seen"] else "no message yet"
 
 
-def _trouble(source: SourceSummary, alarms: set[str], now: int) -> str:
+def other_machines(source: SourceSummary) -> list[str]:
+    """Return the machines under which the broker watches a source that was not added."""
+    if source["kind"] in ADDED:
+        return []
+    return list(filter(None, dict.fromkeys(map(machine_of, source["topics"]))))
+
+
+def _subjects(source: SourceSummary) -> set[str]:
+    """Return the names under which the problems know a source."""
+    names = {node_of(machine) or machine for machine in other_machines(source)}
+    names.update(client["client_id"] for client in source["clients"])
+    if source["kind"] in ADDED:
+        names.update(filter(None, (source["name"], source["login"], source["input"], source["declaration"])))
+    return names
+
+
+def _rank(found: Found) -> tuple[int, str]:
+    return list(states.OF_SOURCES).index(found.problem.alarm), found.text
+
+
+def _refused(source: SourceSummary, now: int) -> list[Found]:
+    """The list of refusals is more current than the health's survey, and also has the failed TLS handshakes."""
     admitted = max([source["last_seen"] or 0, now - REFUSED_MS, *(client["since"] for client in source["clients"])])
-    if source["refusals"] and source["refusals"][0]["last"] > admitted and not _is_connected(source):
-        return REFUSED
-    if catalogue.SOURCE_UNCOLLECTED.alarm in alarms:
-        return UNCOLLECTED
-    if catalogue.INPUT_OFFLINE.alarm in alarms:
-        return OFFLINE
-    return SILENT if catalogue.SOURCE_SILENT.alarm in alarms else ""
+    if not source["refusals"] or source["refusals"][0]["last"] <= admitted or _is_connected(source):
+        return []
+    host, why = source["refusals"][0]["host"], source["refusals"][0]["why"]
+    return [catalogue.LOGIN_REFUSED.found(source["name"], host=host, cause=why, fix=remedy_for_client(why))]
+
+
+def _judge(source: SourceSummary, problems: list[Found]) -> None:
+    """The first problem gives a source its state, its cause and its next step."""
+    if problems:
+        first = problems[0]
+        source["state"] = states.OF_SOURCES.get(first.problem.alarm, REFUSED)
+        source["level"] = min((found.problem.level for found in problems), key=VERDICTS.index)
+        source["cause"], source["next_step"] = first.text, first.step
+        source["reasons"] = [found.as_reason() for found in problems]
 
 
 def _is_connected(source: SourceSummary) -> bool:

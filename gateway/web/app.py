@@ -53,6 +53,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/source", guard.wrap(pages.source)),
         Route("/values", guard.wrap(pages.values)),
         Route("/destinations", guard.wrap(pages.destinations)),
+        Route("/destination", guard.wrap(pages.destination)),
         Route("/backlog", guard.wrap(pages.backlog)),
         Route("/diagnostics", guard.wrap(pages.diagnostics)),
         Route("/report", guard.wrap(pages.report)),

@@ -23,6 +23,7 @@ from gateway.manage.settings_edit import ADMIN_SETTINGS, DELETES_BACKLOG
 from gateway.manage.typed_values import typed_value
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
+from gateway.web.everyday_settings import EVERYDAY, plain
 from gateway.web.forms import wording
 from gateway.web.forms.edits import began_with, digest
 from gateway.web.forms.storage import DISCARD
@@ -34,29 +35,7 @@ PREFIX: Final = "set."  # of a field's name in the form
 HIDDEN: Final = f'{MASK}"'  # in place of a password or query string: saved, it would become one
 VALUE_CHARS_MAX: Final = 2000  # of a value; a table that grows with the plant may be longer
 GENERAL: Final = "general"
-FIRST_GROUP: Final = "everyday"
-EVERYDAY: Final = (
-    "board",
-    "listen",
-    "listeners.tls",
-    "listeners.mtls",
-    "tls.cert",
-    "tls.key",
-    "tls.client_ca",
-    "allow_anonymous",
-    "http.listen_tls",
-    "http.login",
-    "store.max_bytes",
-    "store.when_full",
-    "store.endurance",
-    "application_log.history",
-    "primary_host.id",
-    "alarms.offline_after",
-    "alarms.buffer_percent",
-    "alarms.webhook",
-    "syslog.server",
-    "log.level",
-)
+FIRST_GROUP: Final = "Everyday settings"
 HERE: Final = "/settings"
 LISTED_ON: Final = {  # the tables that have forms
     "collector": "/destinations",
@@ -195,20 +174,22 @@ def groups(settings: Settings, typed: dict[str, str]) -> list[Values]:
         entry, group = TABLE[name], name.partition(".")[0] if "." in name else GENERAL
         if name in EVERYDAY:
             group = FIRST_GROUP
-        now = value_of(settings, name)
-        default = entry.kind.show(entry.kind.parse(entry.default))
+        now = _text_of(settings, name)
+        default = _as_shown(name, entry.kind.show(entry.kind.parse(entry.default)))
+        everyday = EVERYDAY.get(name)
         found.setdefault(group, []).append(
             {
                 "name": name,
-                "help": entry.help,
+                "label": everyday and everyday.label,
+                "help": everyday.hint if everyday else entry.help,
                 "allowed": entry.kind.allowed,
                 "value": now[:VALUE_CHARS_MAX],
                 "shown": typed.get(name, now[:VALUE_CHARS_MAX]),
                 "field": PREFIX + name,
                 "default": default,
                 "changed": now != default,
-                "words": words(entry),
-                "secret": HIDDEN in now,
+                "words": _options(entry),
+                "secret": HIDDEN in value_of(settings, name),
                 "long": len(now) > VALUE_CHARS_MAX,
                 "listed_on": LISTED_ON.get(name),
                 "needs_admin": name in (*ADMIN_SETTINGS, "collector"),
@@ -230,6 +211,22 @@ def words(entry: Entry) -> list[str]:
     return [kind.show(value) for value in (False, True)] if isinstance(kind, Boolean) else []
 
 
+def _options(entry: Entry) -> list[tuple[str, str]]:
+    """Return the values of a choice, each with its text."""
+    named = EVERYDAY[entry.name].choices if entry.name in EVERYDAY else {}
+    values = [_as_shown(entry.name, word) for word in words(entry)]
+    return [(value, named.get(value, value)) for value in values]
+
+
+def _as_shown(name: str, toml: str) -> str:
+    return plain(toml) if name in EVERYDAY else toml
+
+
+def _text_of(settings: Settings, name: str) -> str:
+    """Return a setting's value as its field has it."""
+    return _as_shown(name, value_of(settings, name))
+
+
 def value_of(settings: Settings, name: str) -> str:
     """Return a setting's value as TOML."""
     entry = TABLE[name]
@@ -243,20 +240,20 @@ def asked(form: Form, settings: Settings) -> dict[str, str]:
     for field, text in form.items():
         name = field.removeprefix(PREFIX)
         if field.startswith(PREFIX) and name in TABLE:
-            clean, now = " ".join(text.split("\n")).strip(), present[name]
-            if clean != now and digest(clean) != was[name] and HIDDEN not in now:
+            clean, toml = " ".join(text.split("\n")).strip(), value_of(settings, name)
+            if clean not in (present[name], toml) and digest(clean) != was[name] and HIDDEN not in toml:
                 found[name] = clean
     return found
 
 
 def overtaken(form: Form, settings: Settings, changes: dict[str, str]) -> list[str]:
     """Return the changed settings that somebody else has changed too since the page was opened."""
-    present = {name: value_of(settings, name) for name in changes}
+    present = {name: _text_of(settings, name) for name in changes}
     return [name for name, was in began_with(form, present).items() if was != digest(present[name])]
 
 
 def _texts(settings: Settings) -> dict[str, str]:
-    return {name: value_of(settings, name) for name in TABLE}
+    return {name: _text_of(settings, name) for name in TABLE}
 
 
 def meant(changes: dict[str, str]) -> dict[str, object]:
@@ -269,7 +266,8 @@ def meant(changes: dict[str, str]) -> dict[str, object]:
         try:
             found[name] = _value(kind, text)
         except (ValueError, RecursionError):
-            raise SettingsError(f"{name} = {discreet(text)}: expected {kind.allowed}") from None
+            lead = f"{EVERYDAY[name].label}: " if name in EVERYDAY else ""
+            raise SettingsError(f"{lead}{name} = {discreet(text)}: expected {kind.allowed}") from None
     return found
 
 

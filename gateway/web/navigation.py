@@ -20,6 +20,7 @@ FOR_VIEWERS: Final = (  # a viewer may get these paths and no other
     "/node",
     "/values",
     "/destinations",
+    "/destination",
     "/backlog",
     "/flows",
     "/sessions",
@@ -42,7 +43,7 @@ TABS: Final = (
         "Destinations",
         (
             ("/destinations", "All destinations"),
-            ("/backlog", "Backlog"),
+            ("/backlog", "Queues"),
             ("/flows", "Outage check"),
             ("/sessions", "Sessions"),
         ),

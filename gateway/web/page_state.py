@@ -17,6 +17,7 @@ from gateway.common.status.sources import CLIENT, DEVICE, EXPECTED, INPUT, NODE,
 from gateway.common.util.log import Log
 from gateway.common.util.times import utc_ms
 from gateway.common.util.units import count
+from gateway.manage import destination_states
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import Profile
 from gateway.manage.doctor import doubts
@@ -35,7 +36,19 @@ from gateway.web.plant import Plant
 from gateway.web.poll import Poll
 from gateway.web.render import Pages, Values
 from gateway.web.runner import Runner
-from gateway.web.views import advice, backlog, destinations, flows, names, nodes, overview, sources, status, times
+from gateway.web.views import (
+    advice,
+    backlog,
+    destination_page,
+    destinations,
+    flows,
+    names,
+    nodes,
+    overview,
+    sources,
+    status,
+    times,
+)
 from gateway.web.views.rows import matching
 from gateway.web.views.values import NodeValues
 
@@ -251,7 +264,9 @@ def _reused_until(began: float) -> float:
 
 async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     report, history, plant, now = await state.poll.fresh(), state.poll.history, state.plant, utc_ms()
-    coming, going = await plant.sources(report["status"], wanted.is_admin), await plant.destinations(report["status"])
+    judged = await state.judged(wanted.waits)
+    coming = await plant.sources(report["status"], wanted.is_admin)
+    going = await plant.destinations(report["status"], judged.reasons if judged else ())
     senders, receivers = [row for source, row in coming if sources.is_current(source, now)], going.rows()
     plots = await plant.backlog_plots(report["status"], receivers, backlog.PERIODS[backlog.DEFAULT_PERIOD])
     if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
@@ -262,12 +277,10 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     has_source = bool(senders) or any(source["kind"] == DEVICE for source in (await plant.overview(True))["sources"])
     has_sent = any(source["last_seen"] for source, _ in coming)
     has_delivered = bool(receivers) and state.outage.has_delivered
-    judged = await state.judged(wanted.waits)
     saved = await state.saved.last_valid()
     notifies = bool(saved.alarm_channels() or saved.alarms_webhook or saved.alarms_webhook_file)
-    uplink_errors = {row.name: row.error for row in going.uplinks}
     return "overview", {
-        "verdict": advice.verdict(judged and judged.health, wanted.is_admin, state.is_being_set_up, uplink_errors),
+        "verdict": advice.verdict(judged and judged.health, wanted.is_admin, state.is_being_set_up),
         "tank": overview.tank(report, receivers, (await plant.queues()).sessions),
         "sources": overview.side(senders, history, "in"),
         "destinations": overview.side(receivers, history, "delivered"),
@@ -309,21 +322,36 @@ async def _source(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     if source is None:
         raise RefusedError(f"{wanted.subject} is not a known source")
     row = next(listed.row for listed in found if listed.source is source)
-    return "source", sources.page(source, row, await state.details_of(source), utc_ms()) | wanted._asdict()
+    details = await state.details_of(source)
+    return "source", sources.page(source, row, details, utc_ms(), wanted.is_admin) | wanted._asdict()
 
 
 async def _destinations(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     plant, now = state.plant, state.poll.report and state.poll.report["status"]
-    found = await plant.destinations(now)
+    judged = await state.judged(wanted.waits)
+    found = await plant.destinations(now, judged.reasons if judged else ())
     lists = {
-        "collectors": found.collectors,
-        "outputs": found.outputs,
-        "uplinks": found.uplinks,
-        "others": found.others,
+        "collectors": found.rows(destination_states.COLLECTOR),
+        "outputs": found.rows(destination_states.OUTPUT),
+        "uplinks": found.rows(destination_states.UPLINK),
+        "others": found.rows(destination_states.HOST, destination_states.SUBSCRIBER),
         "mappings": list(destinations.mappings(await state.saved.last_valid(), now and now.get("mapping"))),
         "dead_letters": destinations.dead_letters((await plant.queues()).sessions),
     }
     return "destinations", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
+
+
+async def _destination(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    """The subject is KIND/NAME."""
+    now, judged = (await state.poll.fresh())["status"], await state.judged(wanted.waits)
+    if judged is None and not wanted.waits:
+        return "checking", {}
+    kind, _, name = wanted.subject.partition("/")
+    reasons = judged.reasons if judged else []
+    for shown in (await state.plant.destinations(now, reasons)).shown:
+        if (shown.destination.kind, shown.destination.name) == (kind, name):
+            return "destination", destination_page.page(shown, now, reasons, wanted.is_admin, utc_ms())
+    raise RefusedError(f"{name} is not a known destination")
 
 
 async def _backlog(state: PageState, wanted: Wanted) -> tuple[str, Values]:
@@ -385,6 +413,7 @@ VIEWS: Final[dict[str, Callable[[PageState, Wanted], Awaitable[tuple[str, Values
     "traffic": _traffic,
     "source": _source,
     "destinations": _destinations,
+    "destination": _destination,
     "backlog": _backlog,
     "diagnostics": _diagnostics,
     "sessions": _sessions,

@@ -15,6 +15,7 @@ from gateway.common.auth.policy import ADMIN
 from gateway.common.installation.audit_log import REFUSED
 from gateway.common.system.clock import read_clocks
 from gateway.manage import queued
+from gateway.manage.destination_states import OUTPUT
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Operation
 from gateway.manage.operations import history_export, nodes, report, sessions
@@ -28,7 +29,7 @@ from gateway.web.navigation import FOR_VIEWERS, TABS, tab_of
 from gateway.web.page_state import VIEWS, PageState
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
-from gateway.web.views import backlog, names, timeline, times
+from gateway.web.views import backlog, destination_page, names, timeline, times
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -193,14 +194,30 @@ class PageHandlers:
     async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
         return await self._listing(request, visitor, "Destinations", "destinations")
 
+    async def destination(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        """Show one destination. Without a kind, ``name`` may also be the client id of one of its queues."""
+        name, kind = request.query_params.get("name", ""), request.query_params.get("kind", "")
+        report = self._state.poll.report
+        known = [one.destination for one in (await self._state.plant.destinations(report and report["status"])).shown]
+        matching = [one for one in known if name in one.subjects() and kind in ("", one.kind)]
+        if not matching:
+            return self.message(visitor, "Destination", "/destinations", f'There is no destination "{name}".', 404)
+        found, below = next((one for one in matching if one.name == name), matching[0]), ""
+        for output in (await self._state.saved.last_valid()).output:
+            if found.kind == OUTPUT and output.name == found.name:
+                below = self._state.pages.fragment("database_help", destination_page.database_help(output))
+        notice = f"{found.name} is added." if "added" in request.query_params else ""
+        subject = f"{found.kind}/{found.name}"
+        return await self._view(
+            visitor, found.name, "/destinations", "destination", subject, below=below, notice=notice
+        )
+
     async def backlog(self, request: Request, visitor: Visitor, _: Form) -> Response:
         chosen = request.query_params.get("last", "")
         chosen = chosen if chosen in backlog.PERIODS else backlog.DEFAULT_PERIOD
-        lead = (
-            "The messages that waited in each destination's queue. A backlog grows in an outage, and drains after it."
-        )
+        lead = "The messages that waited in each destination's queue. A queue grows in an outage, and drains after it."
         above = self._state.pages.fragment("backlog_periods", {"periods": backlog.PERIODS, "chosen": chosen})
-        return await self._view(visitor, "Backlog", "/backlog", "backlog", chosen, lead=lead, above=above)
+        return await self._view(visitor, "Queues", "/backlog", "backlog", chosen, lead=lead, above=above)
 
     async def values(self, request: Request, visitor: Visitor, _: Form) -> Response:
         values = self.frame(visitor, "Live values", "/values", filter=request.query_params.get("filter") or "#")

@@ -5,7 +5,7 @@ import base64
 import contextlib
 import operator
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, final
 
 from gateway.broker.services.backlog import backlog_log
@@ -17,8 +17,8 @@ from gateway.broker.services.report.traffic_summary import Seen, machine_of, see
 from gateway.common.auth.policy import AccessError
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
-from gateway.common.status.alarms import AlarmRow
 from gateway.common.status.broker import Status
+from gateway.common.status.health import Reason
 from gateway.common.status.sources import SourceFacts, SourceOverview, SourceSummary
 from gateway.common.util.files import FileVersion, file_version
 from gateway.common.util.times import utc_ms
@@ -41,7 +41,7 @@ from gateway.web.views.rows import Row
 
 T = TypeVar("T")
 STOP_MS: Final = 5000  # in which a removed input may still publish
-_NO_QUEUES: Final = Queues((), (), {}, {})
+_NO_QUEUES: Final = Queues((), (), {})
 
 
 class Ask(Protocol):
@@ -79,8 +79,7 @@ class Plant:
         def made(answer: dict[str, Any]) -> Queues:
             totals = {row["client_id"]: row["acknowledged"] for row in answer["receivers"] if "acknowledged" in row}
             rates = self._queue_rates.take(totals, time.monotonic())
-            refused = {row["user"]: row for row in answer.get("refused", ())}
-            return Queues(answer["receivers"], answer["senders"], rates, refused)
+            return Queues(answer["receivers"], answer["senders"], rates)
 
         return await self._answer("sessions_by_role", made, _NO_QUEUES)
 
@@ -121,7 +120,7 @@ class Plant:
 
     async def sources(self, status: Status | None, is_admin: bool) -> list[Listed]:
         """Return the sources, the busiest first."""
-        settings, refused, now = await self._saved.last_valid(), (await self.queues()).refused, utc_ms()
+        settings, now = await self._saved.last_valid(), utc_ms()
         inputs = {row.name: row for row in settings.input}
         running = {} if status is None else {row["name"]: row for row in status.get("inputs", [])}
         ended, found = self._removed_inputs(settings.input, now), []
@@ -129,10 +128,7 @@ class Plant:
             row = sources.row_of(source, now)
             if source["input"] in inputs:
                 row = sources.with_input(row, inputs[row.key], running.get(row.key))
-            elif source["login"]:
-                is_connected = any(client["connected"] for client in source["clients"])
-                row = destinations.with_refusal(row, refused.get(source["login"]), is_connected)
-            elif (source["last_seen"] or NEVER) <= ended.get(source["name"], 0):
+            elif not source["login"] and (source["last_seen"] or NEVER) <= ended.get(source["name"], 0):
                 row = row._replace(state="quiet", level="")
             found.append(Listed(source, row))
         return found
@@ -143,11 +139,8 @@ class Plant:
         self._removed |= dict.fromkeys(before - self._inputs, now + STOP_MS)
         return self._removed
 
-    async def destinations(self, status: Status | None) -> Destinations:
-        alarms: dict[str, set[str]] = {}
-        for row in await self._alarms():
-            alarms.setdefault(row["subject"], set()).add(row["alarm"])
-        return destinations.destinations(await self._saved.last_valid(), status, await self.queues(), alarms)
+    async def destinations(self, status: Status | None, reasons: Sequence[Reason] = ()) -> Destinations:
+        return destinations.destinations(await self._saved.last_valid(), status, await self.queues(), reasons)
 
     async def backlog_plots(self, status: Status, rows: Iterable[Row], period: backlog.Period) -> list[backlog.Plot]:
         path = (await self._saved.last_valid()).data_dir / backlog_log.FILE
@@ -156,9 +149,6 @@ class Plant:
             self._backlog_version = version
         sessions = {row["client_id"]: row for row in (await self.queues()).sessions}
         return backlog.plots(rows, sessions, self._backlog_log, status["store"]["max_bytes"], period, utc_ms())
-
-    async def _alarms(self) -> list[AlarmRow]:
-        return await self._answer("alarms", lambda found: found["active"], [])
 
     async def _answer(self, command: str, made: Callable[[Any], T] | None, absent: T) -> T:
         try:

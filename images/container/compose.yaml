@@ -65,7 +65,7 @@ services:
             url: database:5432
             user: grafana
             isDefault: true
-            jsonData: {database: plant, sslmode: disable, postgresVersion: 1500}
+            jsonData: {database: plant, sslmode: disable, postgresVersion: 1500, timeInterval: 1s}
             secureJsonData: {password: "$$__file{/run/secrets/reader-password}"}
         END
         cat >/tmp/provisioning/dashboards/plant.yaml <<'END'
@@ -88,7 +88,7 @@ services:
              "fieldConfig": {"defaults": {"custom": {"spanNulls": false, "lineInterpolation": "stepAfter"}}},
              "transformations": [{"id": "partitionByValues", "options": {"fields": ["metric"]}}],
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":
-               "SELECT $$__timeGroupAlias(time, $$__interval), name AS metric, CASE WHEN bool_and(quality >= 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values WHERE gateway = $${gateway:sqlstring} AND source IN ($${source:sqlstring}, $${source:sqlstring} || '/' || name) AND $$__timeFilter(time) AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
+               "SELECT $$__timeGroupAlias(time, $$__interval), name AS metric, CASE WHEN bool_and(quality = 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values WHERE gateway = $${gateway:sqlstring} AND source IN ($${source:sqlstring}, $${source:sqlstring} || '/' || name) AND $$__timeFilter(time) AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
             {"id": 2, "type": "table", "title": "Latest values", "gridPos": {"x": 0, "y": 12, "w": 24, "h": 12},
              "datasource": {"uid": "plant"},
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":

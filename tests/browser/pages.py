@@ -11,6 +11,7 @@ PAGES = (
     "/source?name=presses/press%207",
     "/values",
     "/destinations",
+    "/destination?name=historian-away",
     "/backlog",
     "/diagnostics",
     "/report",

@@ -143,9 +143,9 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
                 press.publish_done("line/press", json.dumps({"count": number, "note": PADDING}).encode(), **more)
 
         def add_collector(name, topics):
-            engineer.go("Destinations", "Add a collector")
+            engineer.go("Destinations", "Add a program")
             fields = {"Product": "Another MQTT client", "Name": name, **topics}
-            engineer.submit("Add the collector", fields, "shown only once")
+            engineer.submit("Add the program", fields, "shown only once")
             settings = engineer.download(f"Download {name}.txt").read_text()
             assert settings.strip() == page.locator("pre").inner_text().strip()
             password, port = re.search(r"password +(\S+)", settings)[1], int(re.search(r"port (\d+)", settings)[1])
@@ -166,7 +166,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         scada = add_collector("scada", {"Topic filters": "spBv1.0/Plant/#"})
 
         oven = add_collector("oven", {"Topic filters": "inputs/#"})
-        engineer.go("Sources", "Add an input")
+        engineer.go("Sources", "Add a PLC")
         (tmp_path / "tags.xlsx").write_bytes(b"PK\x03\x04")
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.xlsx")
         page.get_by_label("Tags", exact=True).wait_for(state="hidden")
@@ -182,12 +182,14 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
             (metric,) = json.loads(wire.take(1, WAIT_S)[0]["payload"])["metrics"]
             assert (metric["value"], metric["unit"]) == (-1234, "°C")
 
-        engineer.go("Destinations", "Add an uplink")
+        engineer.go("Destinations", "Add a broker")
         page.get_by_label("Payloads", exact=True).select_option("values")
         page.get_by_text("Connection and queue").click()
         uplink = {"Name": "central", "Addresses": f"127.0.0.1:{central.port}", "Topics to send": "line/#"}
-        engineer.submit("Add the uplink", uplink | {"Queue limit": f"{QUEUE_KIB}KiB"}, "Addresses: ")
-        engineer.submit("Add the uplink", {"Addresses": f"mqtt://127.0.0.1:{central.port}"}, "Uplink central is added")
+        engineer.submit("Add the broker", uplink | {"Queue limit": f"{QUEUE_KIB}KiB"}, "Addresses: ")
+        engineer.submit(
+            "Add the broker", {"Addresses": f"mqtt://127.0.0.1:{central.port}"}, "Destination central is added"
+        )
         engineer.go("Test the connection")
         engineer.submit("Test", {}, "steps passed")
 
@@ -202,7 +204,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
             local.ping()
 
         # The outage is longer than the uplink's queue.
-        wait_for(lambda: "no backlog" in engineer.reads_destination("central"))
+        wait_for(lambda: "nothing queued" in engineer.reads_destination("central"))
         central.sigterm()
         wait_for(lambda: "offline" in engineer.reads_destination("central"))
         publish(range(11, 211))

@@ -59,13 +59,13 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         leave_for("/collectors/add")
         page.get_by_label("Product").select_option("telegraf")
         page.get_by_label("Payloads", exact=True).select_option("off")
-        submit("Add the collector", {"Name": "historian", "Topic filters": "line/#"}, "shown only once")
+        submit("Add the program", {"Name": "historian", "Topic filters": "line/#"}, "shown only once")
         password = re.search(r'password = "(.+)"', page.locator("pre").inner_text())[1]
 
         leave_for("/uplinks/add")
         fields = {"Name": "central", "Addresses": f"mqtt://127.0.0.1:{central.port}", "Topics to send": "line/#"}
         page.get_by_label("Payloads", exact=True).select_option("off")
-        submit("Add the uplink", fields, "Uplink central is added")
+        submit("Add the broker", fields, "Destination central is added")
         leave_for("/destinations")
         submit("Test central", {}, "steps passed")
 
@@ -88,7 +88,7 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
 
         leave_for("/uplinks/remove?name=central")
         wait_for(lambda: not any(row["queue_messages"] + row["inflight"] for row in uplinks()), "it does not drain")
-        submit("Remove the uplink", {}, "Uplink central is removed")
+        submit("Remove the destination", {}, "Destination central is removed")
 
         leave_for("/system")
         assert downloaded(page.get_by_role("link", name="Download ca.crt")).read_bytes() == gateway.ca.read_bytes()

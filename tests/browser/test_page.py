@@ -184,12 +184,12 @@ def test_form_keeps_what_was_typed_when_the_login_ends(browser: Any, stand: Stan
     overview.evaluate("dispatchEvent(new Event('pagehide'))")  # like a tab in the background
     overview.evaluate("fetch('/logout', {method: 'POST', body: new URLSearchParams(new FormData(document.forms[0]))})")
     see(form, "Logged out")
-    form.get_by_role("button", name="Add the uplink").click()
+    form.get_by_role("button", name="Add the broker").click()
     overview.evaluate("dispatchEvent(new Event('pageshow'))")
     overview.get_by_role("heading", name="Log in").wait_for()
     sign_in(context.new_page(), stand)  # the reload of the overview could still interrupt a navigation in its tab
     form.get_by_text("Logged out").wait_for(state="detached")
-    form.get_by_role("button", name="Add the uplink").click()
+    form.get_by_role("button", name="Add the broker").click()
     see(form, "Addresses: ")
     assert form.get_by_label("Name", exact=True).input_value() == "typed"
     context.close()

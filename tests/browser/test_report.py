@@ -87,7 +87,7 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
         serious(page, axe, page.url)
     page.get_by_role("group", name="Timeline of unlucky").get_by_role("link").first.click()
     selected = page.locator(".gap:has(:target)")
-    assert re.search(r"30 messages are missing for unlucky.*Cause: dropped by an", selected.inner_text(), re.DOTALL)
+    assert re.search(r"30 messages are missing for unlucky.*Cause: deleted by an", selected.inner_text(), re.DOTALL)
     assert selected.get_by_role("link").all_inner_texts() == ["Resend", "Acknowledge", "Zoom in"]
     with page.expect_download() as download:
         page.get_by_role("button", name="Download CSV").click()

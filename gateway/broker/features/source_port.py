@@ -14,6 +14,7 @@ from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event, Node
 from gateway.broker.core.model.traffic import source_name
+from gateway.broker.core.routing.history_intake import has_subscriber
 from gateway.broker.core.sparkplug import births
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.identity import MONITOR_PREFIX
@@ -35,6 +36,9 @@ class SourcePort:
     def is_added(self, login: str) -> bool:
         users = self._core.limits.users
         return login in users.devices or login in users.inputs
+
+    def has_subscriber(self, topic: str) -> bool:
+        return has_subscriber(self._core, topic)
 
     def removed_users(self) -> set[str]:
         return self._core.limits.users.removed

@@ -18,6 +18,7 @@ from gateway.common.installation.memory_need import missing_memory
 from gateway.common.settings.groups.output import INFLUXDB
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.table import Settings
+from gateway.common.settings.uplink_presets import limits_retained
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.common.status.broker import Status
 from gateway.common.status.diagnostics import CoreFacts
@@ -148,6 +149,8 @@ def collect(
         "settings_faults": status.get("settings_faults", []),
         "pair": status.get("pair"),
         "uplinks": status["uplinks"],
+        "outputs": status.get("outputs", ()),
+        "retaining_uplinks": [row.name for row in settings.uplink if row.retain and limits_retained(row.preset)],
         "replays": status.get("replays", ()),
         "webhook": alarms and alarms["webhook"],
         "decoded": status.get("decoded"),

@@ -16,9 +16,10 @@ from gateway.cli.common.uploads import uploaded
 from gateway.cli.common.value_options import with_value_options
 from gateway.cli.inputs.options import password_key
 from gateway.common.errors import RefusedError, UsageError
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, TYPES
 from gateway.common.settings.groups.values import Given
-from gateway.common.status.outputs import output_text
+from gateway.common.status.outputs import FAILING, output_text
 from gateway.manage.operations import outputs
 
 app = typer.Typer(help="Write values to InfluxDB and PostgreSQL.", no_args_is_help=True)
@@ -161,6 +162,10 @@ def show(
         return
     rows: list[tuple[str, object]] = [("state", _state(found))]
     if status := found["status"]:
+        if status["state"] == FAILING and status["error"]:
+            rows.append(("next step", remedy_for(status["error"])))
+        if stored_at := status.get("stored_at"):
+            rows.append(("last value", time_of(stored_at)))
         rows.append(("queued", f"{found['queued']} messages"))
         if status["down_since"]:
             rows.append(("down since", time_of(status["down_since"])))
@@ -191,7 +196,13 @@ def try_output(
         raise typer.Exit(bool(found["error"]))
     if found["error"]:
         raise RefusedError(f"{name}: {found['error']}")
+    _print_success(name, found)
+
+
+def _print_success(name: str, test: outputs.OutputTest) -> None:
     typer.echo(f"{shown(name)}: the database accepts writes")
+    if warning := test.get("warning"):
+        print_error(f"{name}: {warning}")
 
 
 def _state(row: outputs.Output) -> str:
@@ -239,7 +250,8 @@ def _report(cli: Invocation, done: str, changed: outputs.ChangedOutput) -> None:
     cli.say(shown(f"{name}: {done} {changed['file']}{when}"), **changed)
     if cli.as_json:
         return
-    if error := cli.call(outputs.try_, name)["error"]:
+    test = cli.call(outputs.try_, name)
+    if error := test["error"]:
         print_error(f"{name}: messages are queued until this is solved: {error}")
     else:
-        typer.echo(f"{shown(name)}: the database accepts writes")
+        _print_success(name, test)

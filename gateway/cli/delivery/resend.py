@@ -151,7 +151,7 @@ def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
         else:
             lines.append(f"no longer stored: {times}")
     if kept_since := found.get("kept_since"):
-        lines.append(f"the history takes all topics of this destination only since {time_of(kept_since)}")
+        lines.append(f"values from before {time_of(kept_since)} may be missing: Forebay did not keep them all")
     elif not all(causes):
         lines.append("`forebay history show` tells how far the history reaches back")
     lines += [

@@ -25,6 +25,7 @@ from gateway.common.status.store import OFFLINE_RECEIVER
 from gateway.common.system.boards import CLASSES, NONE, Board
 from gateway.common.system.boards import board as board_of
 from gateway.common.system.boards import names as board_names
+from gateway.common.util import units
 from gateway.common.util.units import size as shown_size
 from gateway.common.util.units import span
 from gateway.manage.commission import database_growth as growth
@@ -200,7 +201,7 @@ def size_command(
         written_s = forecast["day_bytes"] / 86_400
         notes["writes"] = f"{shown_size(forecast['day_bytes'])} a day, measured over up to 24 hours"
     sized = size(load, where, written_s)
-    notes["compression"] = f"{load.compression:.2g}x {origin}"
+    notes["compression"] = f"{units.figure(load.compression, 2)}x {origin}"
     warnings = _warnings(load, where, sized, _accepted_years(gateway, load, is_running=pacing is not None))
     if cli.as_json:
         document = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
@@ -304,15 +305,9 @@ def _accepted_years(gateway: Target, load: Load, is_running: bool) -> int:
     return ACCEPTED_LIFE_YEARS
 
 
-def _life(years: float) -> str:
-    if years >= 10:
-        return f"{years:.0f} years"
-    return f"{years:.2g} years" if years > 3 else f"{12 * years:.2g} months"
-
-
 def _wear_warning(load: Load, sized: Sized) -> str:
     """Return the warning for a short flash life. It assumes the history, which is on by default."""
-    life, life_without_history = _life(sized.years_with_history), _life(sized.years)
+    life, life_without_history = units.years(sized.years_with_history), units.years(sized.years)
     warning = f"The storage wears out in about {life}"
     if life_without_history != life:
         warning += f" ({life_without_history} with the history off)"
@@ -358,10 +353,13 @@ def _lines(
     room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
 
     def worn(year: float) -> str:
-        return f"{shown_size(round(year))} a year, lasts {board.endurance_bytes / year:.3g} years"
+        return f"{shown_size(round(year))} a year, lasts {units.years(board.endurance_bytes / year)}"
 
     return [
-        ("load", f"{load.rate:.4g} {kind}/s of {load.payload:.0f} bytes for {load.collectors} collector(s)"),
+        (
+            "load",
+            f"{units.figure(load.rate, 4)} {kind}/s of {load.payload:.0f} bytes for {load.collectors} collector(s)",
+        ),
         *notes.items(),
         ("outage", f"{span(load.outage_s * 1000)}: {sized.messages} messages"),
         ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
@@ -380,7 +378,7 @@ def _lines(
         ("history", f"reaches back {span(sized.history_s * 1000)} in the appliance quota"),
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
-        ("drained in", f"{drain}, at {load.drain:.4g} messages/s"),
+        ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),
         ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, _values_per_s(load))),
         ("InfluxDB grows", growth.growth_text(growth.INFLUXDB_BYTES, _values_per_s(load))),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),

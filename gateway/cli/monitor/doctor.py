@@ -10,10 +10,11 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import shown, stdout, table
 from gateway.common.base.destinations import uplink_name
+from gateway.common.errors import RefusedError
 from gateway.common.settings.kinds import Duration
 from gateway.common.util.units import span
 from gateway.manage.doctor.finding import Flow, Report
-from gateway.manage.operations import broker
+from gateway.manage.operations import broker, health
 
 CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
 BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
@@ -56,10 +57,26 @@ def doctor(
     )
     report = report_of(cli.call(broker.facts), wanted)
     if not cli.printed_json(report.as_dict()):
+        _print_health(cli, report)
         _print(report)
     code = next((code for severity, code in CODES.items() if report.counts()[severity]), 0)
     if code:
         raise typer.Exit(code)
+
+
+def _print_health(cli: Invocation, report: Report) -> None:
+    """Begin with what is wrong now, unless a finding says the same."""
+    try:
+        found = cli.call(health.health)
+    except (RefusedError, UsageError):  # by a gateway of an earlier release
+        return
+    console, told = stdout(), {finding.what for finding in report.findings}
+    console.print(f"Health: {found['verdict']}")
+    for reason in found["reasons"]:
+        if reason["text"] not in told:
+            console.print(f"  {reason['level']}: {shown(reason['text'])}")
+            console.print(f"    next: {shown(for_target(reason['next_step']))}")
+    console.print()
 
 
 def _print(report: Report) -> None:

@@ -166,7 +166,7 @@ def retire(cli: Invocation, name: NameArgument, yes: YesOption = False) -> None:
 
 @command(app)
 def ignore(cli: Invocation, name: NameArgument) -> None:
-    """Accept that the topics of a device are not needed where they are missing now."""
+    """Accept that the topics of a source are not needed where they are missing now."""
     topics = cli.call(sources.ignore, name)
     result = f"{topics_text(topics, 10)} need no further destination" if topics else "all its topics are collected"
     cli.say(shown(f"{name}: {result}"), name=name, ignored=topics)

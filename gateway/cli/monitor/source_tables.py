@@ -6,6 +6,7 @@ from typing import Final
 from rich.console import RenderableType
 
 from gateway.broker.services.report.sources import topics_text
+from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table, time_of
 from gateway.common.status.report import describe
 from gateway.common.status.sources import RefusalRow, SourceDetails, SourceSummary
@@ -41,6 +42,9 @@ def refusal_table(refusals: list[RefusalRow]) -> RenderableType:
 def detail_rows(source: SourceDetails) -> Iterator[tuple[str, str]]:
     yield "source", f"{source['name']} ({source['kind']})"
     yield "state", source["state"]
+    if cause := source.get("cause"):
+        yield "cause", cause
+        yield "next step", for_target(source["next_step"] or "")
     if source["login"]:
         yield ("input", source["input"]) if source["input"] else ("login", source["login"])
     yield "messages", f"{source['messages']} in 24 hours, the last: {_time(source['last_seen'])}"

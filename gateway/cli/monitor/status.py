@@ -28,9 +28,9 @@ from gateway.common.status.process import SafeModeStatus
 from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, QosStatus, ReplayRow
 from gateway.common.status.store import WearStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
-from gateway.common.util.units import size, span
+from gateway.common.util.units import size, span, years
 from gateway.manage import headline, history_text, pair_text
-from gateway.manage.buffer_text import buffer_lasts
+from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.doctor.pacing import check as pacing_findings
 from gateway.manage.doctor.store import check as store_findings
 from gateway.manage.first_steps import lacks_destination
@@ -87,9 +87,9 @@ def _brief_rows(cli: Invocation, answer: Status) -> list[tuple[str, str]]:
         ("broker", f"forebay {answer['version']}, up {span(answer['uptime_s'] * 1000)}"),
         *_health(answer, splits_causes=True),
         *_pair(answer),
-        *name_rows(cli, answer),
-        ("store", used),
-        *_buffer(buffer_lasts(answer)),
+        *name_rows(cli),
+        ("disk", used),
+        *_buffer(room_for_outage(answer)),
         *([("history", history_text.brief(history))] if history else ()),
         ("more", for_target("forebay status --all, forebay source list")),
     ]
@@ -178,7 +178,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
             "store",
             f"{size(store['used_bytes'])} of {size(store['max_bytes'])}{fill}, {size(store['free_bytes'])} left",
         ),
-        *_buffer(buffer_lasts(answer)),
+        *_buffer(room_for_outage(answer)),
         *_history(store.get("history")),
         (
             "commits",
@@ -244,7 +244,7 @@ def _wear(wear: WearStatus) -> str:
     if wear["life_left"] is not None:
         parts.append(f"{100 * wear['life_left']:.0f} % of its life left ({wear['life_from']})")
     if wear["years_left"] is not None:
-        parts.append(f"{wear['years_left']:.3g} years at this rate")
+        parts.append(f"{years(wear['years_left'])} at this rate")
     return ", ".join(parts)
 
 
@@ -312,7 +312,7 @@ def _engine(row: ExternalEngine) -> list[tuple[str, str]]:
 
 
 def _buffer(lasts: str | None) -> list[tuple[str, str]]:
-    return [] if lasts is None else [("buffer", f"lasts {lasts} at the current rate")]
+    return [] if lasts is None else [("room", f"for an outage of {lasts}")]
 
 
 def _drain(drain: DrainStatus) -> str:

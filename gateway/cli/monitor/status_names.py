@@ -1,31 +1,31 @@
 """The rows of the short status that name the sources and the destinations."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from gateway.cli.common.command import Invocation
 from gateway.cli.monitor.source import overview_or_none
-from gateway.common.status.broker import Status
-from gateway.manage.operations import collectors, sessions
+from gateway.common.errors import RefusedError, UsageError
+from gateway.manage.destination_states import DestinationState
+from gateway.manage.operations import destinations
 
 NAMES_MAX: Final = 4  # in one state
 
 
-def name_rows(cli: Invocation, status: Status) -> list[tuple[str, str]]:
-    overview = overview_or_none(cli)
-    if overview is None:
-        return []
-    inputs: dict[str | None, str] = {row["name"]: row["state"] for row in status["inputs"]}
-    sources = [(source["name"], inputs.get(source["input"], source["state"])) for source in overview["sources"]]
-    return [("sources", _by_state(sources)), ("destinations", _by_state(_destinations(cli, status)))]
+def name_rows(cli: Invocation) -> list[tuple[str, str]]:
+    rows = []
+    if (overview := overview_or_none(cli)) is not None:
+        rows.append(("sources", _by_state((source["name"], source["state"]) for source in overview["sources"])))
+    if (found := destinations_or_none(cli)) is not None:
+        rows.append(("destinations", _by_state((row["name"], row["state"]) for row in found)))
+    return rows
 
 
-def _destinations(cli: Invocation, status: Status) -> Iterator[tuple[str, str]]:
-    declared = cli.call(collectors.list_)
-    connected = {row.get("user") for row in cli.call(sessions.list_) if row["connected"]} if declared else set()
-    yield from ((row["name"], "connected" if row["name"] in connected else "offline") for row in declared)
-    yield from ((row["name"], row["state"]) for row in status["outputs"])
-    yield from ((row["name"], row["state"]) for row in status["uplinks"])
+def destinations_or_none(cli: Invocation) -> list[DestinationState] | None:
+    try:
+        return cli.call(destinations.list_)
+    except (RefusedError, UsageError):  # by a gateway of an earlier release
+        return None
 
 
 def _by_state(states: Iterable[tuple[str, str]]) -> str:

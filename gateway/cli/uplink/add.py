@@ -99,9 +99,9 @@ def add(
 @command()
 @with_options(key_options(_CHANGEABLE, changes=True))
 def set_uplink(keys: Keys, cli: Invocation, name: str) -> None:
-    """Change whether an uplink queues QoS 0 messages. Its queue stays."""
+    """Change whether an uplink queues QoS 0 messages, or forwards the retain flag. Its queue stays."""
     if not keys:
-        raise UsageError("nothing to change: expected --queue-qos0 or --no-queue-qos0")
+        raise UsageError("nothing to change: expected --queue-qos0, --no-queue-qos0, --retain or --no-retain")
     queue_qos0 = keys.pop("queue_qos0", None)  # the operation has an argument for it
     with uploaded(cli.gateway, "uplink", files_in(keys)) as paths:
         saved = cli.call(uplinks.set_, name, queue_qos0, keys | paths or None)

@@ -1,6 +1,7 @@
 """An uplink's configuration (topic rules, limits, login) and its events."""
 
 from typing import Final, NamedTuple, final
+from urllib.parse import quote
 
 from gateway.common.base.acl import covers
 from gateway.common.base.commands import COMMANDS, STATES
@@ -42,6 +43,7 @@ class Rule(NamedTuple):
     remote: str = ""
     qos: int = 1
     live_first: bool = False  # after an outage, new messages overtake the backlog
+    encodes: bool = False  # what follows the remote prefix is URL-encoded, as the value of a property
 
     @property
     def here(self) -> str:
@@ -50,6 +52,11 @@ class Rule(NamedTuple):
     @property
     def there(self) -> str:
         return self.remote + self.filter
+
+    def remote_name(self, topic: str) -> str:
+        """Return the remote topic of a local topic that this rule covers."""
+        rest = topic[len(self.local) :]
+        return self.remote + (quote(rest, safe="") if self.encodes else rest)
 
 
 @final

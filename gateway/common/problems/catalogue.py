@@ -6,6 +6,9 @@ Three rules hold for every row, and tests/unit/gateway/manage/doctor/test_catalo
 2. It ends by itself when its cause has ended, or by the step that it names.
 3. That step works as typed, also with ``--gateway``. It proposes to delete data only on evidence against that data.
 
+A message says what has happened to the data, and why. It calls a machine a source, and whatever takes its values a
+destination. A step in the web UI names a button or a page, and no command.
+
 Codes, alarm names and row names are published or stored, so they never change.
 """
 
@@ -34,6 +37,10 @@ _surveyed: Final = functools.partial(Problem, surveyed=True, delay_s=SETTLE_S)
 
 def _destinations(text: str) -> Link:
     return Link("Show the destinations", "/destinations", text)
+
+
+def _destination(text: str) -> Link:
+    return Link("Show the destination", "/destination?name={subject}", text)
 
 
 def _setting(name: str, text: str = "") -> Link:
@@ -68,7 +75,7 @@ _REPLACE_TRUST_FILE: Final = (
 
 # Missing data
 
-_GAP_MESSAGE: Final = "{amount} missing{whose}{since} ({causes})"
+_GAP_MESSAGE: Final = "{amount} missing{whose}{since}: {why} ({causes})"
 _ACKNOWLEDGE: Final = "accept them: `forebay report --acknowledge NOTE --gap {kind}`"
 _gap: Final = functools.partial(
     Problem,
@@ -197,14 +204,14 @@ _not_queued: Final = functools.partial(
 )
 COLLECTOR_LOSES_QOS0: Final = _not_queued(
     name="collector_loses_qos0",
-    message="the collector {subject} has lost QoS 0 messages; to queue them: {command}",
+    message="the destination {subject} has lost QoS 0 messages; to queue them: {command}",
     step="`{command}`",
     general_step="run `forebay collector set NAME --queue-qos0`",
     begins="a collector without `queue_qos0` loses QoS 0 messages",
 )
 COLLECTOR_DISCARDS_QUEUE: Final = _not_queued(
     name="collector_discards_queue",
-    message="the collector {subject} has discarded at least {count} messages with a clean session; to keep its "
+    message="the destination {subject} has discarded at least {count} messages with a clean session; to keep its "
     "queue: {command}",
     step="`{command}`",
     general_step="run `forebay collector set NAME --keep-queue`",
@@ -212,7 +219,7 @@ COLLECTOR_DISCARDS_QUEUE: Final = _not_queued(
 )
 COLLECTOR_LOSES_TOPICS: Final = _not_queued(
     name="collector_loses_topics",
-    message="the collector {subject} loses the messages of {topics}, because it has no subscription to them; to "
+    message="the destination {subject} loses the messages of {topics}, because it has no subscription to them; to "
     "queue them: {command}",
     step="`{command}`",
     general_step="run `forebay collector set NAME --keep-queue`",
@@ -241,15 +248,17 @@ SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
 )
 DEAD_LETTERS: Final = Problem(
     name="dead_letters",
-    message="{subject} has {amount}",
-    step="`forebay queue peek {arg}` shows the causes; then `forebay queue requeue {arg}`, or `forebay queue "
-    "drop {arg}`",
+    message="{subject} has refused {amount}, which the gateway keeps",
+    step="read the reasons with `forebay queue peek {arg}`. Correct the cause, and send them again with `forebay "
+    "queue requeue {arg}`; or delete them with `forebay queue drop {arg}`",
     ends="when they are requeued, read or dropped",
     begins="the dead-letter queue of a collector, an uplink, a Sparkplug host, the decoded topics or the mappings "
     "has messages",
-    recovery="{subject} has no more dead letters",
+    recovery="no more refused messages wait in {subject}",
     link=Link(
-        "Show the dead letters", "/dead-letters?id={subject}", "Read why they were refused, then requeue or drop them."
+        "Show the refused messages",
+        "/dead-letters?id={subject}",
+        "Read why they were refused. Correct that, and then resend them.",
     ),
 )
 
@@ -258,12 +267,12 @@ DEAD_LETTERS: Final = Problem(
 _buffer: Final = functools.partial(
     Problem,
     health_code="buffer_filling",
-    message="the buffer of {subject} is {percent}% full (its limit is {limit})",
-    step="connect the receiver with the longest queue (`forebay sessions list`), or raise the limit",
+    message="the queue of {subject} is {percent}% full (its limit is {limit}); nothing is lost until it is full",
+    step="bring back the destination with the longest queue (`forebay sessions list`), or raise the limit",
     ends="below 85% of that level",
-    recovery="the buffer of {subject} has room again",
+    recovery="the queue of {subject} has room again",
 )
-_RAISE_LIMIT: Final = "Connect the destination with the longest backlog, or raise the limit."
+_RAISE_LIMIT: Final = "Bring back the destination with the longest queue, or raise the limit."
 STORE_BUFFER_FILLING: Final = _buffer(
     name="store_buffer_filling",
     begins="the store is `alarms.buffer_percent` (80%) full",
@@ -282,12 +291,12 @@ COLLECTOR_BUFFER_FILLING: Final = _buffer(
 STORE_FULL: Final = _surveyed(
     name="store_full",
     level=FAILING,
-    message="the store is full: {outcome}",
+    message="the queues have reached the disk limit: {outcome}",
     step="connect {queues}, or raise store.max_bytes",
     general_step="connect the destination with the longest queue (`forebay sessions list`), or raise `store.max_bytes`",
     begins="the store is full, so publishers are paused or the oldest messages are evicted",
     ends="when the queues drain, or the limit is raised",
-    link=_setting("store.max_bytes"),
+    link=Link("Raise the limit", "/settings/storage", _RAISE_LIMIT),
     diagnosis=Diagnosis('store.when_full is "{when_full}"'),
 )
 STORE_SHARE: Final = _surveyed(
@@ -327,7 +336,7 @@ INPUT_SILENT: Final = Problem(
     begins="the same, for an input",
     recovery="the source {subject} is no longer silent, or no longer expected",
     link=Link(
-        "Change the input", "/inputs/edit?name={name}", "Check the PLC and its network, or correct the input.", True
+        "Change the source", "/inputs/edit?name={name}", "Check the PLC and its network, or correct the source.", True
     ),
 )
 SOURCE_UNCOLLECTED: Final = Problem(
@@ -355,15 +364,17 @@ DEVICE_UNCOLLECTED: Final = Problem(
     name="device_uncollected",
     health_code="source_uncollected",
     level=FAILING,
-    message="no destination collects the source {subject} ({topic})",
+    message="no destination collects the source {subject} ({topic}), so its values are only in the history",
     step="add that topic to a destination, then resend from {start}; if nobody needs it: `forebay source ignore {arg}`",
     general_step="add the device's topic to a destination, then resend the period; if nobody needs it: `forebay "
     "source ignore NAME`",
     ends="when a destination takes the messages, or the device has returned to its collected topics",
-    begins="no destination takes [the data of a device](monitoring.md#sources) that was added",
+    begins="no destination takes [the data of a machine](monitoring.md#sources) that was added, or that keeps sending",
     recovery="the source {subject} no longer lacks a destination",
     link=Link(
-        "Show the source", "/source?name={subject}", "Add that topic to a destination. A resend then fills the gap."
+        "Show the source",
+        "/source?name={subject}",
+        "Add that topic to a destination, and then resend. If nobody needs it, say so on the source's page.",
     ),
 )
 DEVICE_MOVED: Final = Problem(
@@ -392,62 +403,64 @@ NOTHING_COLLECTED: Final = Problem(
     "sources that have sent before",
     recovery="messages no longer arrive without any destination",
     link=Link(
-        "Add a collector",
-        "/collectors/add",
-        "Add a collector or an uplink for these topics, or correct the topics of one.",
-        True,
+        "Add a destination", "/destinations", "Add a destination for these topics, or correct the topics of one.", True
     ),
 )
 INPUT_OFFLINE: Final = Problem(
     name="input_offline",
     delay_s=OFFLINE_AFTER,
-    message="the input {subject} is {state}{cause}",
+    message="the source {subject} is {state}, so no values are read{cause}",
     step="check the PLC and its network; `forebay input test {arg}` tries it again",
     ends="when it is connected",
     begins="an [input](inputs.md) cannot read its PLC",
-    recovery="the input {subject} is no longer offline, or no longer expected",
+    recovery="the source {subject} is no longer offline, or no longer expected",
     link=Link(
-        "Change the input", "/inputs/edit?name={subject}", "Check the PLC and its network, or correct the input.", True
+        "Change the source",
+        "/inputs/edit?name={subject}",
+        "Check the PLC and its network, or correct its address.",
+        True,
     ),
 )
 INPUT_TAGS_FAILING: Final = Problem(
     name="input_tags_failing",
     quiet_s=10,
-    message="the input {subject} cannot read {tags}",
+    message="the source {subject} cannot read {tags}",
     step="`forebay input test {arg}` shows each tag; correct them with `forebay input set --tags FILE {arg}`",
     ends="when it reads all of them",
     begins="a PLC keeps refusing some tags of an input, or their bytes are no value",
-    recovery="the input {subject} has no more failing tags",
-    link=Link("Change the input", "/inputs/edit?name={subject}", "Correct or remove these tags.", True),
+    recovery="the source {subject} has no more failing tags",
+    link=Link("Change the source", "/inputs/edit?name={subject}", "Correct or remove these tags.", True),
 )
 INPUT_SHORTFALL: Final = Problem(
     name="input_shortfall",
     quiet_s=10,
-    message="the input {subject} delivers {percent}% of its values: {cause}",
+    message="the source {subject} delivers {percent}% of its values: {cause}",
     step="{remedy}; `forebay input show {arg}` has the figures",
     general_step="find the cause with `forebay input show NAME`; lengthen the interval if polls are slow, check the "
     "wiring after timeouts or damaged frames, start a stopped CPU, or disconnect a second master",
     ends="when it delivers them again, or with its working hours",
     begins="an input keeps [delivering](inputs.md#shortfalls) under 90% of its values with good quality",
-    recovery="the input {subject} no longer delivers too few values",
-    link=Link("Change the input", "/inputs/edit?name={subject}", "Remove that cause, or adjust the input to it.", True),
+    recovery="the source {subject} no longer delivers too few values",
+    link=Link(
+        "Change the source", "/inputs/edit?name={subject}", "Remove that cause, or adjust the source to it.", True
+    ),
 )
 INPUT_CERTIFICATE_EXPIRING: Final = Problem(
     name="input_certificate_expiring",
-    message="the PLC of the input {subject} has a certificate that expires in {left}",
+    message="the PLC of the source {subject} has a certificate that expires in {left}",
     step="renew it on the PLC; `forebay input test {arg}` then shows the new fingerprint to trust",
     begins="the certificate of an input's PLC expires soon",
     ends="when it is renewed, or the input still works after that date",
-    recovery="the PLC of the input {subject} has a new certificate, or works with its expired one",
-    link=Link("Change the input", "/inputs/edit?name={subject}", "Renew it on the PLC, and trust the new one.", True),
+    recovery="the PLC of the source {subject} has a new certificate, or works with its expired one",
+    link=Link("Change the source", "/inputs/edit?name={subject}", "Renew it on the PLC, and trust the new one.", True),
 )
 INPUT_CLOCK: Final = Problem(
     name="input_clock",
-    message="the times of the input {subject} are from a clock that is {difference} the gateway's",
+    message="the times of the source {subject} are from a clock that is {difference} the gateway's",
     step="set the clock and the time zone of the PLC, or the gateway's clock if that is wrong",
     ends="when the wrong clock is set",
     begins="an OPC UA server's clock, which gives its values their times, differs from the gateway's by over 5 minutes",
-    recovery="the clocks of the input {subject} and the gateway no longer differ",
+    recovery="the clocks of the source {subject} and the gateway no longer differ",
     link=Link("Show the values", "/values"),
 )
 
@@ -592,7 +605,7 @@ PUBLISHER_STUCK: Final = _surveyed(
 )
 LOGIN_REFUSED: Final = _surveyed(
     name="login_refused",
-    message="the login of {subject} from {host} is refused: {cause}",
+    message="the login of {subject} from {host} is refused, so it can neither send nor receive: {cause}",
     step="{fix}",
     general_step="read the cause in `forebay source list`; then correct the client's password, client id or will",
     begins="the login of an existing user is refused",
@@ -645,39 +658,42 @@ DUPLICATE_NODE_ID: Final = _surveyed(
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
     delay_s=OFFLINE_AFTER,
-    message="messages wait for {subject}, which is offline",
-    step="start the collector, or restore its connection",
+    message="{subject} is offline, so its messages wait on the gateway",
+    step="start that program, or restore its connection",
     ends="when it connects",
     begins="a [collector](../how-to/add-collector.md) or a Sparkplug primary host is offline; before "
     "the alarm, the health counts that only while messages wait",
-    alarm_message="the collector {subject} has been offline for at least {lasted}",
-    recovery="the collector {subject} is no longer offline",
-    link=_destinations("Start the collector, or restore its connection."),
+    alarm_message="{subject} has been offline for at least {lasted}, so its messages wait on the gateway",
+    recovery="{subject} is no longer offline",
+    link=_destination("Start that program, or restore its connection. It then catches up by itself."),
 )
 COLLECTOR_UNDRAINED: Final = Problem(
     name="collector_undrained",
     delay_s=OFFLINE_AFTER,
-    message="nobody reads the queue {queue} of the collector {subject}, whose login is connected as {other}",
-    step="start the collector; if it is that client: `forebay collector set --client-id {client_id} {arg}`",
+    message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway",
+    step="set its client id to {queue}; or, if it must keep its own: `forebay collector set --client-id {client_id} "
+    "{arg}`",
     begins="nobody reads a collector's queue, although its login is connected under another client id",
     ends="when a client takes the queue",
-    recovery="the queue of the collector {subject} is no longer passed over",
+    recovery="the queue of {subject} is no longer passed over",
     link=Link(
-        "Change the collector",
+        "Change the destination",
         "/collectors/edit?name={subject}",
-        "Start the collector, or correct its client id.",
+        "Set its client ID to {queue}, or enter its own here.",
         True,
     ),
+    general_step="set the client id that `forebay collector show NAME` prints; or accept its own with `forebay "
+    "collector set NAME --client-id ID`",
 )
 COLLECTOR_REPLACED: Final = Problem(
     name="collector_replaced",
     quiet_s=900,
-    message="the client {client_id} from {host} has replaced {former} as the collector {subject}, and gets its {count} "
-    "queued messages",
+    message="the client {client_id} from {host} has replaced {former} as the destination {subject}, and gets its "
+    "{count} queued messages",
     step="nothing if you reinstalled it; otherwise change its password, then `forebay resend --since {start} {arg}`",
     begins="a new client has taken over a collector's queue",
     ends="after 15 minutes",
-    recovery="the client of the collector {subject} has not changed again",
+    recovery="the client of the destination {subject} has not changed again",
     link=Link(
         "Change its password",
         "/users/edit?name={subject}",
@@ -688,76 +704,92 @@ COLLECTOR_REPLACED: Final = Problem(
 OUTPUT_FAILING: Final = Problem(
     name="output_failing",
     delay_s=OFFLINE_AFTER,
-    message="the output {subject} cannot store values, so its messages are queued: {reason}",
-    step="check the database, its network and the login; `forebay output test {arg}` tries it again",
+    message="the database {subject} cannot store values, so they wait on the gateway: {reason}",
+    step="{fix}; `forebay output test {arg}` tries it again",
     ends="when the database accepts its values",
     begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
-    recovery="the output {subject} stores values again",
-    link=_destinations("Check the database and its network. The messages wait until it is back."),
+    recovery="the database {subject} stores values again",
+    link=_destination("{fix}. Forebay then catches up by itself."),
+    diagnosis=Diagnosis(
+        "nothing is lost while the queue has room, and the values keep their times", where=COLLECTOR, severity=WARNING
+    ),
+    general_step="check the database, its network and the login; `forebay output test NAME` tries it again",
 )
 OUTPUT_PAUSED: Final = Problem(
     name="output_paused",
     delay_s=OFFLINE_AFTER,
-    message="the output {subject} is paused, so its messages are queued",
+    message="the database {subject} is paused, so its values wait on the gateway",
     step="when the database is ready: `forebay output resume {arg}`",
     begins="an output is paused, so its messages are queued",
     ends="when it is resumed",
-    recovery="the output {subject} is no longer paused",
-    link=_destinations("Resume the output when its database is ready."),
+    recovery="the database {subject} is no longer paused",
+    link=Link("Resume", "/outputs/resume?name={subject}", "Resume it when the database is ready.", True),
 )
 OUTPUT_UPKEEP: Final = Problem(
     name="output_upkeep",
     delay_s=6 * 3600,  # a dump holds its locks for long
-    message="the output {subject} stores values, but {reason}",
+    message="the database {subject} stores values, but {reason}",
     step="end long transactions in the database, and let its administrator grant the rights that "
     "`forebay output show {arg} --sql` prints",
     ends="when that succeeds",
     begins="a PostgreSQL output cannot create a partition or apply its retention; the health waits for the alarm",
-    recovery="the output {subject} maintains its partitions again",
-    link=_destinations("End long transactions in the database, and check the rights of the login."),
+    recovery="the database {subject} maintains its partitions again",
+    link=_destination("End long transactions in the database, and let its administrator run the SQL from its page."),
+)
+OUTPUT_UNVERIFIED: Final = Problem(
+    name="output_unverified",
+    delay_s=SETTLE_S,
+    message="the database {subject} stores values, but {reason}",
+    step="let its login also read the database; or, to do without that check: `forebay output set {arg} "
+    "--no-auto-resend`",
+    general_step="let its login also read the database; or, to do without that check, turn its `auto_resend` off",
+    ends="when the progress mark can be read, or `auto_resend` is off",
+    begins="an output cannot check for [lost rows](outputs.md#lost-rows); the health waits for the alarm",
+    recovery="the check for lost rows of the database {subject} is no longer a problem",
+    link=_destination("Let its login also read the database. To do without that check, turn its automatic resend off."),
 )
 OUTPUT_REPAIRED: Final = Problem(
     name="output_repaired",
     level=OK,
-    message="the database of the output {subject} had lost rows, and the gateway has resent {resent}",
+    message="the database {subject} had lost rows, and the gateway has resent {resent}",
     step="if nobody has restored the database or switched its server, find out why it lost them",
     ends="after a minute",
     begins="an output has [repaired its database](outputs.md#lost-rows)",
-    recovery="the database of the output {subject} has lost no further rows",
+    recovery="the database {subject} has lost no further rows",
     link=Link("Show the report", "/report", "Find out why the database lost them."),
 )
 COLLECTOR_STALLED: Final = Problem(
     name="collector_stalled",
     delay_s=OFFLINE_AFTER,
-    message="the collector {subject} has acknowledged nothing for {duration}: {cause}; see its log",
-    step="read the collector's log, and check its database; or restart it",
+    message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway: {cause}",
+    step="read its log, and check its database; or restart it",
     ends="at its next acknowledgement",
     begins="a connected collector acknowledges none of its inflight messages; the health waits for the alarm",
-    recovery="the collector {subject} acknowledges messages again",
-    link=_destinations("Read the collector's log, or restart it."),
+    recovery="{subject} acknowledges messages again",
+    link=_destination("Read its log, and check its database; or restart it."),
 )
 COLLECTOR_SKIPS: Final = Problem(
     name="collector_skips",
     delay_s=60,
-    message="the collector {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
+    message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
     step="read the collector's log, since its database may reject these values",
     ends="when it acknowledges them, or they become dead letters",
     begins="the gateway has closed a collector's connection to [send skipped messages again]"
     "(collectors.md#skipped-messages)",
-    recovery="the collector {subject} has no more skipped messages",
-    link=_destinations("Read the collector's log, since its database may reject these values."),
+    recovery="the destination {subject} has no more skipped messages",
+    link=_destinations("Read its log, since its database may reject these values."),
 )
 COLLECTOR_UNDATED: Final = Problem(
     name="collector_undated",
-    message="the collector {subject} got {count} messages late and without a time, so their rows may have the time "
+    message="the destination {subject} got {count} messages late and without a time, so their rows may have the time "
     "of delivery",
     step="add the arrival time: `forebay collector set {arg} --timestamp`; or, if that is not needed: `forebay "
     "collector set {arg} --accept-undated`",
     ends="when the collector gets times, or `accept_undated` is set",
     begins="a Factry collector that gets no times takes a payload without a `timestamp` field over a minute late",
-    recovery="the times of the collector {subject} need no more attention",
+    recovery="the times of the destination {subject} need no more attention",
     link=Link(
-        "Change the collector",
+        "Change the destination",
         "/collectors/edit?name={subject}",
         "Choose payloads with times, or accept payloads without one.",
         True,
@@ -768,18 +800,18 @@ _behind: Final = functools.partial(
     health_code="collector_behind",
     quiet_s=60,
     ends="when the backlog no longer grows",
-    recovery="the backlog of {subject} no longer grows",
-    link=_destinations("Check the load of the receiver, and the link to it."),
+    recovery="the queue of {subject} no longer grows",
+    link=_destinations("Check the load of the destination, and the link to it."),
 )
 COLLECTOR_BEHIND: Final = _behind(
     name="collector_behind",
-    message="the collector {subject} falls further and further behind, with {queued} messages queued: {cause}",
+    message="the destination {subject} falls further and further behind, with {queued} messages queued: {cause}",
     step="check the load of the collector and its database, its drain rate and its max_inflight",
     begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
 )
 COLLECTOR_WINDOW_FULL: Final = _behind(
     name="collector_window_full",
-    message="the collector {subject} falls further and further behind, with {queued} messages queued: its "
+    message="the destination {subject} falls further and further behind, with {queued} messages queued: its "
     "inflight window is full; to widen it: {command}",
     step="`{command}`",
     general_step="run `forebay collector set NAME --grow-window`",
@@ -803,18 +835,18 @@ MESSAGES_WAITING: Final = Problem(
     name="messages_waiting",
     health_code="subscription_missing",
     alarm_name="messages_waiting",
-    message="{count} messages wait for the collector {subject}, but its subscriptions or ACL rules do not match "
+    message="{count} messages wait for the destination {subject}, but its subscriptions or ACL rules do not match "
     "them: subscribe it to {topics}",
     step="{fix}",
     general_step="subscribe it to the topics that `forebay collector list` shows, and allow them in the ACL",
     ends="when they are delivered or dropped",
     begins="messages in a [kept queue](collectors.md#what-is-queued) match none of the collector's "
     "subscriptions, or its ACL denies them",
-    recovery="no more messages wait for a subscription of the collector {subject}",
+    recovery="no more messages wait for a subscription of the destination {subject}",
     link=Link(
-        "Change the collector",
+        "Change the destination",
         "/collectors/edit?name={subject}",
-        "Let the collector subscribe to its declared topics, or change them.",
+        "Let it subscribe to its topics, or change them.",
         True,
     ),
     diagnosis=Diagnosis(
@@ -825,7 +857,7 @@ ENGINE_AWAITS_SUBSCRIPTION: Final = Problem(
     name="engine_awaits_subscription",
     health_code="subscription_missing",
     alarm_name="messages_waiting",
-    message="the collector {subject} gets nothing from NATS or Kafka until it subscribes to all its topics: "
+    message="the destination {subject} gets nothing from NATS or Kafka until it subscribes to all its topics: "
     "subscribe it to {topics}",
     step="subscribe it to {topics}",
     general_step="subscribe it to the topics that `forebay collector list` shows",
@@ -878,7 +910,7 @@ SUBSCRIPTION_QOS0: Final = _surveyed(
 COLLECTOR_MISSING: Final = _surveyed(
     name="collector_missing",
     level=FAILING,
-    message="the collector {subject} has no session",
+    message="the destination {subject} has no session",
     step="connect it as {client_id}",
     general_step="connect it with the settings that `forebay collector show NAME` prints",
     begins="a collector has no session",
@@ -1009,12 +1041,12 @@ SESSION_USER_REMOVED: Final = _surveyed(
 DRAIN_SLOW: Final = _surveyed(
     name="drain_slow",
     message="{subject} cannot catch up after an outage",
-    step="{setting}, well above {rate:.3g}",
+    step="{setting}, well above {per_s}",
     general_step="raise the collector's `drain_rate` or the uplink's `max_rate` well above the rate of the traffic",
     begins="a queue drains more slowly than its messages arrive",
     ends=_SETTING_CHANGED,
     diagnosis=Diagnosis(
-        "{rate:.3g} messages/s arrive, and its queue drains at {drain_rate}, so it grows until a limit drops messages",
+        "{per_s} messages/s arrive, and its queue drains at {drain_rate}, so it grows until a limit drops messages",
         loses=(COLLECTOR_AWAY,),
     ),
 )
@@ -1047,7 +1079,7 @@ REPLAY_STALLED: Final = Problem(
     begins="a Sparkplug host is online, and its backlog has not moved for a minute",
     ends="when the backlog moves",
     recovery="the Sparkplug host {subject} gets its messages again",
-    link=_destinations(""),
+    link=_destination(""),
 )
 NODE_QOS_LOWERED: Final = Problem(
     name="node_qos_lowered",
@@ -1152,14 +1184,14 @@ DEVICE_LIMIT: Final = _surveyed(
 )
 DISK_BUDGET: Final = _surveyed(
     name="disk_budget",
-    message="the disk quota of {limit} is too small for an outage of {outage}",
+    message="the disk limit of {limit} is too small for an outage of {outage}",
     step='store.max_bytes = "{wanted}"',
     general_step="run `forebay config set store.max_bytes=SIZE`, with more than the longest outage needs",
     begins="the quota would be full before an outage is over",
     ends="when the setting is changed, or the rate falls",
     link=_setting("store.max_bytes"),
     diagnosis=Diagnosis(
-        "{rate:.3g} messages/s of {size:.0f} bytes fill the remaining quota in {lasts}; then publishers are "
+        "{per_s} messages/s of {size:.0f} bytes fill the remaining quota in {lasts}; then publishers are "
         "paused or the oldest messages are evicted (store.when_full). This rate includes bursts since the "
         "destination last connected or left, whereas the status uses only the recent traffic",
         loses=(AWAY_TOO_LONG,),
@@ -1174,7 +1206,7 @@ DISK_FREE: Final = _surveyed(
     begins="the disk would be full before an outage is over",
     ends="when there is enough room, or the rate falls",
     diagnosis=Diagnosis(
-        "{rate:.3g} messages/s of {size:.0f} bytes fill them in {lasts}, before the quota is reached",
+        "{per_s} messages/s of {size:.0f} bytes fill them in {lasts}, before the quota is reached",
         loses=(AWAY_TOO_LONG,),
         only_while=_SHORT_OUTAGES,
     ),
@@ -1185,27 +1217,28 @@ DISK_FREE: Final = _surveyed(
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
     delay_s=OFFLINE_AFTER,
-    message="uplink {subject}: {state}",
-    step="`forebay uplink list` shows the cause",
+    message="the broker {subject} is {state}, so its messages wait on the gateway: {cause}",
+    step="{fix}; `forebay uplink test {arg}` names the step that fails",
     general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
     ends="at its next progress",
     begins="an uplink makes no [progress](uplinks.md#progress), also if safe mode or a read-only disk holds it",
-    alarm_message="the uplink {subject} has been offline for at least {lasted}",
-    recovery="the uplink {subject} is no longer offline",
-    link=Link("Test the uplink", "/uplinks/test?name={subject}", "Check the remote broker, and the link to it."),
+    alarm_message="the broker {subject} has been offline for at least {lasted}, so its messages wait on the gateway: "
+    "{cause}",
+    recovery="the broker {subject} is no longer offline",
+    link=Link("Test the connection", "/uplinks/test?name={subject}", "{fix}. Forebay then catches up by itself."),
 )
 UPLINK_PAUSED: Final = Problem(
     name="uplink_paused",
     health_code="uplink_offline",
     alarm_name="uplink_paused",
     delay_s=OFFLINE_AFTER,
-    message="uplink {subject}: paused",
+    message="the broker {subject} is paused, so its messages wait on the gateway",
     step="`forebay uplink resume {arg}`, before its queue is full",
     ends="when it is resumed",
     begins="an uplink is paused; that neither raises nor ends `uplink_offline`",
-    alarm_message="the uplink {subject} has been paused for at least {lasted}",
-    recovery="the uplink {subject} is no longer paused",
-    link=Link("Resume the uplink", "/uplinks/resume?name={subject}", "Resume it before its queue is full."),
+    alarm_message="the broker {subject} has been paused for at least {lasted}, so its messages wait on the gateway",
+    recovery="the broker {subject} is no longer paused",
+    link=Link("Resume", "/uplinks/resume?name={subject}", "Resume it before its queue is full."),
 )
 UPLINK_TAKEN_OVER: Final = Problem(
     name="uplink_taken_over",
@@ -1217,7 +1250,7 @@ UPLINK_TAKEN_OVER: Final = Problem(
     begins="another client [uses an uplink's client id](uplinks.md#remote-sessions), or its connections keep "
     "being closed",
     recovery="the uplink {subject} is no longer taken over",
-    link=Link("Change the uplink", "/uplinks/edit?name={subject}", "Give this uplink a client id of its own."),
+    link=Link("Change the destination", "/uplinks/edit?name={subject}", "Give this uplink a client id of its own."),
     diagnosis=Diagnosis("{cause}"),
 )
 UPLINK_ORPHANED: Final = Problem(
@@ -1288,7 +1321,7 @@ READ_ONLY: Final = _disk(
 )
 STORE_FAILS: Final = _disk(
     name="store_fails",
-    message="the store is failing: {cause}",
+    message="the gateway cannot write to its disk, so it refuses new values: {cause}",
     step="replace the disk, or free up space",
     begins="the store cannot write",
     diagnosis=Diagnosis(
@@ -1350,14 +1383,18 @@ FLASH_ENDING: Final = Problem(
 )
 COMMIT_PACING: Final = Problem(
     name="commit_pacing",
-    message="the flash wear allowance is spent: commits are paced{life}",
+    message="the gateway slows your devices to protect its flash storage{life}",
     step="{fix}",
     general_step="run `forebay config set store.share_commits=true`, or use storage with more endurance and set "
     "`store.endurance`",
     ends="after five minutes without a paced commit",
     begins="the [wear allowance](boards.md#commit-pacing) is spent",
-    recovery="commits are no longer paced",
-    link=Link("Show the flash wear", "/diagnostics", "Use storage with a higher endurance."),
+    recovery="the gateway no longer slows your devices",
+    link=Link(
+        "Show the flash wear",
+        "/diagnostics",
+        "No value is lost. Fit a high-endurance card, and enter its endurance under Settings.",
+    ),
     diagnosis=Diagnosis("{cause}", severity=WARNING),
 )
 HISTORY_STOPPED: Final = Problem(

@@ -12,13 +12,16 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.common.problems.findings import ERROR, GATEWAY
 from gateway.common.status.alarms import ProblemRow
-from gateway.common.status.health import ATTENTION
+from gateway.common.status.health import ATTENTION, Reason
 
 OFFLINE_AFTER: Final = -1  # as a delay: the setting alarms.offline_after, whose value 0 turns the alarm off
 
 
 class Link(NamedTuple):
-    """The next step in the web UI: a button to the page ``href``. ``text`` replaces a step that names commands."""
+    """The next step in the web UI: a button to the page ``href``. ``text`` replaces a step that names commands.
+
+    Both may use the fields of the problem.
+    """
 
     label: str
     href: str
@@ -110,6 +113,17 @@ class Found(NamedTuple):
     def fill(self, template: str) -> str:
         """Fill in another template of its row."""
         return filled(template, parameters(self.subject, self.fields))
+
+    def as_reason(self) -> Reason:
+        return {
+            "level": self.problem.level,
+            "code": self.problem.code,
+            "text": self.text,
+            "next_step": self.step,
+            "subject": self.subject,
+            "problem": self.problem.name,
+            "fields": dict(self.fields),
+        }
 
     def as_row(self) -> ProblemRow:
         return {

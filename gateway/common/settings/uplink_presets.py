@@ -24,6 +24,7 @@ class Preset(NamedTuple):
     publish_prefix: str = ""  # of the only topics that take telemetry, with {client_id}
     fixed_client_id: bool = False  # the credentials allow one client id or one session only
     user: str = ""  # the user name unless one is set, with {host} and {client_id}
+    limits_retained: bool = False  # it refuses frequent retained messages, so a new uplink gets retain = false
 
     def defaults(self) -> dict[str, object]:
         return {fact.key: fact.value for fact in self.facts if fact.key}
@@ -72,7 +73,7 @@ PRESETS: Final[dict[str, Preset]] = {
             Fact("bandwidth", "512 KiB/s per connection; more is delayed", _AWS, "max_bytes_per_s", "512KiB"),
             Fact("inflight", "100 unacknowledged publishes", _AWS, "max_inflight", 100),
             Fact("QoS", "0 and 1", _AWS_MQTT, "max_qos", 1),
-            Fact("retain", "needs the permission iot:RetainPublish", _AWS_MQTT),
+            Fact("retain", "needs iot:RetainPublish, and takes one message/s per topic; off in new uplinks", _AWS),
             Fact("topic depth", "7 slashes", _AWS, "max_topic_levels", 8),
             Fact("topic size", "256 bytes", _AWS, "max_topic_size", 256),
             Fact("filters per SUBSCRIBE", "8", _AWS),
@@ -85,6 +86,7 @@ PRESETS: Final[dict[str, Preset]] = {
         open=("$aws/",),
         uncounted=("$aws/rules/",),
         alpn_443=("x-amzn-mqtt-ca",),
+        limits_retained=True,
     ),
     "azure-event-grid": Preset(
         (
@@ -111,6 +113,8 @@ PRESETS: Final[dict[str, Preset]] = {
             Fact("version", "MQTT 3.1.1", _HUB_MQTT, "version", "3.1.1"),
             Fact("size", "messages of 256 KiB", _HUB, "max_payload", "256KiB"),
             Fact("rate", "100 messages/s per hub on the smallest tiers", _HUB, "max_rate", 80),
+            Fact("daily quota", "400,000 messages per S1 unit; then the hub is blocked until midnight UTC", _HUB),
+            Fact("topic", "is sent as the URL-encoded property topic", _HUB_MQTT),
             Fact("QoS", "QoS 2 closes the connection", _HUB_MQTT, "max_qos", 1),
             Fact("retain", "not stored", _HUB_MQTT, "retain", False),
             Fact("reserved topics", "only the device's own are allowed", _HUB_MQTT, "status_topics", "local"),
@@ -131,3 +135,7 @@ NO_PRESET: Final = Preset(())
 def publish_prefix(preset: str, client_id: str) -> str:
     """Return the prefix that all outgoing topics need, "" if there is none. A module's client id is DEVICE/MODULE."""
     return PRESETS.get(preset, NO_PRESET).publish_prefix.format(client_id=client_id.replace("/", "/modules/", 1))
+
+
+def limits_retained(preset: str) -> bool:
+    return PRESETS.get(preset, NO_PRESET).limits_retained

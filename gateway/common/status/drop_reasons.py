@@ -37,11 +37,11 @@ DROP_REASONS: Final = {
     TOO_LARGE: DropReason("larger than the client's maximum packet size"),
     SESSION_END: DropReason("their session ended", alarm=False),
     DISK: DropReason("the disk failed", fix="store.max_bytes"),
-    EVICTED: DropReason("the disk quota was reached", fix="store.max_bytes"),
+    EVICTED: DropReason("deleted because the disk limit was reached", fix="store.max_bytes"),
     SHARED_QOS2: DropReason("QoS 2 in flight to a group member whose session ended"),
     CONGESTED: DropReason("QoS 0, and the connection's output buffer was full", best_effort=True, alarm=False),
     ACL: DropReason("denied by an ACL", alarm=False),
-    DISCARDED: DropReason("dropped by an operator: forebay queue drop", alarm=False),
+    DISCARDED: DropReason("deleted by an operator", alarm=False),
     DAMAGED: DropReason("stored in a damaged part of the log", fix="the disk"),
     REFUSED: DropReason(
         "rejected by a subscriber, an uplink's remote broker, an engine, or a Sparkplug replay, decoder or mapping; "

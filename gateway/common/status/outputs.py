@@ -45,6 +45,8 @@ class OutputStatus(Writing):
     down_since: int | None
     down_s: int
     dead_letters: int
+    stored_at: NotRequired[int | None]  # of the last value, since the gateway's start
+    auto_resend: NotRequired[bool]
     assurance: NotRequired[Assurance | None]
     repairing_since: NotRequired[int | None]  # the start of the period that is being resent
     repaired: NotRequired[str | None]  # what was resent, for a minute afterwards
@@ -62,7 +64,7 @@ def output_text(row: OutputStatus) -> str:
     if row["state"] == CONNECTED:
         text += f", {row['values']} values stored since its start"
     if row["dead_letters"]:
-        text += f"; {row['dead_letters']} dead letters"
+        text += f"; {row['dead_letters']} refused messages are kept"
     return text + output_remarks(row)
 
 

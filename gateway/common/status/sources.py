@@ -1,8 +1,9 @@
 """What the gateway knows about its sources. Times are UTC ms."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from gateway.common.status.alarms import AlarmRow
+from gateway.common.status.health import Reason
 from gateway.common.status.report import GapRow, InterruptionRow
 
 # The kinds of source. The first three were added by an operator.
@@ -44,13 +45,18 @@ class SourceFacts(TypedDict):
     certificates: dict[str, int]  # by user: the end of the one that it has presented, in UTC seconds
     uncollected: list[str]  # topics of the added sources
     nodes: dict[str, bool]  # whether each Sparkplug node is online
-    alarms: list[AlarmRow]
+    alarms: list[AlarmRow]  # the problems of the health; an earlier release sends only its active alarms
+    inputs: NotRequired[dict[str, str]]  # the state of each input's connection
 
 
 class SourceSummary(TypedDict):
     name: str
     kind: str
     state: str
+    level: str  # ok, attention or failing
+    cause: str | None
+    next_step: str | None
+    reasons: list[Reason]  # all its problems; the first gives the state, the cause and the next step
     login: str | None
     has_account: bool  # its login has the role device, and is not only the name in a certificate
     input: str | None

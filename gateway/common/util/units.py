@@ -1,5 +1,12 @@
 """Human-readable numbers."""
 
+import math
+from typing import Final
+
+_YEAR_S: Final = 365 * 86_400
+# each unit with its seconds, and the least number of them for which it is used
+_ESTIMATES: Final = (("year", _YEAR_S, 2), ("month", _YEAR_S // 12, 3), ("day", 86_400, 2), ("hour", 3600, 0))
+
 
 def size(count: int) -> str:
     """Format bytes: 12.3 MiB."""
@@ -22,11 +29,31 @@ def span(millis: float) -> str:
     return f"{hours} h {minutes} min" if hours < 24 else f"{hours // 24} d {hours % 24} h"
 
 
-def hours(seconds: float) -> str:
-    """Format an estimate: 12 minutes, 1.5 hours, 27 hours, 1,200 hours."""
+def about(seconds: float) -> str:
+    """Format an estimate as people say it: 12 minutes, 1.5 hours, 52 days, 8 months, over 20 years."""
+    if seconds > 20 * _YEAR_S:
+        return "over 20 years"
     if seconds < 3600:
-        return f"{seconds // 60:.0f} minute{'' if seconds // 60 == 1 else 's'}"
-    return f"{seconds / 3600:,.{1 if seconds < 36_000 else 0}f} hours"
+        return _with_unit(str(int(seconds // 60)), "minute") if seconds >= 60 else "less than a minute"
+    unit, unit_s = next((unit, unit_s) for unit, unit_s, least in _ESTIMATES if seconds >= least * unit_s)
+    return _with_unit(figure(seconds / unit_s, 2), unit)
+
+
+def years(number: float) -> str:
+    return about(number * _YEAR_S)
+
+
+def _with_unit(amount: str, unit: str) -> str:
+    return f"{amount} {unit}" if amount == "1" else f"{amount} {unit}s"
+
+
+def figure(number: float, digits: int = 3) -> str:
+    """Format a number with that many significant digits, or with all before the point, and never with an exponent."""
+    if not number or not math.isfinite(number):
+        return f"{number:g}"
+    decimals = max(digits - 1 - math.floor(math.log10(abs(number))), 0)
+    text = f"{number:,.{decimals}f}"
+    return text.rstrip("0").removesuffix(".") if decimals else text
 
 
 def count(number: float) -> str:

@@ -22,13 +22,19 @@ from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.runner import run
 
 
-def _test(job: Job) -> str | None:
+def _test(job: Job) -> dict[str, str | None]:
     with contextlib.closing(open_connections(job.row, job.row.gateway_name)[0]) as database:
         try:
             database.check()
         except UnavailableError as error:
-            return str(error)
-    return None
+            return {"error": str(error)}
+        try:
+            reason = database.check_reading()
+        except UnavailableError as error:
+            reason = str(error)
+    if reason:
+        return {"error": None, "warning": f"rows that the database loses could go unnoticed: {reason}"}
+    return {"error": None}
 
 
 async def _run(job: Job, control_socket: Path) -> None:

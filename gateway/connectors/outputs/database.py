@@ -90,6 +90,9 @@ class Database(Protocol):
     def check(self) -> None:
         """Check the address, the login and the right to write, and change nothing."""
 
+    def check_reading(self) -> str:
+        """Return why the progress mark could not be read back, or "". Change nothing."""
+
     def create(self) -> None:
         """Create the table, after ``inspect`` has found none."""
 

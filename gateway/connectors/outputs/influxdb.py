@@ -53,7 +53,9 @@ class InfluxDb:
         self._measurement = row.measurement or f"{row.name}_values"  # as for a Telegraf collector of this name
         self._tags = _common_tags(row.tags, gateway if row.gateway_tag else "")
         self._start = re.sub(r"[ ,]", r"\\\g<0>", self._measurement).encode() + self._tags
-        self._is_dated = row.api_version == 3  # which accepts points beyond its retention, and then hides them
+        self._is_v3 = row.api_version == 3  # which accepts points beyond its retention, and then hides them
+        self._knows_version = self._is_v3
+        self._is_dated = self._is_v3
         self._is_cloud = False
 
     def check(self) -> None:
@@ -63,6 +65,10 @@ class InfluxDb:
         except RefusedValuesError as error:
             if not _EMPTY_WRITE.search(str(error)):
                 raise UnavailableError(str(error)) from None
+
+    def check_reading(self) -> str:
+        found = self.inspect("test", Mark(0, 0, 0), ())
+        return "" if found.unsafe_reason else found.no_mark_reason
 
     def create(self) -> None:
         """A write creates its measurement."""
@@ -136,7 +142,15 @@ class InfluxDb:
 
     def _note_server(self, answer: Answer) -> None:
         self._is_cloud |= answer.headers.get("X-Influxdb-Build", "").lower().startswith("cloud")
-        self._is_dated |= answer.headers.get("X-Influxdb-Version", "").lstrip("v").startswith("3")
+        self._is_v3 |= answer.headers.get("X-Influxdb-Version", "").lstrip("v").startswith("3")
+        self._is_dated |= self._is_v3
+
+    def _ask_for_version(self) -> None:
+        """InfluxDB 3 also has the APIs of 1 and 2, and names its version only here."""
+        if not self._knows_version:
+            answer = self._http.get("/ping")
+            self._note_server(answer)
+            self._knows_version = answer.status not in _TEMPORARY
 
     # The progress mark
 
@@ -161,6 +175,7 @@ class InfluxDb:
         return writer + "-" + re.sub(r"[^\w.-]", "_", self._measurement)
 
     def inspect(self, writer: str, last: Mark, receipts: Collection[int]) -> Found:
+        self._ask_for_version()
         if self._is_cloud:  # a receipt could be late, and each query has a price
             reason = "InfluxDB Cloud may queue a write, and reject its points later"
             return Found(no_mark_reason=reason, unsafe_reason=reason, can_read_rows=False)
@@ -174,7 +189,7 @@ class InfluxDb:
         except _UnreadableError as error:
             return Found(no_mark_reason=str(error), can_read_rows=False)
         if mark is None and self._is_dated:
-            with contextlib.suppress(UnavailableError if self._row.api_version == 3 else _UnreadableError):
+            with contextlib.suppress(UnavailableError if self._is_v3 else _UnreadableError):
                 mark = self._read_mark(own)  # InfluxDB 3 Core refuses a query over many days
         return Found(mark, {row.get("receipt", 0) for row in rows})
 
@@ -199,7 +214,9 @@ class InfluxDb:
         answer = self._http.get("/query?" + urlencode({"db": self._row.database, **policy, "epoch": "ns", "q": text}))
         self._note_server(answer)
         if _NO_DATABASE.search(answer.body.decode(errors="replace")) and b'"series"' not in answer.body:
-            self.check()  # InfluxDB 3 passes this, since a write creates the database
+            self.check()
+            if self._row.token and not self._is_v3:  # InfluxDB 3 passes the check, since a write creates the database
+                raise _UnreadableError(f"the token may write to {self._row.database}, but not read it")
             return []
         if answer.status in _TEMPORARY:
             raise UnavailableError(self._http.reason_of(answer), retry_after_s=answer.retry_after_s)

@@ -100,6 +100,7 @@ class PostgreSql:
             with self._session.connected():
                 yield
         except UnavailableError:
+            self._session.close()  # a change of the database's settings, as after a restore, reaches only new sessions
             self._layout_until = 0
             self._tells_timeline = True  # the next server may
             raise
@@ -113,6 +114,15 @@ class PostgreSql:
                 self._create()
             self._write_nothing()
         self._layout_until = 0
+
+    def check_reading(self) -> str:
+        with self._connected():
+            found = self._read_catalogue()
+        may_keep_mark = found.may_use_progress or (found.may_use_progress is None and found.may_create)
+        return "" if may_keep_mark or not found.has_table else self._why_no_mark()
+
+    def _why_no_mark(self) -> str:
+        return f"the user may not use {self._names.progress}; {self._advice()}"
 
     def create(self) -> None:
         with self._connected(), self._session.transaction():
@@ -350,7 +360,7 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
                     self._lock_creation()
                     self._session.run_script(schema.create_progress(self._names))
             elif not catalogue.may_use_progress:
-                return found._replace(no_mark_reason=f"the user may not use {self._names.progress}; {self._advice()}")
+                return found._replace(no_mark_reason=self._why_no_mark())
             query = f"""\
 SELECT slot, number, log_offset, (extract(epoch FROM complete_until) * 1000)::bigint FROM {self._names.progress}
 WHERE writer = %s AND (slot = 0 OR number >= %s::bigint)"""

@@ -107,7 +107,7 @@ BEGIN
     IF timescale IS NOT NULL THEN BEGIN
         CREATE TABLE {names.data} {columns};
         EXECUTE format('SELECT %s.create_hypertable($1, ''time'', create_default_indexes => false,
-            chunk_time_interval => interval ''30 days'')', timescale) USING '{names.data}'::regclass;
+            chunk_time_interval => interval ''7 days'')', timescale) USING '{names.data}'::regclass;
     EXCEPTION WHEN OTHERS THEN
         RAISE WARNING 'partitions are used in place of a hypertable: %', SQLERRM;
         timescale := NULL;

@@ -3,6 +3,7 @@
 from typing import Final
 
 from gateway.common.settings.groups.output import INFLUXDB, OutputRow
+from gateway.common.util.units import figure
 
 PARTITIONED_BYTES, SINGLE_TABLE_BYTES, INFLUXDB_BYTES = 131, 363, 5  # of a number, with its indexes
 PAYLOAD_BYTES_PER_VALUE: Final = 25  # assumed for an estimate
@@ -11,9 +12,9 @@ DAY_S: Final = 86_400
 
 def growth_text(bytes_per_value: int, values_per_s: float) -> str:
     day_gb = bytes_per_value * values_per_s * DAY_S / 1e9
-    rate = f"{values_per_s:,.6g} values/s"
-    year = f"{day_gb * 0.365:.3g} TB" if day_gb * 365 >= 999 else f"{day_gb * 365:.3g} GB"
-    return f"about {bytes_per_value} bytes a value: {day_gb:.3g} GB a day and {year} a year at {rate}"
+    rate = f"{figure(values_per_s, 6)} values/s"
+    year = f"{figure(day_gb * 0.365)} TB" if day_gb * 365 >= 999 else f"{figure(day_gb * 365)} GB"
+    return f"about {bytes_per_value} bytes a value: {figure(day_gb)} GB a day and {year} a year at {rate}"
 
 
 def growth_of(row: OutputRow) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final, Literal, final
 from gateway.common.status.broker import Status
 from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.store import StoreStatus
+from gateway.common.util.units import figure
 from gateway.manage.commission.sizing import Load
 
 Row = Mapping[str, Any]
@@ -98,7 +99,7 @@ def queued_load(published: Load, before: Reading, after: Reading, flows: Iterabl
     share = store.get("stored_share") if backlog or not load.prompt else None
     source = "messages that entered persistent queues"
     if decoded:
-        source += f"; {received / seconds:.4g}/s were published and {decoded / seconds:.4g}/s decoded"
+        source += f"; {figure(received / seconds, 4)}/s were published and {figure(decoded / seconds, 4)}/s decoded"
     return Measured(load, share * (size + ENTRY_BYTES) if share else None, source)
 
 

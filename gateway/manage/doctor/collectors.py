@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from gateway.broker.core.client.window import WINDOW_MAX
-from gateway.common.base.destinations import OUTPUT_PREFIX, describe, uplink_name
+from gateway.common.base.destinations import OUTPUT_PREFIX, describe, output_name, uplink_name
 from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
 from gateway.common.problems import catalogue
@@ -24,8 +24,9 @@ from gateway.common.problems.findings import (
     WARNING,
 )
 from gateway.common.problems.problem import argument
-from gateway.common.settings.groups.collector import WIDEST_WINDOWS, set_command
+from gateway.common.settings.groups.collector import WIDEST_WINDOWS, CollectorRule, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
+from gateway.common.util.units import figure
 from gateway.connectors.presets.sparkplug_values import covers_sparkplug
 from gateway.manage.doctor.finding import Finding, Scope, finding_of
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
@@ -72,7 +73,8 @@ def _session(case: Case, session: Session, client: Client | None) -> Iterator[Fi
     else:
         yield from _persistent(case, session, client)
     yield from _qos0(case, session, plain)
-    yield from _acknowledgements(case, session)
+    if not output_name(session.client_id):  # an output says itself why it stalls
+        yield from _acknowledgements(case, session)
     if session.persistent:
         yield from _catching_up(case, session)
 
@@ -181,7 +183,14 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
         )
     if session.drain_rate and session.rate is not None and session.rate >= session.drain_rate:
         yield finding_of(
-            case.found(catalogue.DRAIN_SLOW, name, rate=session.rate, drain_rate=session.drain_rate, setting=row),
+            case.found(
+                catalogue.DRAIN_SLOW,
+                name,
+                rate=session.rate,
+                per_s=figure(session.rate),
+                drain_rate=session.drain_rate,
+                setting=row,
+            ),
             collector=name,
         )
 
@@ -329,10 +338,9 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
             "collector_stuck",
             WARNING,
             f"{label} has not acknowledged a message for {span(session.unacked_ms / 1000)}",
-            f"{session.inflight} of {session.window} inflight slots are in use, "
-            "and these messages are redelivered only on reconnect, which the gateway forces on a declared "
-            "collector that acknowledges newer ones" + (oldest if session.stuck_position else ""),
-            f"{product.word(WINDOW)}: restart it and check its log",
+            f"its database may be down; the {session.inflight} unconfirmed messages stay on the gateway, and are "
+            "sent again when it reconnects" + (oldest if session.stuck_position else ""),
+            f"read its log, and check its database and {product.word(WINDOW)}",
             COLLECTOR,
             machine,
             collector=session.client_id,
@@ -449,8 +457,7 @@ def check_declared(case: Case) -> Iterator[Finding]:
                     case.machine(session.client_id),
                     collector=session.client_id,
                 )
-            held = [without_share(name) for name in session.subscriptions]
-            missing = [name for name in rule.topics if not _covered(without_share(name), held)]
+            missing = _missing_topics(case, rule, session, mine)
             refused = client is not None and any(code >= REFUSED for code in client.asked.values())
             wanted = _some(missing or list(rule.topics))
             fix = f"{case.product(session.client_id).word(TOPICS)}: add {wanted}"
@@ -467,6 +474,20 @@ def check_declared(case: Case) -> Iterator[Finding]:
                     case.machine(session.client_id),
                     collector=session.client_id,
                 )
+
+
+def _missing_topics(case: Case, rule: CollectorRule, session: Session, sessions: list[Session]) -> list[str]:
+    """A primary host takes its Sparkplug topics from the replay, and the others on a connection of their own."""
+    topics = list(rule.topics)
+    if case.direct_hosts and (rule.name in case.direct_hosts or rule.product == "ignition"):
+        is_host = case.is_direct_host(session.client_id)
+        has_other_session = any(not case.is_direct_host(other.client_id) for other in sessions)
+        if not is_host:
+            topics = [topic for topic in topics if not is_sparkplug(topic)]
+        elif has_other_session:
+            topics = list(filter(is_sparkplug, topics))
+    held = [without_share(name) for name in session.subscriptions]
+    return [topic for topic in topics if not _covered(without_share(topic), held)]
 
 
 def _covered(wanted: str, held: list[str]) -> bool:

@@ -2,16 +2,20 @@
 
 import shlex
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from gateway.broker.services.report.state import Destination
 from gateway.broker.services.report.summary import PADDING_MS
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
+from gateway.common.status import report
 from gateway.common.status.report import MISDATED, RESTORE, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.gap_ids import gap_kind
+
+CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
 
 
 def check(
@@ -51,14 +55,15 @@ def check(
             problem = catalogue.GAP  # the database would refuse a resend too
         else:
             problem = catalogue.GAP_RESENDABLE if client_id and log_is_kept else catalogue.GAP
-        first = min(gap["from"] for gap in own)
+        first, causes = min(gap["from"] for gap in own), sorted({gap["cause"] for gap in own})
         yield problem.found(
             client_id,
             amount=_amount(missing),
             whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else "",
             since=f" since {utc_text(first)}" if first else "",
             start=utc_text(first),
-            causes=", ".join(sorted({gap["cause"] for gap in own})),
+            causes=", ".join(causes),
+            why="; ".join(map(report.describe, causes[:CAUSES_DESCRIBED])),
             count=missing,
             kind=_kinds(own),
         )

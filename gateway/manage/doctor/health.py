@@ -28,25 +28,25 @@ def problems_of(findings: Iterable[Finding]) -> Iterator[Found]:
 
 def judge(watched: Iterable[Found], surveyed: Sequence[Found]) -> Health:
     """``watched`` are the broker's problems. Doctor shows some of them too, and each counts once."""
-    known = {found.key for found in surveyed}
-    problems = [*surveyed, *(found for found in watched if found.key not in known)]
-    reasons = [_reason(found) for found in root_causes(problems) if found.problem.level != OK]
+    problems = _each_once(watched, surveyed)
     lacks_destinations = any(found.problem is catalogue.NOTHING_COLLECTED for found in problems)
     as_one = {catalogue.SOURCE_UNCOLLECTED.code} if lacks_destinations else set()
-    reasons = sorted(_abridged(reasons, as_one), key=lambda reason: VERDICTS.index(reason["level"]))
+    reasons = sorted(_abridged(_reasons(problems), as_one), key=lambda reason: VERDICTS.index(reason["level"]))
     return {"verdict": reasons[0]["level"] if reasons else OK, "reasons": reasons}
 
 
-def _reason(found: Found) -> Reason:
-    return {
-        "level": found.problem.level,
-        "code": found.problem.code,
-        "text": found.text,
-        "next_step": found.step,
-        "subject": found.subject,
-        "problem": found.problem.name,
-        "fields": dict(found.fields),
-    }
+def all_reasons(watched: Iterable[Found], surveyed: Sequence[Found]) -> list[Reason]:
+    """Return the reasons of ``judge`` without leaving out any that are alike."""
+    return _reasons(_each_once(watched, surveyed))
+
+
+def _each_once(watched: Iterable[Found], surveyed: Sequence[Found]) -> list[Found]:
+    known = {found.key for found in surveyed}
+    return [*surveyed, *(found for found in watched if found.key not in known)]
+
+
+def _reasons(problems: Sequence[Found]) -> list[Reason]:
+    return [found.as_reason() for found in root_causes(problems) if found.problem.level != OK]
 
 
 def _abridged(reasons: list[Reason], as_one: Container[str]) -> Iterator[Reason]:

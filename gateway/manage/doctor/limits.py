@@ -10,6 +10,7 @@ from gateway.common.problems.findings import GATEWAY, HERE, NOTE, POWER_CUT, WAR
 from gateway.common.problems.problem import Found
 from gateway.common.status.diagnostics import Session
 from gateway.common.status.drop_reasons import REFUSED, drop_reason
+from gateway.common.util.units import figure
 from gateway.manage.commission.sizing import PAGE, Load, pages_of, row_bytes
 from gateway.manage.doctor import certificates, engines, pacing, progress, replays, store
 from gateway.manage.doctor.finding import Finding, finding_of
@@ -94,6 +95,7 @@ def _disk(case: Case) -> Iterator[Finding]:
                 outage=span(case.ask.outage_s),
                 wanted=_mib(gateway.store_used + wanted * 1.2),
                 rate=rate,
+                per_s=figure(rate),
                 size=size,
                 lasts=span(lasts),
             )
@@ -101,7 +103,9 @@ def _disk(case: Case) -> Iterator[Finding]:
     elif gateway.store_free - gateway.store_min_free < wanted:
         lasts = max(0.0, (gateway.store_free - gateway.store_min_free) / (rate * size))
         yield finding_of(
-            catalogue.DISK_FREE.found(free=_size(gateway.store_free), rate=rate, size=size, lasts=span(lasts))
+            catalogue.DISK_FREE.found(
+                free=_size(gateway.store_free), rate=rate, per_s=figure(rate), size=size, lasts=span(lasts)
+            )
         )
 
 
@@ -244,7 +248,7 @@ def _flush_and_clock(case: Case) -> Iterator[Finding]:
 
 
 def _size(count: float) -> str:
-    return f"{count / (1 << 20):.3g} MiB" if count < 1 << 30 else f"{count / (1 << 30):.3g} GiB"
+    return f"{figure(count / (1 << 20))} MiB" if count < 1 << 30 else f"{figure(count / (1 << 30))} GiB"
 
 
 def _mib(count: float) -> str:

@@ -1,9 +1,20 @@
-"""Offer the present defaults to the outputs of an earlier release."""
+"""Show the outputs that fail, and offer the present defaults to those of an earlier release."""
 
+import dataclasses
 from collections.abc import Iterable, Iterator
 
+from gateway.broker.services.alarms import faults
 from gateway.common.problems.findings import GATEWAY, HERE, NOTE
-from gateway.manage.doctor.finding import Finding
+from gateway.common.status.outputs import FAILING, OutputStatus
+from gateway.manage.doctor.finding import Finding, finding_of
+
+
+def failing(outputs: Iterable[OutputStatus]) -> Iterator[Finding]:
+    """They have the words of the health, for which the broker finds them."""
+    for row in outputs:
+        if row["state"] == FAILING:
+            finding = finding_of(faults.of_failing_output(row), row["url"], collector=row["session"])
+            yield dataclasses.replace(finding, found=None)
 
 
 def check(uncompressed: Iterable[str], unpartitioned: Iterable[str]) -> Iterator[Finding]:

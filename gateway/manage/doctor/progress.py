@@ -1,16 +1,17 @@
 """Report uplinks and local clients whose queues are stalled."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from gateway.broker.services.alarms import faults
 from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, WARNING
-from gateway.common.status.sessions import WRONG_PASSWORD, RefusedLogin
+from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
+from gateway.common.problems.remedies import remedy_for_client
+from gateway.common.status.sessions import RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus
-from gateway.common.util.units import span
+from gateway.manage import headline
 from gateway.manage.doctor.finding import Finding, finding_of
 from gateway.manage.doctor.snapshot_index import Case
 
@@ -29,12 +30,23 @@ def check(case: Case) -> Iterator[Finding]:
         yield _refused(login, any(rule.name == login["user"] for rule in case.gateway.collectors))
 
 
+def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
+    """Offer the default of a new uplink to AWS to an earlier one."""
+    for name in uplinks:
+        yield Finding(
+            "uplink_retains",
+            NOTE,
+            f"the uplink {name} forwards retained messages as retained",
+            "AWS takes only one retained message a second for each topic, and refuses the others",
+            f"forebay uplink set {name} --no-retain",
+            GATEWAY,
+            HERE,
+        )
+
+
 def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
     user, host, why = login["user"], login["host"], login["why"]
-    if login.get("code") == WRONG_PASSWORD:
-        fix = "correct its password, or give its account a new one"
-    else:
-        fix = "correct its client id or will, or the gateway's rules"
+    fix = remedy_for_client(why)
     found = catalogue.LOGIN_REFUSED.found(user, label=describe(user).label, host=host, cause=why, fix=fix)
     if is_collector:
         return finding_of(found, host, where=COLLECTOR, collector=user)
@@ -42,19 +54,15 @@ def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
 
 
 def _operation(uplink: UplinkStatus) -> Iterator[Finding]:
-    name, stuck_s = uplink["name"], uplink.get("no_progress_s") or 0
+    """An uplink that is down has the words of the health, under the codes with which doctor was released."""
     yield from map(finding_of, faults.of_uplink_session(uplink))
-    explained = uplink["state"] in ("paused", "stalled", "refused") or uplink.get("blocked")
-    if stuck_s >= OFFLINE_S and not explained:
-        yield Finding(
-            "uplink_no_progress",
-            WARNING,
-            f"the uplink {name} has made no progress for {span(1000 * stuck_s)}",
-            uplink.get("error") or uplink.get("last_error") or "no reason was given",
-            f"forebay uplink test {name}",
-            GATEWAY,
-            HERE,
-        )
+    is_explained = uplink["state"] in ("paused", "stalled") or uplink.get("blocked")
+    found = faults.of_offline_uplink(uplink)
+    what, why = headline.split(found.text, found.fields)
+    if uplink["state"] == "refused":
+        yield Finding("uplink_refused", WARNING, what, why, found.step, GATEWAY, HERE)
+    elif (uplink.get("no_progress_s") or 0) >= OFFLINE_S and not is_explained:
+        yield Finding("uplink_no_progress", WARNING, what, why, found.step, GATEWAY, HERE)
 
 
 def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
@@ -84,16 +92,6 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         )
     elif uplink["state"] == "stalled":
         yield finding_of(catalogue.UPLINK_HEARTBEAT.found(name, cause=error), machine)
-    if uplink["state"] == "refused":
-        yield Finding(
-            "uplink_refused",
-            WARNING,
-            f"the uplink {name} is refused",
-            error,
-            f"forebay uplink test {name}",
-            GATEWAY,
-            HERE,
-        )
     for warning in uplink.get("warnings") or ():
         yield Finding(
             "uplink_topic_rejected",

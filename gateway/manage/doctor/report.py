@@ -12,7 +12,7 @@ from gateway.common.status.diagnostics import Client, Route, Session
 from gateway.manage.commission.profiles import Profile, load
 from gateway.manage.commission.protection import protection_of
 from gateway.manage.destination_names import label_among
-from gateway.manage.doctor import doubts, inputs, outputs
+from gateway.manage.doctor import doubts, inputs, outputs, progress
 from gateway.manage.doctor.doctor import examine
 from gateway.manage.doctor.finding import Report, ranked
 
@@ -57,6 +57,8 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
     unwatched = doubts.check_limit(facts.get("sampled_topics_at_limit", 0))
     guessed = doubts.check_ties(facts.get("ties_guessed_topic", ""))
     offers = [
+        *outputs.failing(facts.get("outputs", ())),
+        *progress.retaining(facts.get("retaining_uplinks", ())),
         *inputs.check(facts.get("earlier_s7_inputs", ())),
         *outputs.check(facts.get("uncompressed_outputs", ()), facts.get("unpartitioned_outputs", ())),
     ]

@@ -15,6 +15,7 @@ from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.problems.problem import Found, Problem
 from gateway.common.settings.groups.collector import CollectorRule, default_delivery, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Route, Session
+from gateway.common.util.units import figure
 from gateway.manage.destination_names import label_among
 from gateway.manage.doctor.products import Product, is_generated, product_of, stem
 from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
@@ -283,8 +284,8 @@ def span(seconds: float) -> str:
     """Format a duration for display."""
     for unit, size in (("d", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * size:
-            return f"{seconds / size:.3g} {unit}"
-    return f"{seconds:.3g} s"
+            return f"{figure(seconds / size)} {unit}"
+    return f"{figure(seconds)} s"
 
 
 def setting_span(seconds: int) -> str:

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 from gateway.common.auth.tokens import READ_ONLY
-from gateway.common.status.health import Health, HealthFacts
+from gateway.common.status.health import Health, HealthFacts, Reason
 from gateway.common.status.history import HistoryStatus
 from gateway.common.status.report import GapRow
 from gateway.manage.gateway import Gateway
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 class Examination(NamedTuple):
     health: Health
     doctor: "Report | None"  # if it was asked for
+    reasons: list[Reason]  # unabridged
 
 
 @operation("GET", "/health", READ_ONLY)
@@ -34,7 +35,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     from gateway.broker.services.report.state import stored_destinations
     from gateway.common.problems.catalogue import from_row
     from gateway.manage.doctor import gaps
-    from gateway.manage.doctor.health import for_alarms, judge, problems_of  # most commands need none of these
+    from gateway.manage.doctor.health import all_reasons, for_alarms, judge, problems_of  # most commands need none
     from gateway.manage.doctor.report import report
     from gateway.manage.operations.report import current_settings, open_gaps, read_stored
 
@@ -61,7 +62,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
         gateway.ask("surveyed", problems=for_alarms(problems))
     watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     named = [with_name(problem, facts.get("source_names", {})) for problem in problems]
-    return Examination(judge(watched, named), found)
+    return Examination(judge(watched, named), found, all_reasons(watched, named))
 
 
 def _has_history_of(gaps: list[GapRow], history: HistoryStatus | None) -> bool:

@@ -4,7 +4,7 @@ import contextlib
 import json
 import subprocess
 import time
-from typing import Any, Final, TypedDict
+from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
 from gateway.broker.store.admin.queue_reader import QueueError, queue_names, waiting
@@ -62,6 +62,7 @@ class RemovedOutput(ChangedOutput):
 
 class OutputTest(TypedDict):
     error: str | None
+    warning: NotRequired[str]  # it can write, but could not notice lost rows
 
 
 @operation("GET", "/outputs", READ_ONLY)
@@ -203,7 +204,8 @@ def try_(gateway: Gateway, name: str = "", output: dict[str, Any] | None = None)
     if done.returncode:
         last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         return {"error": f"the test ended with status {done.returncode}: {last or 'probably for lack of memory'}"}
-    return {"error": json.loads(done.stdout)}
+    found: OutputTest = json.loads(done.stdout)
+    return found
 
 
 def _named(gateway: Gateway, name: str) -> OutputRow:

@@ -7,6 +7,7 @@ from typing import Any, Final, TypedDict
 
 from gateway.broker.core.model.outcomes import HOUR_MS
 from gateway.broker.services.report.coverage import Coverage, as_declared
+from gateway.broker.services.report.known_sources import MACHINE_PREFIX
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
 from gateway.broker.services.report.traffic_summary import Seen, machine_of, members, seen_in
@@ -36,6 +37,7 @@ from gateway.manage.key_arguments import key_arguments
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
 from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.source_directory import other_machines
 from gateway.manage.source_lookup import look_up, read_overview, require_source, traffic_rows
 
 SUGGESTIONS_MAX: Final = 200
@@ -138,12 +140,12 @@ def _destinations(gateway: Gateway, topics: list[str]) -> Iterator[str]:
 
 @operation("POST", "/sources/ignore", OPERATOR)
 def ignore(gateway: Gateway, name: str) -> list[str]:
-    """Accept that the topics of a device are not needed where they are missing now, and return them."""
+    """Accept that the topics of a source are not needed where they are missing now, and return them."""
     source = require_source(read_overview(gateway)["sources"], name)
-    if source["login"] is None:
-        raise UsageError(f"{name}: expected a device or an input")
-    ignored: list[str] = gateway.ask("source_ignore", user=source["login"])
-    return ignored
+    logins = [source["login"]] if source["login"] else [MACHINE_PREFIX + own for own in other_machines(source)]
+    if not logins:
+        raise UsageError(f"{name}: this source is expected; remove it instead")
+    return [topic for login in logins for topic in gateway.ask("source_ignore", user=login)]
 
 
 def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from gateway.broker.services.report.summary import summarize
 from gateway.common.auth.tokens import OPERATOR
+from gateway.common.base.acl import covers
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.report import GATEWAY_DOWN
 from gateway.manage.gateway import Gateway
@@ -12,6 +13,8 @@ from gateway.manage.operation import Download, operation
 from gateway.manage.operations import report
 from gateway.manage.operations.history_export import parse_period, topic_selection
 from gateway.manage.operations.queues import in_chunks
+from gateway.manage.source_directory import ONLINE, SENDING, find_source
+from gateway.manage.source_lookup import read_overview
 
 if TYPE_CHECKING:
     from gateway.manage.trend.query import Query
@@ -22,8 +25,9 @@ def points(gateway: Gateway, source: str, since: str, until: str = "", tag: str 
     """Stream a tag's trend as JSON lines: `percent` while it is read, and then the result. Disconnect to cancel.
 
     Each of the `points` is a time, a value and whether it is good; they are thinned, but keep the peaks. `holes` are
-    the periods that the history lacks, and `tags` the series and names that were seen. `series` is a topic or
-    GROUP/NODE[/DEVICE]; the default is the first of the source that has the tag.
+    the periods that the history lacks. `before` is the point that an earlier value gives to the start. The last value
+    holds until `holds_until`, and none holds in the periods of `offline`. `tags` are the series and names that were
+    seen. `series` is a topic or GROUP/NODE[/DEVICE]; the default is the first of the source that has the tag.
     """
     return Download("trend.jsonl", _query(gateway, source, series, tag, since, until).chart_lines())
 
@@ -40,7 +44,21 @@ def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, unt
 
     topics = topic_selection(gateway, "#", "" if series else source)
     first, last = parse_period(since, until)
-    return Query(gateway, topics, series, tag, first, last, _downtimes(gateway, first, last))
+    absences = _absence(gateway, series or source, last) if tag else []
+    return Query(gateway, topics, series, tag, first, last, _downtimes(gateway, first, last), absences)
+
+
+def _absence(gateway: Gateway, name: str, last: int) -> list[tuple[int, int]]:
+    """Return the time since the last message of a source that is not connected now.
+
+    A Sparkplug node and an input say themselves when they go offline. A plain MQTT device does not.
+    """
+    everyone = read_overview(gateway)["sources"]
+    senders = (one for one in everyone if any(covers(topic, name) for topic in one["topics"]))
+    source = find_source(everyone, name) or next(senders, None)
+    if source is None or not source["last_seen"] or any(client["connected"] for client in source["clients"]):
+        return []
+    return [] if source["state"] in (SENDING, ONLINE) or source["last_seen"] >= last else [(source["last_seen"], last)]
 
 
 def _downtimes(gateway: Gateway, first: int, last: int) -> list[tuple[int, int]]:

@@ -17,7 +17,7 @@ from gateway.common.settings.groups.uplink import UplinkRow, Uplinks, parsed, wi
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
-from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, limits_retained
 from gateway.common.status.sparkplug import ReplayRow
 from gateway.common.status.uplinks import ListedUplink
 from gateway.common.util.masking import MASK, mask_urls_in
@@ -79,6 +79,8 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     if rules := _decoded(gateway, uplink, new):
         uplink = uplink | {"rules": rules}
         changes = decoding_settings(gateway)
+    if limits_retained(new.preset):
+        uplink = uplink | {"retain": uplink.get("retain", False)}
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
     if not is_open and "queue_qos0" not in uplink:

@@ -1,4 +1,7 @@
-"""Read one tag's period from the history. The results are generators, so a caller that stops also ends the reading."""
+"""Read one tag's period from the history. The results are generators, so a caller that stops also ends the reading.
+
+A value holds until it changes or its source goes offline, so a period begins with the last value before it.
+"""
 
 import difflib
 import json
@@ -10,11 +13,14 @@ from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.net import history_flush
 from gateway.common.status.history import CAUSES
 from gateway.common.util.safe_csv import csv_line, utc_text
+from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.trend.samples import Sample, TagReader, origin_of
 from gateway.manage.trend.thinning import Thinning
+from gateway.values.model import GOOD
 
-LOOK_BACK_MS: Final = (60_000, 3_600_000, 86_400_000)  # for a tag that is sent only when it changes
+LOOK_BACK_MS: Final = 60_000  # at first, for the value with which a period begins
+LOOK_BACK_FACTOR: Final = 16  # for each further attempt
 _WAS_DOWN: Final = "the gateway was not running, so it has only the values that were sent later"
 _MESSAGES_PER_STEP: Final = 2000
 
@@ -30,7 +36,9 @@ class Query:
         since: int,
         until: int,
         downtimes: Sequence[tuple[int, int]],
+        absences: Sequence[tuple[int, int]] = (),
     ) -> None:
+        """``downtimes`` are periods in which the gateway was down, and ``absences`` those in which the source was."""
         limits = gateway.settings.limits()
         self._data_dir = gateway.data_dir
         self._own_times = OwnTimes(limits.source_options, limits.declared)
@@ -41,10 +49,13 @@ class Query:
         self._since = since
         self._until = until
         self._downtimes = downtimes
+        self._absences = absences
         if warning := history_flush.flush(gateway.ask):  # even an old period may have values that have just arrived
             gateway.warn(warning)
 
     def chart_lines(self) -> Iterator[bytes]:
+        # This comes first, so that the reader knows whose tag it is when the node dies in the period.
+        earlier = (yield from self._last_before(_json_line({"percent": 0}))) if self._tag else {}
         reading, thinning = self._reading(self._since, self._until), Thinning(self._since, self._until)
         series = self._series
         for count, stored in enumerate(reading):
@@ -54,19 +65,21 @@ class Query:
                     thinning.add(sample)
             if count % _MESSAGES_PER_STEP == 0:
                 yield _json_line({"percent": reading.percent})
-        last = thinning.last
-        if last is None and self._tag:
-            last = yield from self._last_before(_json_line({"percent": 99}))
+        before = earlier.get(series) if series else _latest(earlier)
+        last = thinning.last or before
         yield _json_line(
             {
                 "since": self._since,
                 "until": self._until,
-                "series": series,
+                "series": series or (before.series if before else ""),
                 "count": thinning.count,
                 "texts": thinning.texts,
                 "unread": self._reader.unread,
                 "last": last and last._asdict(),
                 "points": [(point.time, point.value, point.is_good) for point in thinning.points()],
+                "before": self._held_point(before),
+                "holds_until": min(self._until, utc_ms()),
+                "offline": [period for period in self._absences if period[1] > self._since],
                 "holes": self._holes(reading),
                 "tags": sorted(self._reader.seen),
             }
@@ -81,7 +94,7 @@ class Query:
                     has_samples = True
                     yield self._row(sample)
         if not has_samples:
-            last = yield from self._last_before(b"")
+            last = _latest((yield from self._last_before(b"")))
             yield _note(None, self._why_none()) if last is None else self._row(last, "the last value before the period")
         if self._reader.unread:
             yield _note(None, f"{self._reader.unread} messages could not be read")
@@ -95,20 +108,32 @@ class Query:
     def _is_wanted(self, topic: str) -> bool:
         return (not self._series or origin_of(topic).concerns(self._series)) and self._topics(topic)
 
-    def _last_before(self, progress_line: bytes) -> Generator[bytes, None, Sample | None]:
-        last: Sample | None = None
+    def _last_before(self, progress_line: bytes) -> Generator[bytes, None, dict[str, Sample]]:
+        """Return the last sample before the period, by series. The search widens until it has the whole history."""
+        last: dict[str, Sample] = {}
         unread_in_period = self._reader.unread
-        for reach_ms in LOOK_BACK_MS:
-            for count, stored in enumerate(self._reading(max(self._since - reach_ms, 0), self._since)):
+        first, reach_ms = self._since, LOOK_BACK_MS
+        while first and not last:
+            first, reach_ms = max(self._since - reach_ms, 0), reach_ms * LOOK_BACK_FACTOR
+            for count, stored in enumerate(self._reading(first, self._since)):
                 for sample in self._reader.samples_in(stored):
-                    if sample.time < self._since and (last is None or sample.time >= last.time):
-                        last = sample
+                    is_wanted = sample.time < self._since and self._series in ("", sample.series)
+                    if is_wanted and sample.time >= last.get(sample.series, sample).time:
+                        last[sample.series] = sample
                 if count % _MESSAGES_PER_STEP == 0:
                     yield progress_line
-            if last is not None:
-                break
         self._reader.unread = unread_in_period
         return last
+
+    def _held_point(self, before: Sample | None) -> tuple[int, float | None, bool] | None:
+        """Return the point with which the line begins, if a value from before the period still holds."""
+        if before is None or isinstance(before.value, str):
+            return None
+        if before.value is None:
+            return self._since, None, False
+        if any(before.time <= first <= self._since < end for first, end in self._absences):
+            return None
+        return self._since, float(before.value), before.quality == GOOD
 
     def _holes(self, reading: Reading) -> list[tuple[int, int, str]]:
         holes = [(hole.first, hole.last, CAUSES.get(hole.cause, hole.cause)) for hole in reading.missing()]
@@ -124,6 +149,10 @@ class Query:
         if not names:
             return "the history has no values of this source in the period"
         return f"no values of this tag; the source has {', '.join(names)}"
+
+
+def _latest(by_series: dict[str, Sample]) -> Sample | None:
+    return max(by_series.values(), key=lambda sample: sample.time, default=None)
 
 
 def _note(time: int | None, text: str) -> bytes:

@@ -71,7 +71,7 @@ async def _loses(job: Job) -> Content:
     await _user(job)
     notes = [Note(f"{job.name} can then no longer log in.")]
     if any(row["name"] == job.name for row in await job.run(collectors.list_)):
-        instead = link("Remove the collector instead", "/collectors/remove", name=job.name)
+        instead = link("Remove the destination instead", "/collectors/remove", name=job.name)
         notes.append(Note("This is a collector's account. Nothing is queued for it afterwards.", True, instead))
     return await removal.asked(job, *notes)
 

@@ -125,7 +125,7 @@ async def _declared(job: Job) -> Content:
 
 ADD: Final = Form(
     path="/collectors/add",
-    title="Add a collector",
+    title="Add a program",
     lead="A historian or agent that connects to the gateway. Its messages are queued while it is offline.",
     back="/destinations",
     operation=collectors.add,
@@ -146,21 +146,21 @@ ADD: Final = Form(
     ),
     arguments=_new,
     preview=_preview,
-    button="Add the collector",
-    done="Collector {name} is added.",
+    button="Add the program",
+    done="Destination {name} is added.",
     result=_added,
 )
 REMOVE: Final = Form(
     path="/collectors/remove",
-    title="Remove the collector {name}?",
+    title="Remove the destination {name}?",
     back="/destinations",
     operation=collectors.remove,
     load=_loses,
     fields=(removal.END,),
     arguments=removal.arguments,
     destroys=True,
-    button="Remove the collector",
-    done="Collector {name} is removed.",
+    button="Remove the destination",
+    done="Destination {name} is removed.",
     result=removal.finished,
 )
 COLLECTORS: Final = dataclasses.replace(
@@ -170,7 +170,7 @@ FORMS: Final = (
     ADD,
     Form(
         path="/collectors/edit",
-        title="Change the collector {name}",
+        title="Change the destination {name}",
         lead="Its queue and its password stay.",
         back="/destinations",
         operation=collectors.set_,
@@ -180,12 +180,12 @@ FORMS: Final = (
         arguments=_changes,
         preview=_preview,
         button="Save the changes",
-        done="Collector {name} is changed.",
+        done="Destination {name} is changed.",
         result=_changed,
     ),
     Form(
         path="/collectors/show",
-        title="Settings of the collector {name}",
+        title="Settings for {name}",
         back="/destinations",
         operation=collectors.show,
         load=_settings,

@@ -27,7 +27,7 @@ async def _queues(job: Job) -> list[Values]:
 def _actions(id: str, subject: str, **position: int) -> tuple[Link, ...]:
     every = "" if position else " all"
     delete = link(f"Delete{every}", f"{PATH}/delete" if position else f"{PATH}/delete-all", subject, id=id, **position)
-    return link(f"Requeue{every}", f"{PATH}/requeue", subject, id=id, **position), delete
+    return link(f"Resend{every}", f"{PATH}/requeue", subject, id=id, **position), delete
 
 
 def _row(id: str, message: QueuedRow) -> list[Cell]:
@@ -87,31 +87,31 @@ async def _concerned(job: Job, fate: str, bad: bool = False, can_choose: bool = 
 
 
 async def _done(verb: str, messages: int) -> Content:
-    return Content([Note(f"Messages {verb}: {count(messages)}.")], links=[link("Dead letters", PATH)])
+    return Content([Note(f"Messages {verb}: {count(messages)}.")], links=[link("Refused messages", PATH)])
 
 
 FORMS: Final = (
     Form(
         path=PATH,
-        title="Dead letters",
-        lead="Messages that a destination has rejected. Repair the cause, then requeue them.",
+        title="Refused messages",
+        lead="The gateway keeps what a destination has refused. Correct the cause, then resend them.",
         back="/destinations",
         operation=sessions.list_,
         load=_overview,
     ),
     Form(
         path=f"{PATH}/requeue",
-        title="Requeue dead letters",
+        title="Resend refused messages",
         back="/destinations",
         operation=queues.requeue,
         load=lambda job: _concerned(job, "moved to the end of the destination's queue"),
         arguments=_chosen,
-        button="Requeue",
-        result=lambda _, messages: _done("requeued", messages),
+        button="Resend",
+        result=lambda _, messages: _done("queued again", messages),
     ),
     Form(
         path=f"{PATH}/delete",
-        title="Delete a dead letter?",
+        title="Delete a refused message?",
         back="/destinations",
         operation=queues.drop_messages,
         load=lambda job: _concerned(job, "lost for good", bad=True),
@@ -122,7 +122,7 @@ FORMS: Final = (
     ),
     Form(
         path=f"{PATH}/delete-all",
-        title="Delete all dead letters?",
+        title="Delete all refused messages?",
         back="/destinations",
         operation=queues.drop,
         load=lambda job: _concerned(job, "lost for good", bad=True, can_choose=False),

@@ -141,6 +141,7 @@ class Form:
     check: Callable[[Job], Awaitable[object]] = _nothing  # before the operation
     arguments: Callable[[Job], Values] = named
     result: Callable[[Job, Any], Awaitable[Content]] = _nothing
+    ends_on: Callable[[Job], str] | None = None  # the page that replaces the result, unless there are warnings
     preview: Callable[[Job], Awaitable[Content]] | None = None
     steps: tuple[Link, ...] = ()  # the buttons of a preview that runs only on request
     edits: bool = False  # it passes on only what was changed

@@ -165,7 +165,7 @@ async def _resent(job: Job, found: Resend) -> Content:
     notes += [Note(f"Left out: {count(number)} that {why}.", bad) for number, why, bad in left_out if number]
     notes += await _not_stored(job, found)
     if kept_since := found.get("kept_since"):
-        notes.append(Note(f"The history takes all topics of this destination only since {clock_of(kept_since)}."))
+        notes.append(Note(f"Values from before {clock_of(kept_since)} may be missing: Forebay did not keep them all."))
     if found.get("omits_late"):
         notes.append(Note(f"{OMITS_LATE.capitalize()}.", True))
     if found["fills"]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, final
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, PlainTextResponse, Response
+from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.common.util.times import utc_ms
 from gateway.web.access import Visitor
@@ -56,6 +56,8 @@ class FormPages:
             job = Job(self._state.runner, caller, subject | dict(request.query_params))
             view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
             warnings = [Note(wording.shown(line, form.fields)) for line in dict.fromkeys(job.remarks + job.warnings)]
+            if view.changed and form.ends_on is not None and not warnings:
+                return RedirectResponse(form.ends_on(job), 303)
             paging = Paging(form.path, job.query, posted.get(ROWS, job.query.get(ROWS, "")), job.step)
             here = form.path if form.path in dict(tab_of(form.path).within) else form.back
             frame = self._pages.frame(

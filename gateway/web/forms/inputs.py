@@ -1,4 +1,4 @@
-"""The forms for PLC inputs, with the test of a connection and the browser of tags."""
+"""The forms for PLCs, with the test of a connection and the browser of tags."""
 
 import dataclasses
 import json

@@ -77,7 +77,7 @@ async def _preview(job: Job) -> Content:
 
 
 async def _added(job: Job, _: object) -> Content:
-    collect = link("Add a collector", "/collectors/add", topics="spBv1.0/#")
+    collect = link("Add a program", "/collectors/add", topics="spBv1.0/#")
     note = Note("A destination gets these nodes if it takes Sparkplug topics.", link=collect)
     return Content([*await coverage.unmatched(job, "topic"), note])
 

@@ -3,14 +3,17 @@
 import dataclasses
 from typing import Final
 
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, SECRETS, TYPES
 from gateway.common.util.units import count
+from gateway.manage.destination_states import OUTPUT
 from gateway.manage.operations import outputs
-from gateway.manage.operations.outputs import ChangedOutput
+from gateway.manage.operations.outputs import ChangedOutput, OutputTest
 from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError
-from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, link, uploads
+from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, uploads
 from gateway.web.forms.key_fields import file_keys, key_fields, stored_secrets
 from gateway.web.render import Values
+from gateway.web.views.destinations import path_of
 
 _TYPE: Final = Field(
     "type",
@@ -76,16 +79,35 @@ async def _test(job: Job) -> Content:
         found = await job.run(outputs.try_, output=_table(job))
     else:
         found = await job.run(outputs.try_, name=job.name, output=_changes(job))
-    return Content([Note(found["error"], bad=True) if found["error"] else Note("The database accepts writes.")])
+    return Content(_result_of(found))
 
 
-async def _added(job: Job, added: ChangedOutput) -> Content:
-    notes = [Note("Its messages are queued until the database has stored their values.")]
-    shown = await job.run(outputs.show, name=added["name"])
-    notes.append(Note(f"Plan its disk: {shown['growth']}."))
-    sql = shown["sql"]
-    printed = Printed("If its user may not create tables, run this as an administrator", "forebay.sql", sql or "")
-    return Content(notes, printed=printed if sql else None, links=[link("See its state", "/destinations")])
+def _result_of(test: OutputTest) -> list[Note]:
+    if error := test["error"]:
+        return [Note(error, bad=True), Note(f"Next: {remedy_for(error)}.")]
+    notes = [Note("The database accepts writes.")]
+    if warning := test.get("warning"):
+        notes.append(Note(warning[:1].upper() + warning[1:], bad=True))
+    return notes
+
+
+def _page_of(job: Job) -> str:
+    return path_of(OUTPUT, job.name)
+
+
+async def _added(job: Job, _: ChangedOutput) -> Content:
+    return Content(links=[Link("See its state", _page_of(job))])
+
+
+async def _tested(job: Job) -> Content:
+    return Content(_result_of(await job.run(outputs.try_, name=job.name)), links=[Link("See its state", _page_of(job))])
+
+
+async def _sql(job: Job) -> Content:
+    sql = (await job.run(outputs.show, name=job.name))["sql"]
+    if sql is None:
+        return Content([Note(f"{job.name} is no PostgreSQL database.", bad=True)])
+    return Content(printed=Printed("Run this as the database's administrator", "forebay.sql", sql))
 
 
 async def _loses(job: Job) -> Content:
@@ -99,7 +121,7 @@ async def _loses(job: Job) -> Content:
 FORMS: Final = (
     Form(
         path="/outputs/add",
-        title="Add a database output",
+        title="Add a database",
         lead="The gateway writes the values of these topics to InfluxDB or PostgreSQL.",
         back="/destinations",
         operation=outputs.add,
@@ -108,13 +130,23 @@ FORMS: Final = (
         arguments=lambda job: {"output": _table(job)},
         preview=_test,
         steps=_TEST,
-        button="Add the output",
-        done="Output {name} is added.",
+        button="Add the database",
+        done="Destination {name} is added.",
         result=_added,
+        ends_on=lambda job: _page_of(job) + "&added",
+    ),
+    Form(path="/outputs/test", title="Test of {name}", back="/destinations", operation=outputs.try_, load=_tested),
+    Form(
+        path="/outputs/sql",
+        title="SQL for {name}",
+        lead="It creates the tables, and gives Forebay's login the rights that it needs.",
+        back="/destinations",
+        operation=outputs.show,
+        load=_sql,
     ),
     Form(
         path="/outputs/edit",
-        title="Change the output {name}",
+        title="Change the database {name}",
         back="/destinations",
         operation=outputs.set_,
         edits=True,
@@ -124,35 +156,35 @@ FORMS: Final = (
         preview=_test,
         steps=_TEST,
         button="Save the changes",
-        done="Output {name} is changed.",
+        done="Destination {name} is changed.",
     ),
     Form(
         path="/outputs/pause",
-        title="Pause the output {name}?",
+        title="Pause writing to {name}?",
         lead="It disconnects, as a restore of the database needs, and its messages are queued.",
         back="/destinations",
         operation=outputs.pause,
-        button="Pause the output",
-        done="Output {name} is paused.",
+        button="Pause",
+        done="Destination {name} is paused.",
     ),
     Form(
         path="/outputs/resume",
-        title="Resume the output {name}?",
+        title="Resume writing to {name}?",
         lead="It stores its queue, and writes again what the database has lost.",
         back="/destinations",
         operation=outputs.resume,
-        button="Resume the output",
-        done="Output {name} is resumed.",
+        button="Resume",
+        done="Destination {name} is resumed.",
     ),
     Form(
         path="/outputs/remove",
-        title="Remove the output {name}?",
+        title="Remove the destination {name}?",
         back="/destinations",
         operation=outputs.remove,
         load=_loses,
-        fields=(Field("discard", "Delete its queued messages and dead letters", SWITCH),),
+        fields=(Field("discard", "Delete its queued and refused messages", SWITCH),),
         destroys=True,
-        button="Remove the output",
-        done="Output {name} is removed.",
+        button="Remove the destination",
+        done="Destination {name} is removed.",
     ),
 )

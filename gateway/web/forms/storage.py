@@ -83,7 +83,7 @@ FORMS: Final = (
     Form(
         path=PATH,
         title="Storage",
-        lead="How much the gateway buffers in an outage, and what it keeps for a resend.",
+        lead="How much the gateway can queue in an outage, and what it keeps for a resend.",
         back="/settings",
         operation=config.change,
         edits=True,

@@ -180,7 +180,7 @@ async def _tested(job: Job, trials: list[AddressTest]) -> Content:
         for trial in trials
         if trial["steps"]
     ]
-    return Content(notes, tables, links=[link("Change the uplink", "/uplinks/edit", name=job.name)])
+    return Content(notes, tables, links=[link("Change the destination", "/uplinks/edit", name=job.name)])
 
 
 async def _loses(job: Job) -> Content:
@@ -203,7 +203,7 @@ async def _removed(_: Job, removed: RemovedUplink) -> Content:
 def _action(action: str, title: str, lead: str, done: str) -> Form:
     return Form(
         path=f"/uplinks/{action}",
-        title=f"{title} the uplink {{name}}",
+        title=f"{title} the destination {{name}}",
         lead=lead,
         back="/destinations",
         operation=getattr(uplinks, action),
@@ -215,7 +215,7 @@ def _action(action: str, title: str, lead: str, done: str) -> Form:
 ACTIONS: Final = {
     "add": Form(
         path="/uplinks/add",
-        title="Add an uplink",
+        title="Add a broker",
         lead="The gateway connects to another broker and forwards to it. Messages are queued while the link is down.",
         back="/destinations",
         operation=uplinks.add,
@@ -223,13 +223,13 @@ ACTIONS: Final = {
         fields=(Field("name", "Name", hint="Such as central.", required=True), *_FIELDS),
         arguments=_new,
         preview=lambda job: payloads.preview(job, OUT),
-        button="Add the uplink",
-        done="Uplink {name} is added.",
+        button="Add the broker",
+        done="Destination {name} is added.",
         result=_added,
     ),
     "edit": Form(
         path="/uplinks/edit",
-        title="Change the uplink {name}",
+        title="Change the destination {name}",
         lead="Its queue stays.",
         back="/destinations",
         operation=uplinks.set_,
@@ -239,12 +239,12 @@ ACTIONS: Final = {
         arguments=_changes,
         preview=lambda job: payloads.preview(job, OUT),
         button="Save the changes",
-        done="Uplink {name} is changed.",
+        done="Destination {name} is changed.",
         result=_changed,
     ),
     "remove": Form(
         path="/uplinks/remove",
-        title="Remove the uplink {name}?",
+        title="Remove the destination {name}?",
         back="/destinations",
         operation=uplinks.remove,
         load=_loses,
@@ -252,14 +252,14 @@ ACTIONS: Final = {
             Field("discard", "Delete its queued messages", SWITCH, "Without this, it is only removed if it has none."),
         ),
         destroys=True,
-        button="Remove the uplink",
-        done="Uplink {name} is removed.",
+        button="Remove the destination",
+        done="Destination {name} is removed.",
         result=_removed,
     ),
     "test": dataclasses.replace(
         _action("test", "Test", "The gateway connects to each address, and reports every step.", ""), result=_tested
     ),
-    "pause": _action("pause", "Pause", "It disconnects, and its messages are queued.", "Uplink {name} is paused."),
-    "resume": _action("resume", "Resume", "It connects again, and sends its queue.", "Uplink {name} is resumed."),
+    "pause": _action("pause", "Pause", "It disconnects, and its messages are queued.", "Destination {name} is paused."),
+    "resume": _action("resume", "Resume", "It connects again, and sends its queue.", "Destination {name} is resumed."),
 }
 FORMS: Final = tuple(ACTIONS.values())

@@ -50,8 +50,9 @@
     if (line.source) read(line, reading.signal, () => {}).then(offerTags, () => {});
   };
 
-  const summary = ({ count, texts, unread, last }) => {
+  const summary = ({ count, texts, unread, last, before }) => {
     const parts = [`${count.toLocaleString()} ${count === 1 ? "value" : "values"} in this period`];
+    if (!count && before?.[2]) parts[0] = "unchanged in this period";
     if (last) parts.push(`last: ${last.value ?? "none"} ${last.unit} at ${new Date(last.time).toLocaleString()}`);
     if (last && last.quality !== GOOD) parts.push("its quality is not good");
     if (texts) parts.push(`${texts} are texts, which only the download has`);

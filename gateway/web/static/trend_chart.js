@@ -8,13 +8,25 @@ window.trendChart = (() => {
   const LEFT = 3;
   // uPlot needs different times.
   const TIE_MS = 0.001;
+  const END = Symbol("end");
   const style = (name) => getComputedStyle(document.documentElement).getPropertyValue(name);
 
-  // A line ends at a bad value and at a hole.
+  const pointsOf = ({ before, points }) => (before ? [before, ...points] : points);
+
+  // A value holds until the next one. A line ends at a bad value, at a hole, and when its source goes offline.
   const columns = (result) => {
-    const points = result.points.map(([time, value, isGood]) => [time, isGood ? value : null]);
-    for (const [from] of result.holes) points.push([from, null]);
+    const points = pointsOf(result).map(([time, value, isGood]) => [time, isGood ? value : null]);
+    const ends = [...result.holes, ...result.offline].map(([from]) => from);
+    for (const time of [...ends, result.holds_until]) points.push([Math.max(time, result.since), END]);
     points.sort((a, b) => a[0] - b[0]);
+    return columnsOf(points.flatMap(([time, value], index) => {
+      if (value !== null && value !== END) return [[time, value]];
+      const held = points[index - 1]?.[1] ?? null;
+      return [[time, held === END ? null : held], [time, null]];
+    }));
+  };
+
+  const columnsOf = (points) => {
     const times = [];
     for (const [time] of points) times.push(Math.max(time, (times.at(-1) ?? 0) + TIE_MS));
     return [times, points.map(([, value]) => value)];
@@ -30,9 +42,10 @@ window.trendChart = (() => {
       for (const [from, to] of result.holes) ctx.fillRect(x(from), bbox.top, Math.max(x(to) - x(from), mark), bbox.height);
     }
     ctx.fillStyle = style("--bad");
-    for (const { points } of results) {
+    for (const result of results) {
+      const points = pointsOf(result);
       points.forEach(([time, , isGood], index) => {
-        const end = points[index + 1]?.[0] ?? time;
+        const end = points[index + 1]?.[0] ?? result.holds_until;
         if (!isGood) ctx.fillRect(x(time), bbox.top + bbox.height - 2 * mark, Math.max(x(end) - x(time), mark), 2 * mark);
       });
     }
@@ -84,13 +97,20 @@ window.trendChart = (() => {
     };
   };
 
+  // Only real readings get a dot, and not the ends of a held value.
+  const indexesOf = (points, times) => {
+    if (points.length >= 100) return null;
+    const own = new Set(points.map(([time]) => time));
+    return [...times.keys()].filter((index) => own.has(times[index]));
+  };
+
   const seriesOf = (line, index) => ({
     label: line.tag,
     scale: scaleOf(unitOf(line)),
     stroke: COLOURS[index],
     width: 1.5,
     paths: uPlot.paths.stepped({ align: 1 }),
-    points: { show: line.result.points.length < 100 },
+    points: { show: line.result.points.length < 100, filter: (plot) => indexesOf(line.result.points, plot.data[0]) },
     value: valueAt,
   });
 

@@ -1,10 +1,11 @@
 """The health verdict as the web UI gives it: each next step in terms of its pages, with a link to its form."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
-from gateway.common.problems.catalogue import PROBLEMS, UPLINK_OFFLINE
+from gateway.common.problems.catalogue import PROBLEMS
+from gateway.common.problems.problem import Link
 from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason
 from gateway.manage import headline
 from gateway.manage.first_steps import lacks_destination
@@ -46,31 +47,46 @@ def header(health: Health | None, error: str, is_being_set_up: bool = False) -> 
     return {"level": LEVELS[verdict], "text": f"{verdict}: {why}"}
 
 
-def verdict(
-    health: Health | None, is_admin: bool, is_being_set_up: bool = False, uplink_errors: Mapping[str, str] | None = None
-) -> Values:
+def verdict(health: Health | None, is_admin: bool, is_being_set_up: bool = False) -> Values:
     if health is None:
         return {"level": "", "headline": CHECKING, "reasons": []}
     if is_being_set_up:
         health = _without_first_steps(health)
-    reasons = [_reason(reason, is_admin, uplink_errors or {}) for reason in health["reasons"]]
+    reasons = [reason_of(reason, is_admin) for reason in health["reasons"]]
     return {"level": LEVELS[health["verdict"]], "headline": HEADLINES[health["verdict"]], "reasons": reasons}
 
 
-def _reason(reason: Reason, is_admin: bool, uplink_errors: Mapping[str, str]) -> Values:
-    problem = PROBLEMS[reason["problem"]]
-    text, cause = map(localized, headline.split(reason["text"], reason["fields"]))
-    link = problem.link
-    if not problem.message.startswith(("{subject}", "{name")):  # a name keeps its case
-        text = text[:1].upper() + text[1:]
+def reason_of(reason: Reason, is_admin: bool) -> Values:
+    link = PROBLEMS[reason["problem"]].link
+    text, cause = headline.split(reason["text"], reason["fields"])
     return {
         "level": LEVELS[reason["level"]],
-        "text": text,
-        "cause": uplink_errors.get(reason["subject"], "") if problem is UPLINK_OFFLINE else cause,
-        "step": link.text or reason["next_step"],
+        "text": sentence(text, reason["problem"]),
+        "cause": localized(cause),
+        "step": step_of(link, reason["fields"]) or reason["next_step"],
         "label": link.label,
         "href": href_of(link.href, reason["subject"], reason["fields"]) if is_admin or not link.needs_admin else "",
     }
+
+
+def sentence(text: str, problem: str) -> str:
+    """Return a problem's text for a page. A name at its start keeps its case."""
+    if not PROBLEMS[problem].message.startswith(("{subject}", "{name")):
+        text = text[:1].upper() + text[1:]
+    return localized(text)
+
+
+def first_sentence(reasons: Sequence[Reason]) -> str:
+    return sentence(reasons[0]["text"], reasons[0]["problem"]) if reasons else ""
+
+
+def step_of(link: Link, fields: Mapping[str, object]) -> str:
+    """Return the next step in the terms of the web UI, or "" if the problem has no such text."""
+    try:
+        step = link.text.format_map(fields)
+    except KeyError:  # an alarm that an earlier release has stored has no fields
+        return ""
+    return step[:1].upper() + step[1:]
 
 
 def href_of(template: str, subject: str, fields: Mapping[str, object]) -> str:

@@ -10,7 +10,7 @@ from gateway.common.problems.problem import EXPLAIN, Link
 from gateway.common.util.units import span
 from gateway.manage.doctor.finding import NO, ONLY_WHILE, YES, Finding, Flow, Report
 from gateway.web.render import Values
-from gateway.web.views.advice import href_of
+from gateway.web.views.advice import href_of, step_of
 from gateway.web.views.names import named
 from gateway.web.views.rows import BAD, GOOD, WARN
 
@@ -32,7 +32,7 @@ SEVERITIES: Final = {
 }
 OUTCOMES: Final = {  # worst first
     NO: Tag("loses data", BAD),
-    ONLY_WHILE: Tag("safe with a limit", WARN),
+    ONLY_WHILE: Tag("has a risk", WARN),
     YES: Tag("safe", GOOD),
 }
 LOSSES: Final = {
@@ -106,7 +106,7 @@ def _destination(own: list[Flow]) -> Values:
         "outcome": outcome,
         "level": level,
         "at_risk": len(at_risk),
-        "because": own[0].because if at_risk else "",
+        "because": _because(own[0]) if at_risk else "",
         "sources": [_source(flow) for flow in own[:ALIKE_MAX]],
         "more": max(0, len(own) - ALIKE_MAX),
     }
@@ -120,8 +120,18 @@ def _source(flow: Flow) -> Values:
         "topics": flow.topics[0] + (f" and {more} more" if more else ""),
         "outcome": outcome,
         "level": level,
-        "because": "" if flow.buffered == YES else flow.because,
+        "because": "" if flow.buffered == YES else _because(flow),
     }
+
+
+def _because(flow: Flow) -> str:
+    """Say when values can be lost."""
+    if flow.buffered != ONLY_WHILE:
+        return flow.because
+    when = _either(LOSSES[loss] for loss in flow.loses if loss in LOSSES)
+    return f"values can be lost {when}" + (
+        f"; they are safe {flow.because}" if words.AWAY_TOO_LONG in flow.loses else ""
+    )
 
 
 def _kind(alike: list[Finding], is_admin: bool) -> Values:
@@ -151,11 +161,12 @@ def _step(finding: Finding) -> Step:
         return Step(finding.setting, None)
     if found.problem in _UPLINK_LIMITS and (uplink := uplink_name(found.subject)):
         step = f"Raise the {_UPLINK_LIMITS[found.problem]} limit of its queue to {found.fields['wanted']}."
-        return Step(step, Link("Change the uplink", href_of("/uplinks/edit?name={subject}", uplink, {})))
+        return Step(step, Link("Change the destination", href_of("/uplinks/edit?name={subject}", uplink, {})))
     link = found.problem.link
+    step = step_of(link, found.fields) or finding.setting
     if link.href == EXPLAIN.href:  # this page
-        return Step(link.text or finding.setting, None)
-    return Step(link.text or finding.setting, link._replace(href=href_of(link.href, found.subject, found.fields)))
+        return Step(step, None)
+    return Step(step, link._replace(href=href_of(link.href, found.subject, found.fields)))
 
 
 def _either(cases: Iterable[str]) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 from gateway.common.status.broker import Report
-from gateway.common.util.units import span
+from gateway.common.util.units import figure, span
 from gateway.manage import queued
 from gateway.web.views.rates import Rates
 
@@ -111,7 +111,7 @@ class Chart(NamedTuple):
     @property
     def top_label(self) -> str:
         """The value at the top of the vertical axis, which for a flat line at 0 is 1."""
-        return f"{self.top or 1:,.0f}" if self.top >= 10 else f"{self.top or 1:.2g}"
+        return f"{self.top or 1:,.0f}" if self.top >= 10 else figure(self.top or 1, 2)
 
 
 EMPTY: Final = Chart("", "", 0.0, "")

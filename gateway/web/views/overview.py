@@ -8,7 +8,7 @@ from gateway.common.status.broker import Report
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.units import count, rate, size, span
 from gateway.manage import history_text, queued
-from gateway.manage.buffer_text import buffer_lasts
+from gateway.manage.buffer_text import room_for_outage
 from gateway.web.outage_test import Progress
 from gateway.web.render import Values
 from gateway.web.views.history import RecentFigures, chart
@@ -40,7 +40,7 @@ def tank(report: Report, destinations: list[Row], sessions: Sequence[SessionRow]
         "oldest": span(queue["oldest_ms"]) if has_backlog else "",
         "fill": fill,
         "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
-        "lasts": buffer_lasts(status),
+        "lasts": room_for_outage(status),
         "percent": percent(store["used_bytes"], store["max_bytes"]),
         "budget": size(store["max_bytes"]),
         "history": history_text.brief(history) if history else "",

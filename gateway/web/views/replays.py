@@ -18,7 +18,7 @@ def card(row: ReplayRow) -> Values:
     facts = [
         ("primary host", (row["primary_host"] or "none") + (", with a stand-in" if row["stand_in"] else "")),
         ("nodes", f"{count(row['nodes_live'])} live of {count(row['nodes_alive'])} online"),
-        ("backlog", f"about {count(row['backlog'])}" if row["backlog"] else "none"),
+        ("queue", f"about {count(row['backlog'])}" if row["backlog"] else "none"),
     ]
     if row["history_age_s"]:
         facts.append(("replaying", f"data of {span(row['history_age_s'] * 1000)} ago"))
@@ -26,7 +26,7 @@ def card(row: ReplayRow) -> Values:
         facts.append(("time left", span(left_s * 1000)))
     facts += [
         ("sent", f"{count(row['sent_live'])} live, {count(row['sent_history'])} historical"),
-        ("dead letters", count(row["dead_letters"])),
+        ("refused", count(row["dead_letters"])),
         ("dropped", f"{count(row['dropped'])} messages, {count(row['commands_dropped'])} commands"),
     ]
     if row["unrepeated"]:

@@ -3,15 +3,9 @@
 from typing import Final, NamedTuple
 
 from gateway.broker.services.report.sources import node_of, topics_text
+from gateway.common.problems.states import OFFLINE, UNCOLLECTED
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.status.inputs import (
-    CONNECTED,
-    INPUT_DOWN,
-    InputStatus,
-    failed_tags_text,
-    shortfall_of,
-    shortfall_text,
-)
+from gateway.common.status.inputs import CONNECTED, InputStatus
 from gateway.common.status.report import GapRow, describe
 from gateway.common.status.sources import (
     ADDED,
@@ -27,32 +21,16 @@ from gateway.common.status.sources import (
 )
 from gateway.common.util.units import count, span
 from gateway.manage.operations.sources import subject_of
-from gateway.manage.source_directory import (
-    LISTED_MS,
-    OFFLINE,
-    ONLINE,
-    QUIET_MS,
-    REFUSED,
-    SENDING,
-    SILENT,
-    UNCOLLECTED,
-)
+from gateway.manage.source_directory import LISTED_MS, ONLINE, QUIET_MS, SENDING
 from gateway.web.render import Values
+from gateway.web.views import advice
 from gateway.web.views.names import named
-from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
+from gateway.web.views.rows import GOOD, WARN, Row, link, per_second
 from gateway.web.views.times import local, range_of
 
 SHOWN_MAX: Final = 8  # entries of each list on a source's page
 _KINDS: Final = {DEVICE: "device", INPUT: "input", CLIENT: "client"}
-_LEVELS: Final = {
-    REFUSED: BAD,
-    UNCOLLECTED: BAD,
-    SILENT: WARN,
-    OFFLINE: WARN,
-    SENDING: GOOD,
-    ONLINE: GOOD,
-    CONNECTED: GOOD,
-}
+_ACTIVITY_LEVELS: Final = {OFFLINE: WARN, SENDING: GOOD, ONLINE: GOOD, CONNECTED: GOOD}  # without a problem
 
 
 class Entry(NamedTuple):
@@ -74,12 +52,12 @@ def row_of(source: SourceSummary, now: int) -> Row:
         source["name"] or "(no name)",
         _KINDS.get(source["kind"], "Sparkplug node" if is_node else "MQTT"),
         source["state"],
-        _LEVELS.get(source["state"], ""),
+        advice.LEVELS[source["level"]] if source["reasons"] else _ACTIVITY_LEVELS.get(source["state"], ""),
         ", ".join(filter(None, details)),
         per_second(source["rate"]),
         "" if age is None else ago(age),
         link("/source", name=source["name"]),
-        error=refusal_entry(source["refusals"][0], now).text if source["state"] == REFUSED else "",
+        error=advice.first_sentence(source["reasons"]),
         key=_key(source) or "",
         is_sending=source["state"] == UNCOLLECTED and age is not None and age <= QUIET_MS,
     )
@@ -93,7 +71,7 @@ def is_current(source: SourceSummary, now: int) -> bool:
 
 
 def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
-    """Add the state of an input's connection."""
+    """Add the address and the figures of an input."""
     row = row._replace(detail=str(declared.address))
     if status is None:
         return row._replace(state="not running", level=WARN)
@@ -104,19 +82,7 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
     ]
     if status["cover"]:
         facts.append(("the PLC buffers", span(1000 * status["cover"]["seconds"])))
-    if status["state"] != CONNECTED:
-        row = row._replace(state=status["state"], level=WARN if status["state"] in INPUT_DOWN else "")
-    elif row.level in (GOOD, ""):
-        row = row._replace(
-            state="tags failing" if status["failed_tags"] else CONNECTED,
-            level=WARN if status["failed_tags"] else GOOD,
-        )
-    error = status["error"] or (f"Cannot read {failed_tags_text(status)}" if status["failed_tags"] else "")
-    if shortfall := shortfall_of(status):
-        error = error or f"It {shortfall_text(shortfall)}"
-        if row.level == GOOD:
-            row = row._replace(state="values missing", level=WARN)
-    return row._replace(error=error, facts=tuple(fact for fact in facts if fact[1]))
+    return row._replace(facts=tuple(fact for fact in facts if fact[1]))
 
 
 def deadband_text(declared: InputRow) -> str:
@@ -142,7 +108,7 @@ def refusal_entry(refusal: RefusalRow, now: int) -> Entry:
     )
 
 
-def page(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> Values:
+def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_admin: bool = False) -> Values:
     """``details`` may be older than ``source``."""
     facts = [
         ("rate", row.rate),
@@ -154,6 +120,7 @@ def page(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> V
     ]
     if expires := source["certificate_expires"]:
         facts.append(("certificate", f"{'expires' if expires > now else 'expired'} on {local(expires):%Y-%m-%d}"))
+    reasons = [advice.reason_of(reason, is_admin) for reason in source["reasons"]]
     uncollected = set(source["uncollected"])
     topics = sorted(source["topics"], key=lambda topic: topic not in uncollected)[:SHOWN_MAX]
     gaps = [_gap_entry(gap) for gap in reversed(details["gaps"])]
@@ -166,6 +133,7 @@ def page(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> V
     return {
         "source": source,
         "row": row,
+        "reasons": [one | {"href": ""} if one["href"].startswith("/source?") else one for one in reasons],
         "facts": [(label, value) for label, value in facts if value],
         "topics": [
             {"filter": topic, "node": node_of(topic), "is_uncollected": topic in uncollected} for topic in topics

@@ -7,6 +7,7 @@ from gateway.common.status.broker import DelayedStatus, LogLine, Report, Status
 from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.store import WearStatus
+from gateway.common.util import units
 from gateway.common.util.units import count, rate, size, span
 from gateway.manage import pair_text, queued
 from gateway.web.render import Values
@@ -185,7 +186,7 @@ def _wear(wear: WearStatus | None) -> str:
     """Describe the remaining life of the storage, if it is known."""
     if not wear or wear["life_left"] is None:
         return ""
-    years = "" if wear["years_left"] is None else f", {wear['years_left']:.3g} years at this rate"
+    years = "" if wear["years_left"] is None else f", {units.years(wear['years_left'])} at this rate"
     return f"{percent(wear['life_left'], 1)}{years}"
 
 

@@ -43,7 +43,7 @@ def test_an_outage_is_mailed_once_although_the_server_is_down_and_the_gateway_re
         with VirtualGateway(gateway_folder, stopped_at + 10_000) as gateway:
             wait(gateway, 3)
     text = "".join(message.get_content() for message in server.received)
-    assert text.count(f"alarm: the collector {life.ARCHIVE} has been offline") == 1
+    assert text.count(f"alarm: {life.ARCHIVE} has been offline") == 1
     assert "Next step: start the collector" in text
 
 
@@ -62,7 +62,7 @@ def test_a_greylisted_recipient_gets_the_alarm_after_a_restart_and_delays_nobody
         with VirtualGateway(gateway_folder, stopped_at + 10_000) as gateway:
             wait(gateway, 2)
             assert gateway.ask("alarms")["channels"]["email"]["error"] is None
-    alarm = f"alarm: the collector {life.ARCHIVE} has been offline"
+    alarm = f"alarm: {life.ARCHIVE} has been offline"
     told = [
         to for to, message in zip(server.recipients, server.received, strict=True) if alarm in message.get_content()
     ]
@@ -87,7 +87,7 @@ def test_a_storm_beyond_the_limit_is_one_message(gateway_folder, calls):
 def test_a_new_channel_learns_of_an_earlier_alarm(virtual_gateway, calls):
     wait(virtual_gateway, 16)
     virtual_gateway.run("notify slack http://127.0.0.1/hook")
-    assert f"Still active: the collector {life.ARCHIVE} has been offline" in calls[0].args[2].decode()
+    assert f"Still active: {life.ARCHIVE} has been offline" in calls[0].args[2].decode()
 
 
 @only_new

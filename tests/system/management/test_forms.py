@@ -210,12 +210,14 @@ def test_an_admin_tests_adds_and_removes_an_output(site):
     typed |= {"topics": "rows/#", "user": "plc", "password": "database secret"}
     assert site.operator.get("/outputs/add").status == 403
     assert "Connection refused" in site.admin.submit("/outputs/add", typed | {"preview": "test="}).text
-    assert "CREATE TABLE" in done(site.admin.submit("/outputs/add", typed)).printed
+    assert site.admin.submit("/outputs/add", typed).status == 303
+    assert site.admin.get("/destination?name=rows").printed.startswith("SELECT")
+    assert "CREATE TABLE" in site.admin.get("/outputs/sql?name=rows").printed
     assert site.row("output", "rows") == typed | {"topics": ["rows/#"]} | new_defaults("postgresql")
     done(site.admin.submit("/outputs/pause?name=rows"))
     assert site.row("output", "rows")["paused"]
     done(site.admin.submit("/outputs/resume?name=rows"))
-    wait_for(lambda: "PostgreSQL output" in site.admin.get("/destinations").text, "it is listed")
+    wait_for(lambda: "PostgreSQL: rows/#" in site.admin.get("/destinations").text, "it is listed")
     done(site.admin.submit("/outputs/remove?name=rows"))
     assert [row["name"] for row in site.state()["output"]] == ["rich"]
 
@@ -529,7 +531,7 @@ def test_dead_letters_are_inspected_requeued_and_deleted(site):
     assert "<u>one" not in site.admin.get(path).text
     done(site.admin.submit("/mappings/edit?name=typed", {"types": "v = String"}))
     with host:
-        assert "requeued: 2" in done(site.operator.submit(path.replace("?", "/requeue?"))).text
+        assert "queued again: 2" in done(site.operator.submit(path.replace("?", "/requeue?"))).text
         got = b""
         while b"two" not in got or b"three" not in got:
             got += host.take(1)[0]["payload"]

@@ -279,7 +279,7 @@ def test_a_stand_in_for_timescaledb_is_asked_for_the_hypertable_and_the_retentio
     client.write([point()])
     assert (client.maintain(), count(postgresql), count(postgresql, "pg_inherits")) == ("", 1, 0)
     assert postgresql.query("TABLE calls") == [
-        ("forebay_values_data", "30 days"),
+        ("forebay_values_data", "7 days"),
         ("public.forebay_values_data", "90 days"),
     ]
 

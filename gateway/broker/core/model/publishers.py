@@ -3,6 +3,7 @@
 from typing import Final, NamedTuple, final
 
 NO_LOGIN: Final = ""  # stands for the other clients that publish on the topics of a declared source
+NOT_ADDED: Final = "$not added"  # and this for all other clients, while they publish what nobody subscribes to
 TOPICS_MAX: Final = 2000  # of one login, between two looks; further ones are not counted
 CERTIFICATES_MAX: Final = 10_000
 

@@ -108,7 +108,7 @@ class Remote:
             return known
         text = topic.decode()
         rule = rule_for(self.rules, text, outwards=True)
-        remote_topic = b"" if rule is None else renamed(text, rule.local, rule.remote).encode()
+        remote_topic = b"" if rule is None else rule.remote_name(text).encode()
         limits = self.topic_limits
         if len(remote_topic) > 65_535 or (limits is not None and limits.violation(remote_topic.decode())):
             remote_topic = b""
@@ -123,7 +123,7 @@ class Remote:
         text = topic.decode()
         rule = rule_for(self.rules, text, outwards=True)
         limits = self.topic_limits
-        return "" if rule is None or limits is None else limits.violation(renamed(text, rule.local, rule.remote))
+        return "" if rule is None or limits is None else limits.violation(rule.remote_name(text))
 
     def local_topic(self, topic: str) -> str:
         """Map a remote topic to the local one; "" if no rule covers it or the result is too long."""

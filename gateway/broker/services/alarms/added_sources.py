@@ -1,7 +1,9 @@
-"""Learn the topics of the added sources, and notice when no destination takes their data.
+"""Learn the topics of the sources, and notice when no destination takes their data.
 
 The history keeps such messages. While they arrive, the source has a problem. When that ends, they become a gap of the
 destinations that now take the source, which a resend fills. Times are UTC ms.
+
+An added source is known by its login. Any other machine is known by its topics, once it sends what nobody reads.
 """
 
 import contextlib
@@ -9,7 +11,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
-from gateway.broker.core.model.publishers import NO_LOGIN, Presented
+from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED, Presented
 from gateway.broker.core.model.traffic import NAME_CHARS_MAX, source_name, wider
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.source_port import SourcePort
@@ -17,15 +19,18 @@ from gateway.broker.services.alarms import lost_topics, moves
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.base import Context
 from gateway.broker.services.report.known_sources import (
+    MACHINE_PREFIX,
     RETIRED_PREFIX,
     SOURCE_PREFIX,
     KnownSource,
     KnownTopic,
     Move,
+    machine_in,
     stored_sources,
 )
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.sources import node_of, topics_text
+from gateway.broker.services.report.traffic_summary import machine_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.input import USER_PREFIX
@@ -35,6 +40,8 @@ CERTIFICATES_KEY: Final = "client certificates"
 TOPICS_MAX: Final = 500  # of a source; a few more stand for their parent topics
 ALL_TOPICS_MAX: Final = 10_000
 WIDER_MAX: Final = 20
+MACHINES_MAX: Final = 200  # that were not added; further ones count as one, under the filter "#"
+MACHINE_FORGET_MS: Final = 86_400_000  # after its last message, unless its data is lost or ignored
 RETIRED_MAX: Final = 1000  # the oldest are forgotten
 FORGET_MS: Final = 400 * 86_400_000  # a topic that was silent for so long
 SAVE_MS: Final = 600_000  # between two writes of new topics or of missed messages
@@ -53,10 +60,11 @@ class AddedSources:
         self.known = stored_sources(rows.items())
         self.lost_since: dict[str, int] = {}  # by topic, as of the last check
         self._lost: dict[str, dict[str, KnownTopic]] = {}  # by the source's name, for devices only
+        self.losing: list[str] = []  # the logins of those
         self._of_moves: list[Found] = []
         self._topic_count = 0
         self._looked_at = self._started = context.turn.now()  # monotonic, like the next two
-        self._saved_at: dict[str, int] = {}
+        self._saved_at = {login: self._started for login in self.known if machine_in(login)}
         self._save_at: dict[str, int] = {}
         self._offset_ms = recorder.offset_ms()
         with contextlib.suppress(KeyError, ValueError, TypeError, AttributeError):
@@ -86,6 +94,9 @@ class AddedSources:
             if not counts.by_topic:
                 continue
             by_topic, counts.by_topic = counts.by_topic, {}
+            if login == NOT_ADDED:
+                yield from self._listen_to_others(by_topic, since)
+                continue
             source = self.known.get(login)
             if source is None or source.retired:
                 source = self.known[login] = KnownSource()
@@ -100,6 +111,21 @@ class AddedSources:
                 if work % STEP == 0:
                     yield
             self._save_within(login, REFRESH_MS)
+
+    def _listen_to_others(self, by_topic: dict[str, int], since: int) -> Iterator[None]:
+        now, machines = self._context.utc(), sum(1 for login in self.known if machine_in(login))
+        for work, (topic, count) in enumerate(by_topic.items(), 1):
+            name = source_name(topic)
+            if machine := name and machine_of(name):
+                login = MACHINE_PREFIX + machine
+                if login not in self.known and (machines >= MACHINES_MAX or len(machine) > NAME_CHARS_MAX):
+                    login = MACHINE_PREFIX + "#"
+                machines += login not in self.known
+                source = self.known.setdefault(login, KnownSource())
+                is_read = not self.takers.takes(name) and self._port.has_subscriber(topic)
+                self._note(login, source, topic, 0 if is_read else count, since, now)
+            if work % STEP == 0:
+                yield
 
     def _new_topics(self, source: KnownSource, topics: Iterable[str], now: int) -> list[str]:
         """Return those that the source has not sent before, or to which it returns, unless that undoes a move."""
@@ -133,6 +159,8 @@ class AddedSources:
             self._save_within(login, SAVE_MS)
         if self.takers.takes(name):
             known.was_collected, known.is_ignored = True, False
+        elif not count:  # a subscriber that is no destination has got them
+            known.missed = known.missed if known.is_lost else 0
         elif not known.is_ignored and not _is_birth(name, topic):
             if not known.missed:
                 known.missed_since, known.missed_by = since, now
@@ -172,15 +200,19 @@ class AddedSources:
 
     def judge(self) -> Iterator[None]:
         """Work out what ``check`` returns. Traffic may pass at each yield."""
-        self.lost_since, self._lost, self._of_moves = {}, {}, []
+        self.lost_since, self._lost, self.losing, self._of_moves = {}, {}, [], []
         work = 0
         for login, source in list(self.known.items()):
-            if login != NO_LOGIN and not self._port.is_added(login):
+            machine = machine_in(login)
+            if machine and self._forget_if_gone(login, source):
+                continue
+            if login != NO_LOGIN and not machine and not self._port.is_added(login):
                 continue
             lost = self._judge(login, source)
             self.lost_since |= {name: topic.missed_since for name, topic in lost.items()}
             if lost and _is_device(login):
-                self._lost[source.name or login] = lost
+                self._lost[node_of(machine) or machine or source.name or login] = lost
+                self.losing.append(login)
             if source.moves and self._moves.judge(source, self._context.utc()):
                 self._save_within(login, 0)
             if moved := moves.confirmed(source):
@@ -189,6 +221,21 @@ class AddedSources:
             if work >= STEP:
                 work = 0
                 yield
+
+    def _forget_if_gone(self, login: str, source: KnownSource) -> bool:
+        """Forget a machine that was not added once it has stopped, unless its data is lost or ignored."""
+        now = self._context.utc()
+        source.topics = {
+            name: topic
+            for name, topic in source.topics.items()
+            if now - topic.last < MACHINE_FORGET_MS or topic.is_lost or topic.is_ignored
+        }
+        if not source.topics:
+            del self.known[login]
+            self._save_at.pop(login, None)
+            if self._saved_at.pop(login, None) is not None:
+                self._keep(SOURCE_PREFIX + login, None)
+        return not source.topics
 
     def check(self, is_reported: Callable[[str], bool]) -> list[Found]:
         """Return the problems of devices. ``is_reported`` tells whether a declared source's problem covers a topic."""
@@ -226,6 +273,8 @@ class AddedSources:
                     topic.is_lost = bool(lost_topics.replaced_so_far(name, topic, source.topics))
                 self._end(name, topic, collected, source.moves.get(name, {}))
                 self._save_within(login, 0)
+            elif machine_in(login) and not lost_topics.keeps_sending(topic):
+                continue
             elif not topic.is_lost and (
                 topic.was_collected or (is_expected and lost_topics.is_lost(name, topic, compared, now))
             ):
@@ -275,9 +324,12 @@ class AddedSources:
         now, key = self._context.utc(), login or RETIRED_PREFIX + name
         self._port.publishers.by_login.pop(key, None)
         self._port.publishers.certificates.pop(key, None)
+        for machine in {MACHINE_PREFIX + machine_of(filter) for filter in filters} & self.known.keys():
+            self.known[machine].topics = {}  # the next check forgets it
         self.known[key] = KnownSource(name, "", now, {filter: KnownTopic(now, now) for filter in filters})
         self._write(key)
         gone = [other for other in self.known if other != NO_LOGIN and not self._port.is_added(other)]
+        gone = [other for other in gone if not machine_in(other)]
         for other in sorted(gone, key=lambda other: self.known[other].retired)[:-RETIRED_MAX]:
             del self.known[other]
             self._write(other)
@@ -299,6 +351,8 @@ class AddedSources:
 
     def _write(self, login: str) -> None:
         self._save_at.pop(login, None)
+        if machine_in(login) and login not in self._saved_at and not _matters(self.known.get(login)):
+            return  # a test message must not cost a write
         self._saved_at[login] = self._context.turn.now()
         if (source := self.known.get(login)) is not None:
             latest = max((topic.last for topic in source.topics.values()), default=0)
@@ -309,6 +363,10 @@ class AddedSources:
         turn = self._context.turn
         turn.router.port(BridgePort).keep(key, None if text is None else text.encode(), turn.now())
         turn.touch()
+
+
+def _matters(source: KnownSource | None) -> bool:
+    return source is not None and any(topic.is_lost or topic.is_ignored for topic in source.topics.values())
 
 
 def _is_birth(name: str, topic: str) -> bool:

@@ -10,12 +10,14 @@ from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.destinations import dead_queue_of, describe, output_name, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
+from gateway.common.problems.remedies import UNKNOWN
 from gateway.common.settings.groups.alarms import AlarmSettings
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
 from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatus
 from gateway.common.status.pair import SPLIT, PairStatus
-from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
+from gateway.common.status.report import PROOF_UNVERIFIED
+from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus
 from gateway.common.util.units import size, span
 
 CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
@@ -85,7 +87,8 @@ def _buffers(seen: Observed, percent: float, active: Active) -> Iterator[Found]:
         if limit and 100 * used >= _threshold(percent, Key(problem.alarm, subject), active) * limit:
             filled = min(100 * used // limit, 100)
             queue = describe(subject)
-            yield problem.found(subject, label=queue.label, name=queue.name, percent=filled, limit=size(limit))
+            label = "the gateway" if problem is catalogue.STORE_BUFFER_FILLING else queue.label
+            yield problem.found(subject, label=label, name=queue.name, percent=filled, limit=size(limit))
 
 
 def _pair(pair: PairStatus | None, active: Active) -> Iterator[Found]:
@@ -106,7 +109,9 @@ def _offline_receivers(seen: Observed) -> Iterator[Found]:
             if row["primary_host"]:
                 found = catalogue.COLLECTOR_OFFLINE.found(row["primary_host"])
             else:
-                found = catalogue.UPLINK_OFFLINE.found(row["uplink"] or "", state="its Sparkplug nodes are offline")
+                found = catalogue.UPLINK_OFFLINE.found(
+                    row["uplink"] or "", state="offline", cause="its Sparkplug nodes are offline", fix=UNKNOWN
+                )
             yield found.harmless_if(not row["backlog"])
 
 
@@ -121,7 +126,7 @@ def _offline_uplink(row: UplinkStatus, after_ms: int, active: Active) -> Iterato
     if row["state"] == "paused" and not is_overdue:
         yield catalogue.UPLINK_PAUSED.found(name)
     elif is_overdue or row["state"] not in UPLINK_UP:
-        yield catalogue.UPLINK_OFFLINE.found(name, state=uplink_state(row)).lasting(stuck_ms)
+        yield faults.of_offline_uplink(row).lasting(stuck_ms)
 
 
 def _dead_letters(status: Status) -> Iterator[Found]:
@@ -147,13 +152,15 @@ def _sparkplug(status: Status) -> Iterator[Found]:
 def _output(row: OutputStatus, after_ms: int, active: Active) -> Iterator[Found]:
     """Only a connection ends an output's alarm; a restart does not."""
     if row["state"] in (FAILING, STARTING):
-        found = catalogue.OUTPUT_FAILING.found(row["name"], reason=row["error"] or "it is starting")
+        found = faults.of_failing_output(row)
         down_ms = max(1000 * row["down_s"], after_ms if found.key in active else 0)
         yield found.lasting(down_ms).harmless_if(row["state"] == STARTING)
     elif row["state"] == PAUSED:
         yield catalogue.OUTPUT_PAUSED.found(row["name"])
     if (assurance := row.get("assurance")) and assurance["warning"]:
         yield catalogue.OUTPUT_UPKEEP.found(row["name"], reason=assurance["warning"]).harmless_if(True)
+    if assurance and assurance.get("proof") == PROOF_UNVERIFIED and row.get("auto_resend"):
+        yield catalogue.OUTPUT_UNVERIFIED.found(row["name"], reason=assurance["proof_note"]).harmless_if(True)
     if resent := row.get("repaired"):
         yield catalogue.OUTPUT_REPAIRED.found(row["name"], resent=resent)
 

@@ -7,6 +7,7 @@ from gateway.broker.services.alarms import checks, drops
 from gateway.broker.services.alarms.checks import Observed
 from gateway.broker.services.alarms.source_names import label_of, with_name
 from gateway.common.base.destinations import describe, uplink_name
+from gateway.common.problems import catalogue
 from gateway.common.problems.problem import OFFLINE_AFTER, Found, Key
 from gateway.common.settings.groups.alarms import AlarmSettings
 from gateway.common.util.units import span
@@ -83,7 +84,8 @@ class Conditions:
 
 def _as_alarm(found: Found, lasted_ms: int) -> Found:
     message = found.problem.alarm_message
-    return found._replace(text=message.format(subject=found.subject, lasted=span(lasted_ms))) if message else found
+    values = {**found.fields, "subject": found.subject, "lasted": span(lasted_ms)}
+    return found._replace(text=message.format_map(values)) if message else found
 
 
 def _merged(problems: list[Found]) -> Found:
@@ -100,6 +102,8 @@ def _recovery(alarm: Found, source_names: dict[str, str]) -> str:
     if not alarm.problem.recovery:
         return f"no longer true: {alarm.text}"
     subject = describe(alarm.subject).label if uplink_name(alarm.subject) else label_of(alarm, source_names)
+    if alarm.problem is catalogue.STORE_BUFFER_FILLING:
+        subject = "the gateway"
     text = alarm.problem.recovery.format(subject=subject or "undeclared subscribers")
     if alarm.key == drops.KEY:  # the first notice could name only the first drops
         text += drops.period_of(alarm)

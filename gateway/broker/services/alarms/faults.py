@@ -7,10 +7,13 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from gateway.common.auth.certificates import WARN_S, kind_of
+from gateway.common.base.destinations import COLLECTOR_PREFIX, describe, source_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
+from gateway.common.status.outputs import OutputStatus
 from gateway.common.status.pair import PROTECTED, SPLIT, PairStatus
 from gateway.common.status.process import CertificateRow, SettingsFault
 from gateway.common.status.store import PacingStatus, StoreStatus
@@ -126,6 +129,17 @@ def of_uplink_session(uplink: UplinkStatus) -> Iterator[Found]:
         yield catalogue.UPLINK_TAKEN_OVER.found(uplink["name"], client_id=uplink["remote_client_id"], cause=takeovers)
 
 
+def of_offline_uplink(uplink: UplinkStatus) -> Found:
+    cause = uplink.get("error") or uplink.get("last_error") or "it makes no progress"
+    state = {"refused": "refusing the gateway", "stalled": "stalled"}.get(uplink["state"], "offline")
+    return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=remedy_for(cause))
+
+
+def of_failing_output(output: OutputStatus) -> Found:
+    reason = output["error"] or "it is starting"
+    return catalogue.OUTPUT_FAILING.found(output["name"], reason=reason, fix=remedy_for(reason))
+
+
 def of_webhook(webhook: WebhookStatus | None) -> Iterator[Found]:
     if webhook and webhook["error"]:
         yield catalogue.WEBHOOK_FAILS.found(pending=webhook["pending"], cause=webhook["error"])
@@ -138,5 +152,6 @@ def of_channels(channels: dict[str, WebhookStatus]) -> Iterator[Found]:
 
 
 def of_dead_letters(queue: str, count: int) -> Found:
-    amount = "1 undelivered message" if count == 1 else f"{count} undelivered messages"
-    return catalogue.DEAD_LETTERS.found(queue, amount=amount, count=count)
+    amount = "1 message" if count == 1 else f"{count:,} messages"
+    destination = describe(source_of(queue).removeprefix(COLLECTOR_PREFIX))
+    return catalogue.DEAD_LETTERS.found(queue, label=destination.label, amount=amount, count=count)

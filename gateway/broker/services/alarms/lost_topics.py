@@ -9,6 +9,13 @@ GRACE_MS: Final = 30_000  # for the other topics of a device to be heard
 OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics can seem to overlap by one
 PAUSES: Final = 3  # a topic that has missed so many of its messages has stopped
 MESSAGES_MIN: Final = 3  # fewer may be a notice, as at a shutdown
+STEADY_MESSAGES: Final = 10  # so many, over at least the next time, are no test by hand
+STEADY_MS: Final = 300_000
+
+
+def keeps_sending(topic: KnownTopic) -> bool:
+    """Tell whether the missed messages of a client that nobody has added look like those of a machine."""
+    return topic.missed >= STEADY_MESSAGES and topic.last - topic.missed_by >= STEADY_MS
 
 
 def worth_comparing(

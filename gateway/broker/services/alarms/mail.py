@@ -3,6 +3,7 @@
 import re
 import smtplib
 import socket
+from base64 import b64encode
 from contextlib import closing, suppress
 from email.message import EmailMessage
 from email.policy import SMTP
@@ -12,6 +13,7 @@ from typing import Final
 from gateway.broker.net.tls import TlsError, trusting
 from gateway.broker.services.alarms.digest import Digest, one_line
 from gateway.common.settings.groups.alarms import AlarmSettings, is_email, mail_server
+from gateway.common.util.masking import MASK
 
 TIMEOUT_S: Final = 20
 _IMPLICIT_TLS_PORT: Final = 465
@@ -39,7 +41,7 @@ def send(settings: AlarmSettings, digest: Digest, only_to: str = "") -> str:
     except smtplib.SMTPRecipientsRefused as error:
         return _refusal(error.recipients)
     except smtplib.SMTPAuthenticationError as error:
-        return f"the mail server refuses the user or the password (code {error.smtp_code})"
+        return f"the mail server refuses the login: {error.smtp_code} {_without_password(error.smtp_error, settings)}"
     except smtplib.SMTPResponseException as error:
         return f"the mail server answers {error.smtp_code} {_text(error.smtp_error)}"
     except UnicodeError:
@@ -99,6 +101,16 @@ def _own_name(server: smtplib.SMTP) -> str:
 def _refusal(recipients: dict[str, tuple[int, bytes]]) -> str:
     code, reason = next(iter(recipients.values()))
     return f"the mail server refuses {', '.join(recipients)}: {code} {_text(reason)}"
+
+
+def _without_password(answer: bytes | str, settings: AlarmSettings) -> str:
+    """A server may quote the login that it refuses, which is sent in Base64."""
+    text = answer if isinstance(answer, str) else answer.decode(errors="replace")
+    if password := settings.alarms_smtp_password:
+        encoded = (password, f"\0{settings.alarms_smtp_user}\0{password}")
+        for secret in (*(b64encode(one.encode()).decode() for one in encoded), password):
+            text = text.replace(secret, MASK)
+    return _text(text)
 
 
 def _text(answer: bytes | str) -> str:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import time
 from collections.abc import Iterator, Sequence
@@ -12,6 +13,8 @@ from gateway.common.problems.problem import Found, Key
 from gateway.common.status.alarms import AlarmRow
 
 LISTED_MAX: Final = 10_000  # changes times alarms, up to which each source has a notice of its own
+SHORT_BYTES_MAX: Final = 4000  # ntfy takes 4,096
+_ABOUT_CONTENT: Final = re.compile(r"HTTP status (400|413|422)\b")
 _OF_SOURCES: Final = (  # a whole plant's may change
     catalogue.SOURCE_SILENT.alarm,
     catalogue.SOURCE_UNCOLLECTED.alarm,
@@ -60,3 +63,23 @@ def notices(changes: Sequence[News], active: Sequence[AlarmRow]) -> Iterator[Not
         if first.alarm is not None:
             fields |= {"level": first.alarm.problem.level, "next_step": first.alarm.step}
         yield Notice(text, json.dumps(fields).encode().removesuffix(b"}") + ending)
+
+
+def refuses_content(error: str) -> bool:
+    """Tell whether a webhook's answer is about this notice, so that it may accept another."""
+    return _ABOUT_CONTENT.match(error) is not None
+
+
+def shortened(document: bytes) -> bytes:
+    """Return a notice for a webhook that refuses long ones. ``omitted`` counts the entries that its lists lack."""
+    if len(document) <= SHORT_BYTES_MAX:
+        return document
+    fields = json.loads(document)
+    lists = [fields[key] for key in ("active", "subjects") if key in fields]
+    fields["omitted"] = 0
+    while len(document := json.dumps(fields).encode()) > SHORT_BYTES_MAX and any(lists):
+        longest = max(lists, key=len)
+        kept = len(longest) // 2
+        fields["omitted"] += len(longest) - kept
+        del longest[kept:]
+    return document

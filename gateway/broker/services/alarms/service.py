@@ -22,7 +22,7 @@ from gateway.broker.services.alarms.checks import Observed
 from gateway.broker.services.alarms.collectors import summary
 from gateway.broker.services.alarms.conditions import Conditions
 from gateway.broker.services.alarms.delivery import DeliveryWatch
-from gateway.broker.services.alarms.notices import News, Notice, notices
+from gateway.broker.services.alarms.notices import News, Notice, notices, refuses_content, shortened
 from gateway.broker.services.alarms.roster import Roster
 from gateway.broker.services.alarms.sources import SourceWatch, without_inputs_off
 from gateway.broker.services.alarms.survey import Survey, run_process
@@ -156,7 +156,7 @@ class Alarms(Service):
             if self._added is None:
                 raise CommandError("the sources are not recorded: forebay status shows why")
             self._finish_check()
-            return source_commands.answer(name, request, self.context, self._added, self._active())
+            return source_commands.answer(name, request, self.context, self._added, self._problems())
         if name == "health":
             return asyncio.create_task(self._health())
         if name == "alarms":
@@ -207,6 +207,9 @@ class Alarms(Service):
     def _active(self) -> list[AlarmRow]:
         active = self._conditions.active
         return [{"alarm": key.alarm, "subject": key.subject, "text": found.text} for key, found in active.items()]
+
+    def _problems(self) -> list[AlarmRow]:
+        return [found.as_row() for found in self._conditions.problems()]
 
     async def _watch(self) -> None:
         loop = asyncio.get_running_loop()
@@ -347,13 +350,21 @@ class Alarms(Service):
     async def _deliver(self) -> None:
         """Post the notices in order, retrying each until it is accepted.
 
-        Between notices, preload the webhook's files.
+        One whose content is refused is given up once a later one has been accepted. Between notices, preload the
+        webhook's files.
         """
         failures = 0
+        refused: list[Notice] = []
         while True:
             self._due.clear()
-            notice = self._pending[0] if self._pending else None
+            refused = [notice for notice in self._pending if notice in refused]
+            untried = [notice for notice in self._pending if notice not in refused]
+            notice = next(iter(untried or refused), None)
             await self._attempt(notice)
+            if untried and refuses_content(self._error):
+                refused.append(untried[0])
+                if len(untried) > 1:
+                    continue
             if self._error:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._due.wait(), backoff(RETRY_S, RETRY_S_MAX, failures))
@@ -361,10 +372,19 @@ class Alarms(Service):
                 continue
             failures = 0
             if notice:
-                self._pending = [pending for pending in self._pending if pending is not notice]
-                self._changed.set()
+                self._note_accepted(notice)
+                refused = []
             else:
                 await self._due.wait()
+
+    def _note_accepted(self, notice: Notice) -> None:
+        if notice in self._pending:  # a full queue may have dropped it meanwhile
+            position = self._pending.index(notice)
+            for refused in self._pending[:position]:
+                self._undelivered += 1
+                self._log.noise("webhook", f"the webhook has refused the notice: {refused.text}")
+            del self._pending[: position + 1]
+        self._changed.set()
 
     async def _attempt(self, notice: Notice | None) -> None:
         """Post the notification, or preload the webhook's files if there is no notification. Record the result."""
@@ -384,7 +404,12 @@ class Alarms(Service):
         from gateway.broker.services.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
 
         self._webhook = self._webhook or Webhook()
-        return self._webhook.post(settings, notice.document) if notice else self._webhook.preload(settings)
+        if notice is None:
+            return self._webhook.preload(settings)
+        error = self._webhook.post(settings, notice.document)
+        if refuses_content(error) and (short := shortened(notice.document)) != notice.document:
+            return self._webhook.post(settings, short)
+        return error
 
     async def _save(self) -> None:
         while True:

@@ -1,8 +1,10 @@
 """Post a notice to the webhook. No message shows the URL, which may be a secret."""
 
 import base64
+import contextlib
 import errno
 import http.client
+import re
 import ssl
 import urllib.error
 import urllib.request
@@ -13,11 +15,16 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from gateway import __version__
 from gateway.broker.net.tls import TlsError, trusting
+from gateway.broker.services.alarms.digest import one_line
 from gateway.common.settings.groups.alarms import AlarmSettings, is_webhook
+from gateway.common.util.masking import MASK
 from gateway.common.util.text import decode
 
 TIMEOUT_S: Final = 10
 _FILE_BYTES_MAX: Final = 16_384
+_ANSWER_BYTES_MAX: Final = 8192
+_WORDS_CHARS_MAX: Final = 200
+_SECRET_CHARS_MIN: Final = 4
 _DISK_ERRORS: Final = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)  # the last two: a corrupt file system
 T = TypeVar("T")
 
@@ -103,8 +110,8 @@ def _request(parts: SplitResult, context: ssl.SSLContext | None, body: bytes | N
         opener = urllib.request.build_opener(_NoRedirects, urllib.request.HTTPSHandler(context=context))
         opener.open(request, timeout=TIMEOUT_S).close()
     except urllib.error.HTTPError as error:
-        error.close()
-        return f"HTTP status {error.code}"
+        with contextlib.closing(error):
+            return f"HTTP status {error.code}{_words_of(error, parts)}"
     except urllib.error.URLError as error:
         return str(error.reason)
     except http.client.HTTPException as error:
@@ -112,6 +119,22 @@ def _request(parts: SplitResult, context: ssl.SSLContext | None, body: bytes | N
     except (OSError, ValueError) as error:
         return str(error)
     return ""
+
+
+def _words_of(error: urllib.error.HTTPError, url: SplitResult) -> str:
+    """Return the server's reason after a colon, without the parts of the URL, which it may quote."""
+    try:
+        text = error.read(_ANSWER_BYTES_MAX).decode(errors="replace").strip()
+    except (OSError, http.client.HTTPException):
+        return ""
+    if not text or text.startswith("<"):  # a web page
+        return ""
+    parts = re.split(r"[/?&=]", f"{url.path}?{url.query}")
+    secrets = {form for part in parts if len(part) >= _SECRET_CHARS_MIN for form in (part, unquote(part))}
+    secrets.update(filter(None, (url.username, url.password, unquote(url.password or ""))))
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, MASK)
+    return f": {one_line(text, _WORDS_CHARS_MAX)}"
 
 
 def _read_url(path: Path) -> str:

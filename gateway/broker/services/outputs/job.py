@@ -16,7 +16,7 @@ COMMAND: Final = [sys.executable, *_SAFE_PATH, "-m", "gateway.connectors.outputs
 
 
 class Job(NamedTuple):
-    """With a control socket, the output runs. Without, it tests the database, and prints the error or null as JSON."""
+    """With a control socket, the output runs. Without, it tests the database, and prints an ``OutputTest`` as JSON."""
 
     row: OutputRow
     data_dir: Path

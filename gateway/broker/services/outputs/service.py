@@ -52,6 +52,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._repairs: dict[str, Repair] = {}  # by name
+        self._stored_at: dict[str, int] = {}  # by name; monotonic ms
         self._saved = {key.removeprefix(ROW_PREFIX): data for key, data in context.take_rows(ROW_PREFIX).items()}
 
     def configure(self, settings: Settings) -> None:
@@ -111,6 +112,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         if any(row.name == name for row in self.settings.output):  # it is only held
             return
         self._repairs.pop(name, None)
+        self._stored_at.pop(name, None)
         self._save(name)
         with contextlib.suppress(OSError):
             table_file(self.settings.data_dir, name).unlink()
@@ -183,6 +185,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
             child.working = self.context.turn.now()
         elif writing["error"] and writing["error"] != child.writing["error"]:
             log.noise(name, f"{name}: {writing['error']}", "warning")
+        if writing["values"] > child.writing["values"]:
+            self._stored_at[child.row.name] = self.context.turn.now()
         child.writing = writing
         if writing["state"] != STARTING:
             self._note_failing(child.row.name, writing["state"] != CONNECTED)
@@ -218,6 +222,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
             "down_since": None if is_up else self.utc_of(since),
             "down_s": 0 if is_up else (now - since) // 1000,
             "dead_letters": self.context.turn.router.port(DeadLetterPort).count(row.client_id),
+            "stored_at": self.utc_of(self._stored_at[row.name]) if row.name in self._stored_at else None,
+            "auto_resend": row.auto_resend,
             "assurance": repair.record.assurance if repair else None,
             "repairing_since": loss.first if loss and loss.is_certain else None,
             "repaired": repair.notice() if repair else None,

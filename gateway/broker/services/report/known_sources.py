@@ -11,6 +11,12 @@ from typing import Final
 
 SOURCE_PREFIX: Final = "source "  # and the login
 RETIRED_PREFIX: Final = "$retired "  # with its name, in place of the login of a retired source that had none
+MACHINE_PREFIX: Final = "$machine "  # with its topic filter, in place of the login of a machine that was not added
+
+
+def machine_in(login: str) -> str:
+    """Return the filter of a machine that was not added, or "" for any other source."""
+    return login.removeprefix(MACHINE_PREFIX) if login.startswith(MACHINE_PREFIX) else ""
 
 
 @dataclass(slots=True)

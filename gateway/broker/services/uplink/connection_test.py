@@ -18,7 +18,7 @@ from gateway.broker.services.uplink.core_config import (
     uplink_of,
 )
 from gateway.common.base.limits import Limits
-from gateway.common.base.uplink_config import Login, renamed, rule_for
+from gateway.common.base.uplink_config import Login, rule_for
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.mqtt.encode import make_publish
@@ -189,7 +189,7 @@ class _Trial:
         rule = rule_for(self._uplink.rules, topic, True)
         if rule is None or not 0 < len(topic) <= 1024 or not topic.isprintable() or "+" in topic or "#" in topic:
             raise DialError("out", f"{topic}: expected a local topic that an out rule covers")
-        there = renamed(topic, rule.local, rule.remote)
+        there = rule.remote_name(topic)
         limits = self._uplink.topic_limits
         if limits is not None and (why := limits.violation(there)):
             raise DialError("out", f"{there}: {why}")

@@ -4,7 +4,7 @@ from typing import Final
 
 from gateway.broker.services.uplink.connect import read_password
 from gateway.common.base.stamp import Stamp, with_values
-from gateway.common.base.uplink_config import HEARTBEAT_PREFIX, IN, OUT, Login, TopicLimits, Uplink
+from gateway.common.base.uplink_config import HEARTBEAT_PREFIX, IN, OUT, Login, Rule, TopicLimits, Uplink
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, publish_prefix
@@ -35,7 +35,7 @@ def refusal(code: int, version: int) -> tuple[str, bool]:
 
 
 def uplink_of(row: UplinkRow) -> Uplink:
-    uplink = Uplink(row.name, list(row.rules))
+    uplink = Uplink(row.name, [_as_property(rule, row) for rule in row.rules])
     uplink.max_bytes = row.max_bytes
     uplink.drop_newest = row.when_full == "drop_newest"
     uplink.max_age_s = row.max_age_s
@@ -57,6 +57,16 @@ def uplink_of(row: UplinkRow) -> Uplink:
         limits = (row.max_topic_levels, row.max_topic_size, preset.reserved, preset.open, preset.uncounted)
         uplink.topic_limits = TopicLimits(*limits)
     return uplink
+
+
+def _as_property(rule: Rule, row: UplinkRow) -> Rule:
+    """What follows IoT Hub's prefix is a list of URL-encoded properties, so the local topic becomes one of them."""
+    prefix = publish_prefix(row.preset, row.client_id)
+    if not prefix or rule.direction != OUT or not rule.remote.startswith(prefix):
+        return rule
+    if rule.remote == prefix:
+        return rule._replace(remote=prefix + "topic=", encodes=True)
+    return rule._replace(encodes=rule.remote.endswith("="))
 
 
 def rule_problem(row: UplinkRow) -> str:

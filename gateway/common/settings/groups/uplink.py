@@ -225,7 +225,7 @@ class UplinkRow:
         form=FormField("Queue QoS 0 messages", "", QUEUE_SECTION, preset=True),
         since="0.4.0",
     )
-    retain: bool = bare_key(Boolean(), True, "Forward the retain flag.")
+    retain: bool = row_key(Boolean(), True, "Forward the retain flag.", option=Option())
     timestamp: str = bare_key(
         timestamps.PLACE,
         NO_STAMP.place,

@@ -137,6 +137,11 @@ def test_a_first_guess_gets_a_suggestion(forebay: Forebay, guess: str, advice: s
     assert code == 2 and advice in error
 
 
+def test_the_help_of_device_lists_add(forebay: Forebay) -> None:
+    code, out, _ = forebay("device", "--help")
+    assert code == 0 and "forebay device add NAME" in out
+
+
 def test_device_add_adds_a_user_with_that_role(forebay: Forebay) -> None:
     assert forebay("device", "add", "press", "--generate", "--data-dir", "data")[0] == 0
     assert forebay("user", "list", "--data-dir", "data")[1] == "press (device)\n"

@@ -23,7 +23,7 @@ def client(client_id="c1", **fields):
 
 
 def refusal(**fields):
-    return {"host": "10.0.0.9", "client_id": "", "user": "", "last": NOW - MINUTE} | fields
+    return {"host": "10.0.0.9", "client_id": "", "user": "", "why": "wrong password", "last": NOW - MINUTE} | fields
 
 
 def rule(name, silence=0):
@@ -67,10 +67,10 @@ def test_device_sums_up_its_topics_and_clients():
         ({"ages": {"hall/a": 5 * MINUTE}}, "sending"),
         ({"ages": {"hall/a": 6 * MINUTE}}, "not connected"),
         ({"ages": {"hall/a": 6 * MINUTE}, "rules": [rule("hall", silence=600)]}, "sending"),
-        ({"alarms": [{"subject": "hall", "alarm": "source_silent"}], "rules": [rule("hall")]}, "silent"),
-        ({"alarms": [{"subject": "other", "alarm": "source_silent"}]}, "not connected"),
-        ({"alarms": [{"subject": "scale", "alarm": "source_uncollected"}]}, "not collected"),
-        ({"alarms": [{"subject": "scale", "alarm": "input_offline"}]}, "offline"),
+        ({"alarms": [{"subject": "hall", "text": "", "alarm": "source_silent"}], "rules": [rule("hall")]}, "silent"),
+        ({"alarms": [{"subject": "other", "text": "", "alarm": "source_silent"}]}, "not connected"),
+        ({"alarms": [{"subject": "scale", "text": "", "alarm": "source_uncollected"}]}, "not collected"),
+        ({"alarms": [{"subject": "scale", "text": "", "alarm": "input_offline"}]}, "offline"),
         ({"refusals": [refusal(user="scale"), refusal(user="scale", last=1)]}, "refused"),
         ({"refusals": [refusal(client_id="scale")]}, "refused"),
         ({"refusals": [refusal(client_id="c1")], "clients": [client(connected=False)]}, "refused"),

@@ -12,6 +12,7 @@ from starlette.responses import StreamingResponse
 from gateway.web import live as module
 from gateway.web.live import event, live
 from tests.support.process import asgi
+from tests.unit.gateway.web.reports import by_role, session
 from tests.unit.gateway.web.rig import FAR, Rig
 
 
@@ -37,6 +38,8 @@ def test_event_is_encoded_as_data_lines_and_cannot_inject_fields() -> None:
 
 async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
+        queue = session("$uplink/cloud", inflight=0)
+        rig.answers["sessions_by_role"] = by_role(queue)
         stream = await opened(rig)
         assert "<b>12</b>" in await after(stream)
         assert (await after(stream)).startswith("event: token\n")
@@ -45,7 +48,8 @@ async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_pa
         next_one = asyncio.create_task(after(stream))
         await asyncio.sleep(0)
         await rig.site.poll.ask()  # says the same
-        rig.answers["report"]["status"]["uplinks"][0]["queue_messages"] += 1
+        queue["queue_messages"] += 1
+        rig.site._answers.clear()
         await rig.site.poll.ask()
         view = await next_one
         if "<b>13</b>" not in view:  # a second has passed, so the first answer has moved the charts

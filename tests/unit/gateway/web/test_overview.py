@@ -30,6 +30,7 @@ name = "oven"
 topic = "line/oven/#"
 """
 READS = [{"filter": "line/#", "qos": 1}]
+CLOUD = session("$uplink/cloud", connected=False, inflight=0, oldest_ms=60_000, eta_s=None)
 MARKUP = '"><script>alert(1)</script>'
 
 
@@ -78,6 +79,7 @@ async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
         rig.answers["sessions_by_role"] = by_role(
             session("historian", connected=False, subscriptions=READS, eta_s=None),
             session("edge", subscriptions=[{"filter": "spBv1.0/g/NCMD/n", "qos": 1}]),
+            CLOUD,
         )
         text = await words(rig, "/")
     assert re.search(r"Coming in.* oven silent .* line/press/# sending .* Queued .* Going out", text)
@@ -92,7 +94,9 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
         heard(rig, row.topic)
         running = {"name": "kiln", "topic": row.topic, "tags": 1, "cover": None, "failed_tags": 0, "error": None}
         rig.answers["sessions_by_role"] = by_role(senders=[session(row.user_name, user=row.user_name)])
-        for state, error in (("connected", None), ("disconnected", "connection refused")):
+        down = catalogue.INPUT_OFFLINE.found("kiln", state="disconnected", cause=": connection refused").as_row()
+        for state, error in (("sending", None), ("offline", "connection refused")):
+            rig.answers["source_facts"] = NO_FACTS | {"alarms": [down] if error else []}
             rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]
             await rig.site.poll.ask()
             text = await words(rig, "/sources")
@@ -174,12 +178,18 @@ async def test_verdict_that_a_form_has_overtaken_is_not_reused(tmp_path, monkeyp
         assert [request["cmd"] for request in rig.asked].count("doctor") == 2
 
 
-@pytest.mark.parametrize(("connected", "state"), [(False, "offline, missing data"), (True, "missing data")])
-async def test_alarm_does_not_hide_that_a_collector_is_offline(tmp_path, connected, state):
+async def test_a_destination_has_the_cause_of_the_health_in_the_list_and_on_its_page(tmp_path):
     async with Rig(tmp_path, config=CONFIG) as rig:
-        rig.answers["alarms"] = {"active": [{"alarm": "messages_not_queued", "subject": "historian", "text": ""}]}
-        rig.answers["sessions_by_role"] = by_role(session("historian", connected=connected, subscriptions=READS))
-        assert f"historian collector: line/# {state} " in await words(rig, "/destinations")
+        offline = catalogue.COLLECTOR_OFFLINE.found("historian")
+        rig.answers |= judged()
+        rig.answers["doctor"]["store"] = {"kept_bytes": 0}
+        rig.answers["health"]["alarms"] = [offline.as_row()]
+        rig.answers["sessions_by_role"] = by_role(session("historian", connected=False, subscriptions=READS))
+        assert "historian MQTT client: line/# offline " in await words(rig, "/destinations")
+        for path in ("/", "/destinations", "/destination?name=historian"):
+            assert offline.text in (await words(rig, path)).partition("Overview Sources")[2]
+        assert "none is lost" in await words(rig, "/destination?name=historian")
+        assert (await rig.get("/destination?name=nobody")).status == 404
 
 
 async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
@@ -196,7 +206,7 @@ async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
         (catalogue.SOURCE_SILENT.found("a&b", silence="1 s", since="noon"), True, "/source?name=a%26b"),
         (catalogue.INPUT_TAGS_FAILING.found("a&b", tags="speed"), True, "/inputs/edit?name=a%26b"),
         (catalogue.INPUT_TAGS_FAILING.found("a&b", tags="speed"), False, ""),
-        (catalogue.STORE_FULL.found(outcome="x", queues="a"), False, "/settings#set.store.max_bytes"),
+        (catalogue.STORE_FULL.found(outcome="x", queues="a"), False, "/settings/storage"),
         (catalogue.SESSION_USER_REMOVED.found("a", user="ann"), False, "/destinations"),
         (catalogue.COLLECTOR_CLEAN_START.found("a"), False, "/flows"),
         (catalogue.STORE_BUFFER_FILLING.found("the store", percent=90, limit=1), False, "/settings/storage"),
@@ -233,7 +243,7 @@ def test_a_gateway_without_a_destination_shows_the_next_step_instead_of_errors()
     assert advice.header(health, "", is_being_set_up=True)["text"].startswith("setting up: nothing is stored")
     assert advice.verdict(health, True, is_being_set_up=True)["reasons"] == []
     health = judge([*lacking, catalogue.STORE_FAILS.found(cause="no room")], [])
-    assert advice.header(health, "", is_being_set_up=True)["text"] == "failing: the store is failing"
+    assert advice.header(health, "", is_being_set_up=True)["text"].startswith("failing: the gateway cannot write")
 
 
 async def test_the_tank_holds_the_sum_of_the_rows_and_names_the_rest(tmp_path):
@@ -241,6 +251,7 @@ async def test_the_tank_holds_the_sum_of_the_rows_and_names_the_rest(tmp_path):
         rig.answers["sessions_by_role"] = by_role(
             session("historian", connected=False, subscriptions=READS, eta_s=None),
             session("$dead/cloud", queue_messages=7),
+            CLOUD,
         )
         text = await words(rig, "/")
     assert re.search(r"Queued 27 .* 7 more wait in other queues.* offline 15 queued.* offline 12 queued", text)

@@ -33,7 +33,9 @@ def all_answers(rig: Rig) -> None:
 async def test_every_view_renders(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
-        made = await rig.site.view(name, "g/e" * (name in ("node", "session", "source")))
+        made = await rig.site.view(
+            name, "uplink/cloud" if name == "destination" else "g/e" * (name in ("node", "session", "source"))
+        )
         assert "Nothing to show" not in made
         assert len(made) > 100
 
@@ -98,7 +100,7 @@ async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str) -> No
         rig.answers |= judged(store_error=error)
         await rig.site.poll.fresh()
         text = (await rig.get("/")).text
-        assert ("failing: the store is failing" if error else "ok: no alarm") in text
+        assert ("failing: the gateway cannot write" if error else "ok: no alarm") in text
         assert error in text
 
 

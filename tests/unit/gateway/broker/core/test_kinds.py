@@ -28,6 +28,7 @@ KIND_TESTS = {
     "log/history_scope.py": "of the streams, only the replay to a Sparkplug host has a history",
     "model/backlog.py": "marks the deliveries that come from an external log",
     "outbound/send.py": "counts the drop of such a delivery, although its queue is not in the log",
+    "routing/history_intake.py": "the topic browser only watches, so it counts as no subscriber",
     "routing/route_cache.py": "ties are decided at arrival, also for the collectors behind the engine",
     "session/lifecycle.py": "recognizes the topic browser, whose connection the web process vouches for",
     "session/stored_state.py": "the store names the placeholders of lost session rows by a prefix",

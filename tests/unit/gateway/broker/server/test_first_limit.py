@@ -8,7 +8,7 @@ from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.server import first_limit
 from gateway.broker.server.first_limit import LimitForecast
 from gateway.common.base.uplink_config import Rule, Uplink
-from gateway.manage.buffer_text import buffer_lasts
+from gateway.manage.buffer_text import room_for_outage
 from tests.support.core.core_rig import connect, core_of, session_of
 from tests.support.core.report_rig import ReportRig
 
@@ -34,14 +34,14 @@ def filling(**limits):
         ({"max_bytes": 18_000}, 9000, 150, "2 minutes (limited by max_bytes of uplink hq)"),
         ({"max_bytes": 18_000, "drop_newest": True}, 9000, 150, "2 minutes (limited by max_bytes of uplink hq)"),
         ({"max_bytes": 18_000, "max_age_s": 100}, 9000, 70, "1 minute (limited by max_age of uplink hq)"),
-        ({"max_bytes": 18_000}, 60, 60, "1 minute (limited by store.max_bytes)"),
+        ({"max_bytes": 18_000}, 60, 60, "1 minute"),
     ],
 )
 def test_the_first_limit_is_named(limits, quota_s, lasts_s, text):
     site, forecast = filling(**limits)
     limit = forecast.first_limit(quota_s, site.b.now)
     assert limit["lasts_s"] == pytest.approx(lasts_s, abs=5)
-    assert buffer_lasts({"first_limit": limit}) == text
+    assert room_for_outage({"first_limit": limit}) == text
 
 
 def test_doctor_learns_the_rate_and_limit_of_an_uplink():

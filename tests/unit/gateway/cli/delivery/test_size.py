@@ -156,13 +156,16 @@ def test_history_writes_the_same_for_a_batching_collector(forebay: Forebay) -> N
     assert batching["history_written_s"] == prompt["history_written_s"]
 
 
-@pytest.mark.parametrize(("rate", "months", "months_without_history"), [("150", 17, 27), ("200", 12, 20)])
+@pytest.mark.parametrize(
+    ("rate", "months", "months_without_history", "life_without_history"),
+    [("150", 17, 27, "2.3 years"), ("200", 12, 20, "20 months")],
+)
 def test_wear_warning_gives_the_flash_life_with_and_without_the_history(
-    forebay: Forebay, rate: str, months: int, months_without_history: int
+    forebay: Forebay, rate: str, months: int, months_without_history: int, life_without_history: str
 ) -> None:
     told = json.loads(forebay("size", "--rate", rate, "--sparkplug", "--batching", "--board", "pi-4", "--json").out)
     (warning,) = told["warnings"]
-    assert f"wears out in about {months} months ({months_without_history} months with the history off)" in warning
+    assert f"wears out in about {months} months ({life_without_history} with the history off)" in warning
     assert (round(told["years_with_history"] * 12), round(told["years"] * 12)) == (months, months_without_history)
 
 

@@ -5,19 +5,11 @@ from tests.unit.gateway.cli.scripted import Scripted
 
 
 def test_names_are_grouped_by_their_states():
-    sources = [{"name": name, "input": name, "state": "ok"} for name in "abcdef"]
-    gateway = Scripted(
-        {
-            "sources.overview": {"sources": sources},
-            "collectors.list": [{"name": "x"}, {"name": "y"}],
-            "sessions.list": [{"user": "x", "connected": True}, {"user": "y", "connected": False}],
-        }
-    )
-    status = {
-        kind: [{"name": name, "state": "down"}] for kind, name in (("inputs", "f"), ("outputs", "o"), ("uplinks", "u"))
-    }
+    sources = [{"name": name, "state": "ok" if name != "f" else "down"} for name in "abcdef"]
+    destinations = [{"name": name, "state": "offline" if name != "x" else "connected"} for name in "xyz"]
+    gateway = Scripted({"sources.overview": {"sources": sources}, "destinations.list": destinations})
     with gateway.serving() as remote:
-        assert dict(name_rows(remote, status)) == {
+        assert dict(name_rows(remote)) == {
             "sources": "a, b, c, d and 1 more (ok); f (down)",
-            "destinations": "x (connected); y (offline); o, u (down)",
+            "destinations": "x (connected); y, z (offline)",
         }

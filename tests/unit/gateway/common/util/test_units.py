@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.common.util.units import count, hours, rate, size, span
+from gateway.common.util.units import about, count, figure, rate, size, span
 
 
 @pytest.mark.parametrize(
@@ -47,9 +47,30 @@ def test_rates_are_formatted(number: float, shown: str) -> None:
 
 def test_larger_unit_begins_at_its_first_whole():
     assert [span(3_600_000), span(86_400_000)] == ["1 h 0 min", "1 d 0 h"]
-    assert [hours(seconds) for seconds in (119, 3599, 3600, 36_000)] == [
-        "1 minute",
-        "59 minutes",
-        "1.0 hours",
-        "10 hours",
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [
+        (59, "less than a minute"),
+        (119, "1 minute"),
+        (3599, "59 minutes"),
+        (3600, "1 hour"),
+        (5400, "1.5 hours"),
+        (1253 * 3600, "52 days"),
+        (240 * 86_400, "7.9 months"),
+        (1920 * 365 * 86_400, "over 20 years"),
+    ],
+)
+def test_an_estimate_is_given_as_people_say_it(seconds, text):
+    assert about(seconds) == text
+
+
+def test_a_figure_has_no_exponent():
+    assert [figure(number) for number in (0, 0.0000123456, 1.5, 100, 1920.4)] == [
+        "0",
+        "0.0000123",
+        "1.5",
+        "100",
+        "1,920",
     ]

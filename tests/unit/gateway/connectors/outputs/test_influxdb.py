@@ -214,9 +214,11 @@ def scripted(monkeypatch):
 
     def make(*answers, version="1.8", **keys):
         def request(_, path, body=None):
+            if path == "/ping":
+                return Answer(204, b"", {"X-Influxdb-Version": version})
             status, document = answers[len(sent)]
             sent.append(unquote_plus(path) if body is None else body.decode())
-            return Answer(status, json.dumps(document).encode(), {"X-Influxdb-Version": version})
+            return Answer(status, json.dumps(document).encode(), {})  # InfluxDB 3 names its version only at /ping
 
         sent = []
         monkeypatch.setattr(Http, "get", request)
@@ -232,8 +234,16 @@ def scripted(monkeypatch):
     ("version", "refusals", "base"), [("1.8", [], 0), ("1.8", [EXPIRED], 10 * PERIOD_NS), ("v3.1", [], 10 * PERIOD_NS)]
 )
 def test_progress_is_dated_only_where_a_retention_would_take_it(scripted, version, refusals, base):
-    database, sent = scripted(STORED, *refusals, STORED, STORED, version=version, measurement="a b")
-    database.check()
+    database, sent = scripted(
+        (200, {"results": [{}]}),
+        *[(200, {"results": [{}]})] * (version > "2"),
+        *refusals,
+        STORED,
+        STORED,
+        version=version,
+        measurement="a b",
+    )
+    database.inspect("w", BEGINNING, ())
     database.write_mark("w", Mark(1, 2, 3))
     database.write([POINT], Receipt("w", 256))
     assert sent[-2:] == [
@@ -308,3 +318,10 @@ def test_a_mark_that_is_refused_but_not_for_its_age_is_not_dated(monkeypatch):
     with pytest.raises(RefusedValuesError):
         database.write_mark("w", Mark(1, 2, 3))
     assert request.call_count == 1
+
+
+def test_a_token_that_may_only_write_is_named(scripted):
+    database, _ = scripted(
+        (200, {"results": [{"error": "database not found: plant"}]}), STORED, version="v2.9", token="t"
+    )
+    assert database.check_reading() == "the token may write to plant, but not read it"

@@ -18,6 +18,9 @@ class Server:
         self.now, self.writes, self.months, self.errors, self.equal, self.reasons = 1000, [], 0, [], [], []
         self.connected, self.is_stored = contextlib.nullcontext, True
 
+    def close(self):
+        pass
+
     def run(self, *statements):
         text, parameters = statements[-1]
         if "to_regclass" in text:

@@ -373,6 +373,16 @@ CASES = {
     "input_offline": down("inputs", INPUT | {"state": "disconnected"}, "down_s"),
     "output_failing": down("outputs", OUTPUT, "down_s"),
     "output_paused": status(outputs=[OUTPUT | {"state": "paused"}]),
+    "output_unverified": status(
+        outputs=[
+            OUTPUT
+            | {
+                "state": "connected",
+                "auto_resend": True,
+                "assurance": {"proof": "unverified", "proof_note": "lost rows may go unnoticed", "warning": None},
+            }
+        ]
+    ),
     "output_upkeep": status(outputs=[OUTPUT | {"state": "connected", "assurance": {"warning": "it cannot delete"}}]),
     "output_repaired": status(outputs=[OUTPUT | {"state": "connected", "repaired": "5 messages"}]),
     "input_tags_failing": status(inputs=[INPUT | {"failed_tags": 1, "tags": 2, "failures": {"a": "refused"}}]),

@@ -81,7 +81,8 @@ def test_texts_that_are_filled_in_later_use_only_what_is_known_then():
         return {name for _, name, _, _ in string.Formatter().parse(template) if name}
 
     for problem in PROBLEMS.values():
-        assert names(problem.recovery) <= {"subject"} and names(problem.alarm_message) <= {"subject", "lasted"}
+        assert names(problem.recovery) <= {"subject"}
+        assert names(problem.alarm_message) <= {"subject", "lasted", *names(problem.message)}
 
 
 def test_each_entry_of_the_reference_can_be_followed_without_the_message():

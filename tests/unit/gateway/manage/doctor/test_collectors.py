@@ -289,7 +289,7 @@ def test_window_is_too_small_only_if_it_is_the_gateways_and_holds_up_a_backlog(s
 def test_stuck_collector_is_told_for_how_long_and_on_which_message():
     found = only(scene(session={"inflight": 3, "unacked_ms": 300_000, "stuck_position": 7, "stuck_topic": "line/1"}))
     assert found.what.endswith("for 5 min")
-    assert found.why.startswith("3 of 32 ") and found.why.endswith("position 7 on line/1")
+    assert "the 3 unconfirmed" in found.why and found.why.endswith("position 7 on line/1")
 
 
 @pytest.mark.parametrize(

@@ -137,7 +137,7 @@ def test_uplink_problems_are_reported() -> None:
     assert (stalled.code, stalled.machine) == ("uplink_heartbeat", "the broker at mqtt://b:1883")
     assert "heartbeat 3" in stalled.why
     refused = only(scene(uplinks=({**row, "state": "refused", "address": None, "addresses": ["mqtt://b:1883"]},)))
-    assert (refused.code, refused.setting) == ("uplink_refused", "forebay uplink test cloud")
+    assert refused.code == "uplink_refused" and "forebay uplink test cloud" in refused.setting
     denied = only(scene(uplinks=({**row, "denied": {"line/#": 0x87}},)))
     assert denied.code == "uplink_denied" and "line/#" in denied.what
 

@@ -12,7 +12,7 @@ UPLINK = {"name": "hq", "state": "waiting", "no_progress_s": 60, "last_error": "
 
 def test_uplink_without_progress_is_reported_after_a_minute():
     found = only(scene(uplinks=[UPLINK]))
-    assert (found.what, found.why) == ("the uplink hq has made no progress for 1 min", "timed out")
+    assert (found.what, found.why) == ("the broker hq is offline, so its messages wait on the gateway", "timed out")
     assert codes(scene(uplinks=[UPLINK | {"no_progress_s": 59}])) == []
 
 
@@ -29,7 +29,7 @@ def test_blocked_queue_is_one_finding(cause):
 )
 def test_refused_login_has_its_side_and_its_remedy(user, code, where, fix):
     plant = scene(gateway={"collectors": (CollectorRule("mes", HISTORIAN, "other", ()),)})
-    found = only(dataclasses.replace(plant, refused_logins=[{"user": user, "host": "h", "why": "", "code": code}]))
+    found = only(dataclasses.replace(plant, refused_logins=[{"user": user, "host": "h", "why": code}]))
     assert found.where == where and fix in found.setting
 
 

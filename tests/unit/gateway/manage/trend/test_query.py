@@ -55,3 +55,14 @@ def test_table_of_an_empty_period_says_what_is_missing(tmp_path, tag, value, not
     last, unread, hole = csv.DictReader(b"".join(lines).decode().splitlines())
     assert (last["value"], last["note"], unread["note"]) == (value, note, "1 messages could not be read")
     assert hole["time"] == utc_text(T0 + 1) and f"until {utc_text(T0 + 2)}: the gateway was not running" in hole["note"]
+
+
+def test_a_value_holds_however_old_it_is(tmp_path):
+    found = chart(query(tmp_path, [("a", -900 * HOUR), ("a", 50)], "a"))
+    assert (found["before"], found["holds_until"]) == ([T0, -900 * HOUR, True], T0 + 100)
+
+
+def test_a_value_does_not_hold_while_its_source_is_offline(tmp_path):
+    write_history(tmp_path, [[("a", b'{"temp":1.5}', T0 - 9)]])
+    found = chart(Query(prepared(tmp_path), bool, "", "temp", T0, T0 + 100, [], [(T0 - 9, T0 + 100)]))
+    assert (found["before"], found["last"]["value"]) == (None, 1.5)

@@ -1,5 +1,6 @@
 """The health verdict in the header and on the overview."""
 
+from gateway.broker.services.alarms import faults
 from gateway.common.problems.catalogue import PROBLEMS, UPLINK_OFFLINE
 from gateway.web.views import advice
 
@@ -37,9 +38,10 @@ def test_a_missing_verdict_is_bad_only_with_an_error():
     assert advice.header(None, "stopped") == {"level": "bad", "text": "No broker: stopped"}
 
 
-def test_each_offline_uplink_shows_its_own_error():
-    shown = advice.verdict(HEALTH, True, True, {"cloud": "refused"})
-    assert (shown["headline"], [row["cause"] for row in shown["reasons"]]) == ("Attention needed", ["", "refused"])
+def test_an_offline_uplink_shows_its_own_cause_and_step():
+    found = faults.of_offline_uplink({"name": "cloud", "state": "waiting", "error": "Connection refused"})
+    shown = advice.reason_of(found.as_reason(), True)
+    assert (shown["cause"], shown["step"].startswith("Start the server")) == ("Connection refused", True)
 
 
 def test_a_link_quotes_its_values_and_is_left_out_if_one_is_missing():

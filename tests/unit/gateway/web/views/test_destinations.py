@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.services.alarms import faults
 from gateway.common.settings.groups.collector import Collectors
 from gateway.common.settings.table import Settings, Sources, load
 from gateway.web.views.destinations import Queues, dead_letters, destinations, mappings
@@ -16,9 +17,9 @@ def reader(client_id="main", **more):
     return session(client_id, **{"user": "db", "subscriptions": [{"filter": "a/#", "qos": 1}], "drops": {}} | more)
 
 
-def listed(*sessions, rules=(RULE,), alarms=(), refused=(), **status):
-    queues = Queues(sessions, (), {"main": 20, "spare": 30, "$uplink/cloud": 70}, dict(refused))
-    return destinations(Settings(collector=Collectors().parse(list(rules))), status, queues, dict(alarms))
+def listed(*sessions, rules=(RULE,), **status):
+    queues = Queues(sessions, (), {"main": 20, "spare": 30, "$uplink/cloud": 70})
+    return destinations(Settings(collector=Collectors().parse(list(rules))), status, queues, [])
 
 
 def test_collector_sums_up_its_sessions_and_an_offline_backlog_decides_its_state():
@@ -26,7 +27,7 @@ def test_collector_sums_up_its_sessions_and_an_offline_backlog_decides_its_state
     found = listed(reader(oldest_ms=120_000, drops={"evicted": 5}), spare)
     (row,) = found.rows()
     assert (row.state, row.level, row.rate, row.figure) == ("offline", "warn", "50/s", "118 queued, oldest 2 min")
-    assert (row.href, row.facts, row.queued) == ("/session?id=spare", (("dropped", "7"),), 118)
+    assert (row.href, row.facts, row.queued) == ("/destination?name=db&kind=collector", (("dropped", "7"),), 118)
     assert row.queues == (("main", "main"), ("spare", "spare"))
 
 
@@ -35,9 +36,9 @@ def test_idle_spare_does_not_make_a_collector_offline():
     assert (row.state, row.level, row.figure) == ("connected", "good", "15 queued, empty in 7.0 s")
 
 
-def test_collector_with_a_clean_session_is_a_warning():
+def test_collector_with_a_clean_session_has_no_queue():
     (row,) = listed(reader(persistent=False)).rows()
-    assert (row.level, row.figure) == ("warn", "nothing is queued: it uses a clean session")
+    assert row.figure == "nothing is queued: it uses a clean session"
 
 
 def test_other_persistent_readers_and_groups_are_listed_apart():
@@ -48,29 +49,8 @@ def test_other_persistent_readers_and_groups_are_listed_apart():
         reader("screen", persistent=False),
         reader("$dead/db"),
     )
-    assert found.collectors[0].state == "never connected"
-    assert [row.name for row in found.others] == ["main", "third", "$share/g/a"]
-
-
-@pytest.mark.parametrize(
-    ("subject", "states"),
-    [("db", ["stalled", "connected"]), ("main", ["stalled", "connected"]), ("third", ["connected", "stalled"])],
-)
-def test_worst_alarm_of_a_name_or_client_id_is_the_state(subject, states):
-    found = listed(reader(), reader("third"), alarms={subject: {"collector_behind", "collector_stalled"}})
-    assert [row.state for row in found.rows()] == states
-
-
-@pytest.mark.parametrize(
-    ("code", "connected", "state"),
-    [("wrong_password", False, "wrong password"), ("", False, "refused"), ("", True, "connected")],
-)
-def test_refused_login_is_the_state_unless_another_client_is_connected(code, connected, state):
-    refused = {"db": {"code": code, "host": "10.0.0.7", "why": "no"}}
-    (row,) = listed(
-        reader(connected=connected), reader("spare", connected=False, queue_messages=0), refused=refused
-    ).rows()
-    assert row.state == state and row.error.startswith("Its login from 10.0.0.7 is refused: no.")
+    assert found.rows()[0].state == "never connected"
+    assert [row.name for row in found.rows("subscriber")] == ["main", "third", "$share/g/a"]
 
 
 @pytest.mark.parametrize(
@@ -82,21 +62,13 @@ def test_host_belongs_to_its_namesake_or_else_to_the_ignition_that_reads_sparkpl
     assert [(row.name, row.figure) for row in found.rows() if row.queued] == [(owner, "100 queued, oldest 2 min")]
 
 
-def test_uplink_includes_the_queue_and_the_trouble_of_its_host():
-    host = status_row(uplink="cloud", state="waiting_for_host", backlog=100, seconds_left=180, error="no STATE")
-    (row,) = listed(rules=(), uplinks=[uplink(state="forwarding", error=None)], replays=[host]).rows()
-    assert (row.state, row.level, row.error, row.queued, row.rate) == (
-        "waiting for host",
-        "warn",
-        "no STATE",
-        112,
-        "70/s",
-    )
+def test_uplink_includes_the_queue_and_the_state_of_its_host():
+    host = status_row(uplink="cloud", state="waiting_for_host", backlog=100, seconds_left=180)
+    own = reader("$uplink/cloud", inflight=0, oldest_ms=60_000, eta_s=None)
+    (row,) = listed(own, rules=(), uplinks=[uplink(state="forwarding", error=None)], replays=[host]).rows()
+    assert (row.state, row.level, row.queued, row.rate) == ("waiting for host", "warn", 112, "70/s")
     assert row.figure == "12 queued, oldest 1 min; Sparkplug: 100 queued, empty in 3 min"
-    assert row.facts[:3] == (("forwarding for", "1 min"), ("queue size", "2.0 KiB"), ("dropped", "1"))
     assert [queue.client_id for queue in row.queues] == ["$uplink/cloud", host["session"]]
-    (row,) = listed(rules=(), uplinks=[uplink(state="stalled")], replays=[host]).rows()
-    assert (row.state, row.level) == ("stalled", "bad")
 
 
 def test_only_a_lasting_destination_counts_as_delivered_to():
@@ -115,11 +87,12 @@ def test_output_and_mapping_show_their_own_state(tmp_path):
         '[[mapping]]\nname = "m"\ntopic = "a/#"\ngroup = "g"\nnode = "n"\n'
     )
     settings = load(Sources(tmp_path / "forebay.toml"), {})
-    queues = Queues([reader(settings.output[0].client_id)], (), {}, {})
+    queues = Queues([reader(settings.output[0].client_id)], (), {})
+    output = {"name": "db", "state": "failing", "error": "full"}
     (row,) = destinations(
-        settings, {"outputs": [{"name": "db", "state": "failing", "error": "full"}]}, queues, {}
+        settings, {"outputs": [output]}, queues, [faults.of_failing_output(output).as_reason()]
     ).rows()
-    assert (row.state, row.level, row.error, row.queued) == ("failing", "bad", "full", 15)
+    assert (row.state, row.level, row.error.endswith(": full"), row.queued) == ("failing", "warn", True, 15)
     use = {"name": "m", "mapped": 0, "refused": 2, "last_refusal": "no JSON", "nodes": 4, "metrics": 5}
     (row,) = mappings(settings, {"mappings": [use], "queued": 3, "error": None, "state": "running"})
     assert (row.level, row.error, row.figure) == ("good", "no JSON", "0 mapped, 2 refused, 3 queued for mapping")
@@ -132,7 +105,7 @@ def test_only_dead_letter_queues_with_messages_are_listed():
 
 @pytest.mark.parametrize(
     ("plain", "sparkplug", "figure"),
-    [(0, 0, "no backlog"), (3, 0, "3 queued, oldest 5.6 s"), (0, 100, "Sparkplug: 100 queued, oldest 2 min")],
+    [(0, 0, "nothing queued"), (3, 0, "3 queued, oldest 5.6 s"), (0, 100, "Sparkplug: 100 queued, oldest 2 min")],
 )
 def test_collector_that_is_also_a_host_shows_the_queues_that_have_a_backlog(plain, sparkplug, figure):
     own = reader(queue_messages=plain, inflight=0, eta_s=None, oldest_ms=5600 if plain else 0)
@@ -146,7 +119,7 @@ def test_output_and_mapping_that_do_not_work_are_warnings(tmp_path):
         '[[mapping]]\nname = "m"\ntopic = "a/#"\ngroup = "g"\nnode = "n"\n'
     )
     settings = load(Sources(tmp_path / "forebay.toml"), {})
-    rows = [*destinations(settings, None, Queues([], (), {}, {}), {}).rows(), *mappings(settings, None)]
+    rows = [*destinations(settings, None, Queues([], (), {}), []).rows(), *mappings(settings, None)]
     assert [(row.state, row.level) for row in rows] == [("not running", "warn")] * 2
     use = {"name": "m", "mapped": 1, "refused": 0, "last_refusal": "old", "nodes": 4, "metrics": 5}
     (row,) = mappings(settings, {"mappings": [use], "queued": 0, "error": "full", "state": "running"})

@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.services.report.traffic_summary import Seen
-from gateway.common.problems.catalogue import SOURCE_UNCOLLECTED
+from gateway.common.problems.catalogue import LOGIN_REFUSED, SOURCE_UNCOLLECTED
 from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
@@ -23,7 +23,7 @@ def plc(tags="name,address\na,40001", **keys):
 @pytest.mark.parametrize(("age_ms", "active"), [(1000, 1), (3_600_000, 0)])
 def test_source_without_a_destination_is_active_while_it_sends(age_ms: int, active: int) -> None:
     settings = Settings(source=SourceRules().parse([{"name": "press", "topic": "line/press", "silence": "5m"}]))
-    facts = NO_FACTS | {"alarms": [{"alarm": SOURCE_UNCOLLECTED.alarm, "subject": "press"}]}
+    facts = NO_FACTS | {"alarms": [{"alarm": SOURCE_UNCOLLECTED.alarm, "subject": "press", "text": ""}]}
     found = overview_of(settings, facts, Accounts([], {}), {"line/press": Seen(last=NOW - age_ms)}, NOW)
     rows = [row_of(source, NOW) for source in found["sources"]]
     assert [row.state for row in rows] == ["not collected"]
@@ -31,6 +31,7 @@ def test_source_without_a_destination_is_active_while_it_sends(age_ms: int, acti
 
 
 SOURCE = {"name": "press", "kind": sources.DEVICE, "state": sources.SENDING, "topics": ["a"], "rate": 20}
+SOURCE |= {"level": "ok", "reasons": []}
 SOURCE |= {"last_seen": NOW, "clients": [], "login": "press", "has_account": True, "input": None, "declaration": None}
 
 
@@ -49,21 +50,10 @@ def test_overview_keeps_a_silent_source_for_a_day_unless_it_was_added():
     assert sources.is_current(SOURCE, tomorrow) and not sources.is_current(SOURCE | {"topics": []}, NOW)
 
 
-@pytest.mark.parametrize(
-    ("level", "more", "shown"),
-    [
-        ("", {}, ("connected", "good")),
-        ("bad", {}, ("own state", "bad")),
-        ("good", {"state": "disconnected"}, ("disconnected", "warn")),
-        ("good", {"failed_tags": 1, "error": "gone"}, ("tags failing", "warn")),
-        ("good", {"delivery": {"shortfall": {"percent": 5, "text": "slow"}}}, ("values missing", "warn")),
-        ("bad", {"delivery": {"shortfall": {"percent": 5, "text": "slow"}}}, ("own state", "bad")),
-    ],
-)
-def test_connection_of_an_input_hides_no_trouble(level, more, shown):
+def test_an_input_keeps_the_state_of_its_source():
     status = {"state": "connected", "topic": "a", "tags": 3, "cover": {"seconds": 120}, "failed_tags": 0, "error": None}
-    row = sources.with_input(Row("kiln", "input", "own state", level), plc(), status | more)
-    assert (row.state, row.level) == shown and ("the PLC buffers", "2 min") in row.facts
+    row = sources.with_input(Row("kiln", "input", "own state", "bad"), plc(), status)
+    assert (row.state, row.level) == ("own state", "bad") and ("the PLC buffers", "2 min") in row.facts
 
 
 def test_page_puts_uncollected_topics_and_new_gaps_first_and_repeats_no_gap_as_an_interruption():
@@ -100,7 +90,9 @@ def test_page_of_a_refused_device_without_an_account():
         "last": NOW - 20_000,
     }
     source = SOURCE | {
-        "state": sources.REFUSED,
+        "state": "refused",
+        "level": "attention",
+        "reasons": [LOGIN_REFUSED.found("press", host="10.0.0.7", cause="unknown user", fix="").as_reason()],
         "has_account": False,
         "refusals": [refusal],
         "uncollected": [],
@@ -110,7 +102,7 @@ def test_page_of_a_refused_device_without_an_account():
     }
     row = row_of(source, NOW)
     page = sources.page(source, row, {"destinations": ["db", "cloud"], "gaps": [], "interruptions": []}, NOW)
-    assert (row.level, row.error, row.key) == ("bad", "Unknown user", "")
+    assert (row.level, row.error.endswith(": unknown user"), row.key) == ("warn", True, "")
     assert page["refusals"] == [("Unknown user", "user press, from 10.0.0.7: 3 times, last 20 s ago")]
     assert page["clients"] == [("c", "client, offline")]
     assert dict(page["facts"])["destinations"] == "db, cloud"

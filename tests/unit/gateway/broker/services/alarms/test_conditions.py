@@ -205,7 +205,7 @@ def test_an_alarm_names_a_renamed_input_once():
     conditions = Conditions({}, {}, 0)
     conditions.source_names = {"input:plc": "oven", "plc": "another"}
     run(conditions, seen(inputs=[INPUT | {"clock_ahead_s": 7200}]), seen(inputs=[INPUT | {"state": "starting"}]))
-    assert "the input oven (plc) are" in conditions.active[Key("input_clock", "plc")].text
+    assert "the source oven (plc) are" in conditions.active[Key("input_clock", "plc")].text
 
 
 def test_an_input_is_offline_after_the_delay_and_until_it_connects():

@@ -39,7 +39,7 @@ def test_a_name_adds_no_header(tmp_path, tls):
         ("off", {}, "STARTTLS"),
         ("off", {"smtp_tls": "off"}, "only over TLS"),
         ("starttls", {"smtp_ca": None}, "certificate verify failed"),
-        ("starttls", {"smtp_password": "wrong"}, "refuses the user or the password"),
+        ("starttls", {"smtp_password": "wrong"}, "refuses the login: 535 5.7.8 Authentication credentials"),
         ("starttls", {"email_to": [UNKNOWN]}, f"refuses {UNKNOWN}: 550"),
     ],
 )

@@ -214,3 +214,25 @@ async def test_a_survey_raises_only_the_alarms_that_are_its_own(rig):
     assert await rig.check() == []
     with pytest.raises(CommandError, match="a list of problems"):
         rig.alarms.command("surveyed", {})
+
+
+async def test_a_refused_notice_is_given_up_once_a_later_one_is_accepted(rig, monkeypatch):
+    def refuse_alarms(_webhook, settings, notice):
+        return "HTTP status 400: no" if json.loads(notice)["state"] == "alarm" else rig.post(settings, notice)
+
+    monkeypatch.setattr(Webhook, "post", refuse_alarms)
+    assert await rig.check(read_only="broken") == []
+    assert rig.alarms.status()["webhook"] == {"pending": 1, "dropped": 0, "error": "HTTP status 400: no"}
+    rig.alarms.command("alarm_test", {})
+    assert await rig.check() == ["test"]
+    assert rig.alarms.status()["webhook"] == {"pending": 0, "dropped": 1, "error": None}
+
+
+async def test_a_long_notice_is_shortened_only_for_a_webhook_that_refuses_it(rig, monkeypatch):
+    def take_4096_bytes(_webhook, settings, notice):
+        return "HTTP status 413" if len(notice) > 4096 else rig.post(settings, notice)
+
+    monkeypatch.setattr(Webhook, "post", take_4096_bytes)
+    ended = [{"name": f"tls.cert{n}", "file": "f", "renews": False, "expires_in_s": -1} for n in range(60)]
+    await rig.check(certificates=ended)
+    assert rig.posted and all(len(notice["active"]) + notice["omitted"] == 60 for notice in rig.posted)

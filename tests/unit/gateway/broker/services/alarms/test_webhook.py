@@ -68,3 +68,9 @@ def test_nothing_is_sent_if_the_private_authority_cannot_be_read(opener, tmp_pat
     assert "ca.pem" in call(url, b"{}", missing)
     assert "ca.pem" in Webhook().post(Settings(alarms_webhook=url, alarms_webhook_ca=missing), b"{}")
     opener.open.assert_not_called()
+
+
+def test_a_refusal_has_the_servers_words_without_the_url(opener):
+    opener.open.side_effect = urllib.error.HTTPError("", 400, "", {}, io.BytesIO(b"/t0ken?key=s3cret:\ntoo long"))
+    error = Webhook().post(Settings(alarms_webhook="http://127.0.0.1/t0ken?key=s3cret"), b"{}")
+    assert error == "HTTP status 400: /***?key=***: too long"

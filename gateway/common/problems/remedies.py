@@ -1,0 +1,36 @@
+"""Choose the next step from the words with which a server, or the system, has refused a connection or a write."""
+
+import re
+from typing import Final
+
+UNTRUSTED: Final = "give Forebay the certificate of the server's CA, and check that the address has the server's name"
+WRONG_LOGIN: Final = "enter the right user and password, or the right token"
+LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
+DISK_FULL: Final = "make room on the server's disk"
+NO_DATABASE: Final = "create the database, or correct its name"
+RESTORING: Final = "wait until the restore has ended"
+UNREACHABLE: Final = "start the server, or check its address and the network"
+UNKNOWN: Final = "check the server, its network and the login"
+
+_BY_WORDS: Final = (  # the first match counts
+    (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|server certificate|root certificate"),
+    (DISK_FULL, r"no space left|disk full|disk quota|could not extend file"),
+    (LACKS_RIGHT, r"permission|not authorized to|http 403|cannot be created|cannot see the table|pg_hba"),
+    (WRONG_LOGIN, r"password|authoriz(ation|ed)|http 401|authenticat"),
+    (NO_DATABASE, r"(database|bucket)\b.*(not found|does not exist)"),
+    (RESTORING, r"restore"),
+    (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|resolve|name or service|shutting"),
+)
+
+
+def remedy_for(cause: str) -> str:
+    return next((remedy for remedy, words in _BY_WORDS if re.search(words, cause.lower())), UNKNOWN)
+
+
+def remedy_for_client(why: str) -> str:
+    """Return the step for a client that this gateway refuses."""
+    if "password" in why.lower():
+        return "correct its password, or give its account a new one"
+    if re.search("tls|certificate", why.lower()):
+        return "correct its certificate or its TLS settings"
+    return "correct its client id or will, or the gateway's rules"

@@ -1,0 +1,187 @@
+"""Give each destination one state, one cause and one next step, from the reasons of the health.
+
+A destination is judged as a whole. Ignition, for example, has a session for plain topics and a queue for Sparkplug.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple, TypedDict
+
+from gateway.common.base.commands import is_from_host
+from gateway.common.base.destinations import ENGINE, GROUP, SESSION, dead_queue_of, kind_of, uplink_id
+from gateway.common.base.identity import MONITOR_PREFIX
+from gateway.common.base.name_patterns import matches
+from gateway.common.problems import states
+from gateway.common.problems.catalogue import PROBLEMS
+from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug
+from gateway.common.settings.groups.output import TYPES
+from gateway.common.settings.table import Settings
+from gateway.common.status.broker import Status
+from gateway.common.status.health import OK, VERDICTS, Reason
+from gateway.common.status.sessions import SessionRow, subscriptions_of
+from gateway.common.status.sparkplug import ReplayRow
+from gateway.common.status.uplinks import UPLINK_UP, uplink_state
+from gateway.manage import queued
+
+# The kinds of destination
+COLLECTOR: Final = "collector"
+OUTPUT: Final = "output"
+UPLINK: Final = "uplink"
+HOST: Final = "sparkplug_host"
+SUBSCRIBER: Final = "subscriber"
+
+CONNECTED: Final = "connected"
+NOT_RUNNING: Final = "not running"
+WORKING: Final = (*UPLINK_UP, "live", "replaying")  # the states in which values get through
+_PRODUCTS: Final = {
+    "factry": "Factry",
+    "telegraf": "Telegraf",
+    "ignition": "Ignition",
+    "node-red": "Node-RED",
+    "redpanda": "Redpanda Connect",
+}
+_ORDER: Final = {name: position for position, name in enumerate(states.OF_DESTINATIONS)}
+
+
+class DestinationState(TypedDict):
+    name: str
+    kind: str
+    product: str  # as people call it: "PostgreSQL", "Telegraf" or "MQTT broker"
+    state: str
+    level: str  # ok, attention or failing
+    cause: str | None
+    next_step: str | None
+    reasons: list[Reason]  # all its problems; the first gives the state, the cause and the next step
+    queued: int  # messages
+
+
+class Destination(NamedTuple):
+    name: str
+    kind: str
+    product: str
+    activity: str  # its state if it has no problem
+    sessions: Sequence[SessionRow] = ()
+    host: ReplayRow | None = None  # its Sparkplug queue
+
+    def subjects(self) -> set[str]:
+        """Return the names under which the problems know it."""
+        queues = [session["client_id"] for session in self.sessions]
+        names = [self.name]
+        if self.host is not None:
+            queues.append(self.host["session"])
+            names.append(self.host["primary_host"] or self.name)
+        if self.kind == UPLINK:
+            queues.append(uplink_id(self.name))
+        return {*names, *queues, *map(dead_queue_of, (self.name, *queues))}
+
+
+def state_of(destination: Destination, reasons: Iterable[Reason]) -> DestinationState:
+    """``reasons`` are all those of the health, unabridged."""
+    subjects = destination.subjects()
+    own = [reason for reason in reasons if reason["subject"] in subjects and _is_of_destination(reason)]
+    own.sort(key=lambda reason: _ORDER.get(reason["problem"], len(_ORDER)))
+    waiting = sum(map(queued.in_session, destination.sessions))
+    return {
+        "name": destination.name,
+        "kind": destination.kind,
+        "product": destination.product,
+        "state": _word(own[0], destination.activity) if own else destination.activity,
+        "level": min((reason["level"] for reason in own), key=VERDICTS.index, default=OK),
+        "cause": own[0]["text"] if own else None,
+        "next_step": own[0]["next_step"] if own else None,
+        "reasons": own,
+        "queued": waiting + (destination.host["backlog"] if destination.host else 0),
+    }
+
+
+def _is_of_destination(reason: Reason) -> bool:
+    """A source may have the same name."""
+    return reason["problem"] in states.OF_DESTINATIONS or PROBLEMS[reason["problem"]].alarm not in states.OF_SOURCES
+
+
+def _word(reason: Reason, activity: str) -> str:
+    return states.OF_DESTINATIONS.get(reason["problem"], states.AT_RISK if activity in WORKING else activity)
+
+
+def is_reader(session: SessionRow) -> bool:
+    """Tell whether a client subscribes to more than the commands that an edge node listens for."""
+    return any(not is_from_host(subscription["filter"]) for subscription in subscriptions_of(session))
+
+
+def find_destinations(settings: Settings, status: Status | None, sessions: Iterable[SessionRow]) -> list[Destination]:
+    """Assign the sessions and Sparkplug queues to destinations. ``status`` is None while the broker does not answer."""
+    by_id = {session["client_id"]: session for session in sessions}
+    hosts = [] if status is None else status.get("replays", [])
+    clients = [
+        session
+        for client_id, session in by_id.items()
+        if kind_of(client_id) in (SESSION, GROUP, ENGINE) and not client_id.startswith(MONITOR_PREFIX)
+    ]
+    local_hosts = [host for host in hosts if not host["uplink"]]
+    found = [
+        *_collectors(settings.collector, clients, local_hosts, status is not None),
+        *_outputs(settings, status, by_id),
+        *_uplinks(settings, status, by_id),
+    ]
+    for host in local_hosts:
+        if not any(destination.host is host for destination in found):
+            found.append(Destination(host["primary_host"] or "", HOST, "Sparkplug host", _activity([], host), (), host))
+    assigned = {session["client_id"] for destination in found for session in destination.sessions}
+    others = [one for one in clients if one["client_id"] not in assigned and one["persistent"] and is_reader(one)]
+    return found + [Destination(one["client_id"], SUBSCRIBER, "MQTT client", _activity([one]), [one]) for one in others]
+
+
+def _collectors(
+    rules: Sequence[CollectorRule], clients: list[SessionRow], hosts: list[ReplayRow], is_running: bool
+) -> Iterator[Destination]:
+    by_user: dict[str | None, list[SessionRow]] = {}
+    for session in clients:
+        by_user.setdefault(session.get("user"), []).append(session)
+    for rule in rules:
+        own = [session for session in by_user.get(rule.name, ()) if _is_collector(session, rule)]
+        own += [session for session in by_user.get(None, ()) if session["client_id"] == rule.client_id]
+        host = next((host for host in hosts if _is_host(host, rule, rules)), None)
+        hosts = [other for other in hosts if other is not host]
+        if host is not None or any(session["persistent"] for session in own):
+            own = [session for session in own if session["persistent"]]
+        activity = _activity(own, host) if is_running else NOT_RUNNING
+        yield Destination(rule.name, COLLECTOR, _PRODUCTS.get(rule.product, "MQTT client"), activity, own, host)
+
+
+def _is_collector(session: SessionRow, rule: CollectorRule) -> bool:
+    return any(matches(session["client_id"], pattern) for pattern in (rule.client_id, rule.failover_client_id))
+
+
+def _is_host(host: ReplayRow, rule: CollectorRule, rules: Sequence[CollectorRule]) -> bool:
+    """Match by name. If no collector has the host's name, the host is the Ignition that reads Sparkplug."""
+    if any(collector.name == host["primary_host"] for collector in rules):
+        return rule.name == host["primary_host"]
+    return rule.product == "ignition" and any(map(is_sparkplug, rule.topics))
+
+
+def _activity(sessions: Sequence[SessionRow], host: ReplayRow | None = None) -> str:
+    """One connected session is enough, unless messages wait for another."""
+    is_connected = any(session["connected"] for session in sessions)
+    is_awaited = any(not session["connected"] and session["queue_messages"] for session in sessions)
+    if sessions and (is_awaited or not is_connected):
+        return states.OFFLINE
+    if host is not None and not (sessions and host["state"] in WORKING):
+        return host["state"].replace("_", " ")
+    return CONNECTED if sessions else "never connected"
+
+
+def _outputs(settings: Settings, status: Status | None, by_id: dict[str, SessionRow]) -> Iterator[Destination]:
+    running = {} if status is None else {row["name"]: row["state"] for row in status.get("outputs", [])}
+    for row in settings.output:
+        own = [by_id[row.client_id]] if row.client_id in by_id else []
+        yield Destination(row.name, OUTPUT, TYPES[row.type].title, running.get(row.name, NOT_RUNNING), own)
+
+
+def _uplinks(settings: Settings, status: Status | None, by_id: dict[str, SessionRow]) -> Iterator[Destination]:
+    running = {} if status is None else {row["name"]: uplink_state(row) for row in status.get("uplinks", [])}
+    hosts = {} if status is None else {host["uplink"]: host for host in status.get("replays", [])}
+    for name in dict.fromkeys([*running, *(row.name for row in settings.uplink)]):
+        activity, host = running.get(name, NOT_RUNNING), hosts.get(name)
+        if activity in WORKING and host is not None and host["state"] not in WORKING:
+            activity = _activity([], host)
+        own = [by_id[uplink_id(name)]] if uplink_id(name) in by_id else []
+        yield Destination(name, UPLINK, "MQTT broker", activity, own, host)

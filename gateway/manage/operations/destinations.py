@@ -1,0 +1,18 @@
+"""The states of all destinations, whatever their kind."""
+
+from gateway.common.auth.tokens import READ_ONLY
+from gateway.manage.destination_states import DestinationState, find_destinations, state_of
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.operations.health import examine
+
+
+@operation("GET", "/destinations", READ_ONLY)
+def list_(gateway: Gateway) -> list[DestinationState]:
+    """List the databases, collectors, uplinks and other subscribers, each with its state, cause and next step."""
+    from gateway.manage.operations.report import current_settings
+
+    reasons = examine(gateway).reasons
+    sessions = gateway.ask("sessions_by_role")["receivers"]
+    found = find_destinations(current_settings(gateway), gateway.ask("status"), sessions)
+    return [state_of(destination, reasons) for destination in found]

@@ -1,0 +1,112 @@
+"""The template values of a destination's own page."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from gateway.common.problems import catalogue, remedies, states
+from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
+from gateway.common.status.broker import Status
+from gateway.common.status.health import FAILING, OK, Reason
+from gateway.common.status.outputs import OutputStatus
+from gateway.manage.buffer_text import room_for_outage
+from gateway.manage.commission.database_growth import growth_of
+from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, DestinationState
+from gateway.web.render import Values
+from gateway.web.views import advice, replays
+from gateway.web.views.destinations import Shown
+from gateway.web.views.rows import Queue, link
+from gateway.web.views.sources import ago
+
+_STORAGE_FAULTS: Final = (catalogue.STORE_FULL.name, catalogue.READ_ONLY.name, catalogue.STORE_FAILS.name)
+_ONLY_DELAYS: Final = (states.PAUSED, states.OFFLINE, states.REFUSED, "failing", "stalled", "not fetching")
+
+
+class Button(NamedTuple):
+    label: str
+    href: str
+    needs_admin: bool = True
+
+
+def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, now: int) -> Values:
+    """``reasons`` are all those of the health. A fault of the gateway's own disk concerns every destination."""
+    state, row = shown.state, shown.row
+    own = [*state["reasons"], *(reason for reason in reasons if reason["problem"] in _STORAGE_FAULTS)]
+    outputs = status["outputs"] if state["kind"] == OUTPUT else []
+    output = next((one for one in outputs if one["name"] == row.name), None)
+    facts = [
+        ("last value stored", _last_value(output, now) if output else ""),
+        ("messages delivered", row.rate),
+        ("queue", row.figure),
+        ("room for an outage of", room_for_outage(status) or ""),
+        *row.facts,
+        ("address" if state["kind"] == UPLINK else "topics", row.detail),
+    ]
+    host = shown.destination.host
+    listed = [advice.reason_of(reason, is_admin) for reason in own]
+    buttons = [button for button in _buttons(state, row.queues) if is_admin or not button.needs_admin]
+    return {
+        "row": row,
+        "headline": _headline(state, own, output),
+        "reasons": [one | {"href": ""} if one["href"].startswith("/destination") else one for one in listed],
+        "facts": [(label, value) for label, value in facts if value],
+        "sparkplug": host and replays.card(host),
+        "buttons": buttons,
+    }
+
+
+def _headline(state: DestinationState, reasons: list[Reason], output: OutputStatus | None) -> str:
+    """Say what happens to the values."""
+    if any(reason["level"] == FAILING for reason in reasons):
+        return "Values are missing, or are being lost"
+    if state["state"] in _ONLY_DELAYS and all(reason["problem"] in states.OF_DESTINATIONS for reason in reasons):
+        return "No values arrive. They wait on the gateway, and none is lost"
+    if state["level"] != OK:
+        return "This destination needs your attention"
+    if state["state"] not in WORKING:
+        return "No values arrive yet"
+    if output is not None and not output.get("stored_at"):
+        return "The database is ready, and waits for values"
+    return "Values arrive"
+
+
+def _last_value(output: OutputStatus, now: int) -> str:
+    stored_at = output.get("stored_at")
+    return ago(max(now - stored_at, 0)) if stored_at else "none since the gateway's start"
+
+
+def _buttons(state: DestinationState, queues: Sequence[Queue]) -> Iterator[Button]:
+    name, kind = state["name"], state["kind"]
+    pause = "resume" if state["state"] == states.PAUSED else "pause"
+    if kind == OUTPUT:
+        lacks_right = any(reason["fields"].get("fix") == remedies.LACKS_RIGHT for reason in state["reasons"])
+        has_upkeep = any(reason["problem"] == catalogue.OUTPUT_UPKEEP.name for reason in state["reasons"])
+        if state["product"] == "PostgreSQL" and (lacks_right or has_upkeep):
+            yield Button("Get the SQL for the administrator", link("/outputs/sql", name=name))
+        yield Button("Test the database", link("/outputs/test", name=name))
+        yield Button(pause.capitalize(), link(f"/outputs/{pause}", name=name))
+    elif kind == UPLINK and state["state"] != "orphaned":
+        yield Button("Test the connection", link("/uplinks/test", name=name), False)
+        yield Button(pause.capitalize(), link(f"/uplinks/{pause}", name=name), False)
+    elif kind == COLLECTOR:
+        yield Button(f"Settings for {state['product']}", link("/collectors/show", name=name))
+    if kind in (OUTPUT, UPLINK, COLLECTOR):
+        if state["state"] != "orphaned":
+            yield Button("Change", link(f"/{kind}s/edit", name=name), kind != UPLINK)
+            if queues:
+                yield Button("Resend a period", link("/resend", to=queues[0].client_id), False)
+        yield Button("Remove", link(f"/{kind}s/remove", name=name), kind != UPLINK)
+
+
+def database_help(output: OutputRow) -> Values:
+    """Return a first query to copy, and how fast the database grows."""
+    if output.type == POSTGRESQL:
+        table = output.table if output.table.replace(".", "_").isidentifier() and output.table.islower() else None
+        table = table or ".".join(f'"{part}"' for part in output.table.split("."))
+        query = (
+            f"SELECT time, source, name, value, unit FROM {table}\n"
+            "WHERE time > now() - interval '1 hour' ORDER BY time DESC LIMIT 100;"
+        )
+    else:
+        measurement = output.measurement or f"{output.name}_values"
+        query = f'SELECT * FROM "{measurement}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100'
+    return {"query": query, "growth": growth_of(output)}
