@@ -21,6 +21,7 @@ from gateway.appliance.provisioning.pair_section import PairSection
 from gateway.appliance.root_service import network, power
 from gateway.appliance.root_service.call import System
 from gateway.common.auth.renewal import machine_names
+from gateway.common.installation import broker_state
 from gateway.common.installation.facts import Facts
 from gateway.common.installation.pair import ROOT
 from gateway.common.settings.file import stamp
@@ -89,6 +90,9 @@ class Box:
 
     def has_volume_errors(self) -> bool:
         return volume.has_errors()
+
+    def broker_answers(self) -> bool:
+        return broker_state.read(self.root) == broker_state.READY
 
     def take_failure(self) -> str:
         return units.take_failure()

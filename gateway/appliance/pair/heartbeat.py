@@ -38,6 +38,7 @@ class Heartbeat(NamedTuple):
     equal_at_ms: int
     clock_ms: int
     clock_is_valid: bool
+    broker_answers: bool = True
 
     def as_peer(self) -> Peer:
         condition = Condition(self.has_address, self.has_cable, not self.failure, was_mirror=self.equal_at_ms > 0)

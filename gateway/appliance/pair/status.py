@@ -56,6 +56,8 @@ def _role_trouble(own: Heartbeat, other: Heartbeat) -> str:
     active, standby = (own, other) if own.phase == Phase.SERVING else (other, own)
     if active.phase != Phase.SERVING:
         return "no box is active yet"
+    if not active.broker_answers:
+        return "the broker of the active box does not answer yet"
     if standby.may_change_version:
         return "the standby is being updated"
     if release_numbers(standby.version) < release_numbers(active.version):

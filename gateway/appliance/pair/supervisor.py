@@ -154,6 +154,7 @@ class Supervisor:
             equal_at_ms=self._memory.equal_at_ms,
             clock_ms=time.time_ns() // 1_000_000,
             clock_is_valid=box.has_valid_clock(),
+            broker_answers=box.broker_answers(),
         )
 
     def _view(self, mirror: Mirror, own: Heartbeat, other: Heartbeat | None) -> View:

@@ -97,6 +97,9 @@ class NamespaceBox(Box):
     def defect(self):
         return ""
 
+    def broker_answers(self):
+        return True
+
     def take_failure(self):
         return ""
 

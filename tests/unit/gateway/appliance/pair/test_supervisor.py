@@ -23,6 +23,7 @@ def stand_in(root, letter, ends):
         "has_volume_errors": False,
         "take_failure": "",
         "defect": "",
+        "broker_answers": True,
         "is_disk_hung": False,
         "has_valid_clock": True,
         "follow_clock": False,
@@ -81,6 +82,18 @@ def test_box_a_founds_the_pair(pair):
     assert (pair.a.start.call_count, pair.b.start.call_count) == (1, 0)
     assert read_status(pair.b.root)["state"] == "protected"
     assert memory.load(pair.b.folder).volume_id == "volume"
+
+
+def test_pair_is_protected_only_while_the_active_broker_answers(pair):
+    pair.a.broker_answers.return_value = pair.b.broker_answers.return_value = False
+    pair.run()
+    for box in (pair.a, pair.b):
+        found = read_status(box.root)
+        assert (found["state"], found["reason"]) == ("unprotected", "the broker of the active box does not answer yet")
+    pair.a.broker_answers.return_value = True
+    pair.run()
+    assert [read_status(box.root)["state"] for box in (pair.a, pair.b)] == ["protected", "protected"]
+    assert not pair.a.stop.called
 
 
 def test_switch_hands_over_once_and_without_doubt(pair):
