@@ -2,21 +2,25 @@
 
 import contextlib
 import getpass
+import os
+import select
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import typer
 
 from gateway import __version__
+from gateway.appliance import self_install, systemd
+from gateway.appliance.provisioning import boot_report, pair_section, serial_console, ssh
 from gateway.appliance.provisioning import emergency as emergencies
-from gateway.appliance.provisioning import pair_section, ssh
 from gateway.appliance.provisioning.applying import ERRORS, Outcome, has_card_errors
 from gateway.appliance.provisioning.boot_steps import FAT, PLACES, ask_for_reset, start
-from gateway.appliance.provisioning.console import Actions, View, addresses, answer, screen
+from gateway.appliance.provisioning.console import INSTALL_KEY, Actions, View, addresses, answer, screen
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
 from gateway.appliance.provisioning.firewall import sides
@@ -41,9 +45,12 @@ from gateway.common.settings.table import Settings, SettingsError, Sources
 from gateway.common.system.addresses import interfaces
 from gateway.common.system.clock import read_clocks
 from gateway.common.system.impersonate import as_owner_of
+from gateway.common.util.files import file_version
 from gateway.common.util.fingerprint import fingerprint
 
 _ANSWER_S: Final = 3.0
+_ADDRESSES_S: Final = 3.0  # between two looks for a new address
+_INPUTS_S: Final = 0.5  # between two looks for an input on the console's serial port
 
 app = typer.Typer(
     help="Manage the appliance: provisioning, console and factory reset.",
@@ -79,24 +86,99 @@ def provision() -> None:
 
 
 @app.command()
-def console() -> None:
+def console(
+    serial: Annotated[bool, typer.Option("--serial", help="Use the serial port that the card asks for.")] = False,
+) -> None:
     """Show the gateway's addresses and a local recovery menu. Runs on screens and serial ports."""
+    _facts()
+    if serial and not _move_to_serial_port():
+        typer.echo("forebay: no serial console: the port is missing, or an input uses it", err=True)
+        return
     login = ConsoleLogin(PLACES)
     actions = Actions(_shown, _add_user, reboot, _reset, lambda: login.author(_ask), login.record)
+    shown_addresses = addresses()
     typer.echo(_shown())
     while True:
         try:
-            line = _line("> ")
+            typer.echo("> ", nl=False)
+            has_typed = _wait_for_line(shown_addresses)
+            shown_addresses = addresses()
+            line = _line("") if has_typed else ""
         except EOFError:  # no terminal attached
             time.sleep(10)
             continue
         except KeyboardInterrupt:
             continue
         try:
-            # A standby has neither the users nor the setting that asks for a login.
-            typer.echo(_shown() if pair.is_standby() else answer(line, _ask, actions))
+            if line.strip().lower() == INSTALL_KEY and (offered := _install_targets()):
+                typer.echo(_install(offered, login))
+            elif pair.is_standby():  # it has neither the users nor the setting that asks for a login
+                typer.echo(_shown())
+            else:
+                typer.echo(answer(line, _ask, actions))
         except (OSError, EOFError, AuthError, AccessError, RefusedError, SettingsError) as error:
             typer.echo(f"forebay: {error}")
+
+
+def _wait_for_line(shown_addresses: list[str]) -> bool:
+    """Return False if an address changes first. DHCP may answer late, and many screens have no keyboard."""
+    while not select.select([sys.stdin], [], [], _ADDRESSES_S)[0]:
+        if addresses() != shown_addresses:
+            return False
+    return True
+
+
+def _open_serial_port() -> tuple[Path, int] | None:
+    usual = about().get("serial_ports", "").split()
+    names = serial_console.wanted_ports(PLACES.own, usual, Path("/proc/cmdline").read_text())
+    return serial_console.open_first([Path("/dev", name) for name in names], PLACES.settings)
+
+
+def _move_to_serial_port() -> bool:
+    """Make the serial console's port this process's terminal. Return False if there is no such port."""
+    opened = _open_serial_port()
+    if opened is None:
+        return False
+    port, descriptor = opened
+    os.dup2(descriptor, sys.stdin.fileno())
+    os.dup2(descriptor, sys.stdout.fileno())
+    threading.Thread(target=_leave_port_to_input, args=(port,), daemon=True).start()
+    return True
+
+
+def _leave_port_to_input(port: Path) -> None:
+    """End the process as soon as an input names the port, whatever the console is waiting for."""
+    checked = None
+    while True:
+        version = file_version(PLACES.settings)
+        if version != checked and serial_console.is_used_by_input(port, PLACES.settings):
+            typer.echo(f"forebay: the console leaves {port} to an input", err=True)
+            os._exit(0)
+        checked = version
+        time.sleep(_INPUTS_S)
+
+
+def _install_targets() -> list[self_install.Target]:
+    with contextlib.suppress(OSError):
+        if not self_install.has_joined_pair():
+            return self_install.targets(_facts())
+    return []
+
+
+def _install(offered: list[self_install.Target], login: ConsoleLogin) -> str:
+    author = login.author(_ask)
+    self_install.require_movable(_facts())
+    target = self_install.choose(offered, lambda question: _ask(question, False), typer.echo)
+    if target is None:
+        return "nothing was erased"
+    login.record(author, "system.install", f'disk="{target.name}"')
+    self_install.install(_facts(), target, typer.echo)
+    typer.echo(f"\nThe gateway is installed on {target.name}.")
+    typer.echo("The USB disk is still a copy, with the same name and keys: flash it again before you use it elsewhere.")
+    with contextlib.suppress(EOFError, KeyboardInterrupt):
+        _line("Press Enter to switch off. Then remove the USB disk, and switch on again. ")
+    systemd.run("systemctl", "poweroff")
+    return "switching off"
 
 
 @app.command()
@@ -114,10 +196,21 @@ def reset(
 def emergency() -> None:
     """Show on the consoles why the boot failed, then reboot. Replaces the emergency root shell."""
     _facts()
-    emergencies.stay(emergencies.show, _leave, reboot)
+    emergencies.stay(_show_emergency, _leave, reboot)
+
+
+def _show_emergency(text: str) -> None:
+    emergencies.show(text)
+    with contextlib.suppress(OSError):
+        if opened := _open_serial_port():
+            port, descriptor = opened
+            with open(descriptor, "w") as terminal:
+                if f"console={port.name}" not in Path("/proc/cmdline").read_text():  # or it has the text already
+                    terminal.write(text)
 
 
 def _leave(why: str) -> None:
+    boot_report.report_emergency(why)
     # a separate process, so that no failure in it can prevent the reboot
     subprocess.run([sys.executable, "-P", "-m", "gateway", "update", "confirm", "--failed", why], check=False)
 
@@ -130,7 +223,7 @@ def _reset() -> None:
 
 
 def _ask(question: str, secret: bool) -> str:
-    return getpass.getpass(f"{question}: ") if secret else _line(f"{question}: ")
+    return getpass.getpass(f"{question}: ", sys.stdout) if secret else _line(f"{question}: ")
 
 
 def _line(prompt: str) -> str:
@@ -179,6 +272,8 @@ def _shown() -> str:
     notes += broker_notes
     if has_card_errors(FAT):
         notes.append(f"forebay.toml has errors: see {ERRORS} next to it on the card")
+        if not needs_login:
+            notes += [printable(error) for error in boot_report.card_errors(FAT)]
     if ssh.ACTIVE_KEYS.exists():
         notes.append("SSH is on for root, with the public keys on the card")
     if not Path("/", FIREWALL_STATE).exists():
@@ -187,13 +282,15 @@ def _shown() -> str:
         notes.append("the stored network is damaged, so some ports offer no services: put [network] on the card")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
+    can_install = bool(_install_targets())
     board, floating = str(about().get("board", "")), []
     if status := pair.read_status():
         floating = [f"{ip} (floating)" for ip in status["addresses"]]
         notes.append(f"the pair is {status['state']}: {status['reason']}".removesuffix(": "))
     if pair.is_standby():
         notes.append("this box of a pair is not active: manage the gateway at its floating address")
-        return screen(View(hostname(PLACES), __version__, board, addresses(), "", notes, web_port=None, has_menu=False))
+        view = View(hostname(PLACES), __version__, board, addresses(), "", notes, web_port=None, has_menu=False)
+        return screen(view._replace(can_install=can_install))
     code, port = "", None
     try:
         code = "" if needs_login else valid_setup_code(PLACES)
@@ -212,9 +309,8 @@ def _shown() -> str:
     shown = fingerprint(authority) if authority else ""
     allowed = sides(read_host(PLACES.own).networks, damaged)
     closed = [name for name in interfaces() if MANAGEMENT not in allowed.get(name, allowed["*"])]
-    return screen(
-        View(hostname(PLACES), __version__, board, [*floating, *addresses()], code, notes, shown, port, closed)
-    )
+    view = View(hostname(PLACES), __version__, board, [*floating, *addresses()], code, notes, shown, port, closed)
+    return screen(view._replace(can_install=can_install))
 
 
 if __name__ == "__main__":  # without the other commands it starts faster

@@ -31,6 +31,7 @@ COMMANDS = {
     "pi": ["qemu-system-aarch64", "-machine", "raspi3b", "-accel", "tcg,thread=multi"],
 }
 KINDS = {"x86-64": "amd64", "arm64": "arm64", "rpi": "pi"}  # of machine, for each board
+SERIAL_PORTS = {"amd64": "ttyS0", "arm64": "ttyAMA0", "pi": "ttyS1"}  # that lead to the log
 PI_TREE = "bcm2837-rpi-3-b.dtb"
 PI_MAC = "b8:27:eb:00:00:01"  # a made-up one would not be taken for a cable
 
@@ -61,6 +62,11 @@ class Machine:
         self.reboots = False  # a reset starts it again, rather than ends it
         self.restricted = True  # it reaches nobody by itself; else whom this machine's network namespace reaches
         self.write_log: Path | None = None  # an empty file, in which QEMU logs each write and flush of the disk
+        # Most tests also want the kernel's messages in the log. These options outlast an update of the image.
+        self.kernel_options = [f"console={SERIAL_PORTS[arch]},115200"]
+        self.has_serial_port = True
+        self.tap = ""  # an interface of this machine that the cable leads to, in place of QEMU's user network
+        self.usb_disk: Path | None = None  # to boot from
         self._arch = arch
         self._socket = folder / "console.sock"
         self._offsets: dict[str, int] = {part["name"]: part["start_mib"] * MIB for part in manifest["partitions"]}
@@ -103,7 +109,8 @@ class Machine:
         # writeback gives the guest a write cache, and its flushes reach the file
         drive = f"file={self.disk},format=raw,cache=writeback,node-name=medium,file.node-name=medium-file"
         restrict = "on" if self.restricted else "off"
-        command += ["-netdev", f"user,id=net,restrict={restrict},{forwards}"]
+        user_network = f"user,id=net,restrict={restrict},{forwards}"
+        command += ["-netdev", f"tap,id=net,ifname={self.tap},script=no,downscript=no" if self.tap else user_network]
         if self._arch == "pi":
             command += [*self._as_the_firmware(), "-drive", f"{drive},if=sd"]
             command += ["-device", f"usb-net,netdev=net,mac={PI_MAC}"]
@@ -116,7 +123,13 @@ class Machine:
             if self.controller:
                 command += ["-device", self.controller, "-device", "scsi-hd,drive=disk"]
                 command += ["-drive", f"file={self._loader_disk()},format=raw,readonly=on,if=none,id=loader"]
-            command += ["-device", f"virtio-blk-pci,drive={'loader' if self.controller else 'disk'},bootindex=0"]
+            command += ["-device", f"virtio-blk-pci,drive={'loader' if self.controller else 'disk'},bootindex=1"]
+            if self.usb_disk:
+                command += ["-device", "qemu-xhci", "-drive", f"file={self.usb_disk},format=raw,if=none,id=usb"]
+                command += ["-device", "usb-storage,drive=usb,removable=on,bootindex=0"]
+            if self.kernel_options:
+                options = " ".join(self.kernel_options).replace(",", ",,")
+                command += ["-smbios", f"type=11,value=io.systemd.boot.kernel-cmdline-extra={options}"]
             command += ["-device", "virtio-net-pci,netdev=net,romfile="]
             command += ["-object", "rng-random,id=rng,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=rng"]
         command += [
@@ -124,7 +137,8 @@ class Machine:
             f"socket,id=console,path={self._socket},server=on,wait=off,logfile={self.log},logappend=on",
         ]
         command += ["-qmp", f"unix:{self._folder / 'qmp.sock'},server=on,wait=off"]
-        command += ["-serial", "chardev:console", *self.extra]
+        command += ["-serial", "chardev:console"] if self.has_serial_port else []
+        command += self.extra
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
 
     def _logged_disk(self) -> list[str]:
@@ -162,6 +176,7 @@ class Machine:
             (self._folder / name).write_bytes(self.read(told["os_prefix"] + name, "boot"))
             words += [option, str(self._folder / name)]
         line = self.read(f"{told['os_prefix']}cmdline.txt", "boot").decode().strip()
+        line = " ".join([line, *self.kernel_options])
         # QEMU's watchdog resets as soon as it is set up; two drivers race for its USB network, one of them wrong
         return [*words, "-append", f"{line} systemd.watchdog_sec=0 module_blacklist=cdc_subset"]
 
@@ -182,6 +197,15 @@ class Machine:
             sock.connect(str(self._socket))
             sock.sendall(text.encode())
             time.sleep(1)  # what is sent before the socket closes may be thrown away
+
+    def screen(self) -> str:
+        """Take a screenshot of a machine with ``-device VGA``, and return its text as tesseract reads it."""
+        picture = self._folder / "screen.png"
+        self.qmp("screendump", {"filename": str(picture), "format": "png"})
+        command = ["tesseract", str(picture), "-", "--psm", "6"]
+        done = subprocess.run(command, capture_output=True, text=True, env={**os.environ, "OMP_THREAD_LIMIT": "1"})
+        assert done.returncode == 0, done
+        return done.stdout
 
     def press_power_button(self) -> None:
         self.qmp("system_powerdown")

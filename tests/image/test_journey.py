@@ -4,6 +4,7 @@ The tests are steps: each continues where the previous one ended.
 """
 
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -101,9 +102,33 @@ def plant(isolated: None, built: Built, tmp_path_factory: pytest.TempPathFactory
             bundle.unlink()
 
 
-def flash_and_log_in(plant: Journey, gateway: Machine, image: Path, options: str, name: str) -> str:
-    plant.laptop.run(f"image flash {image} {gateway.disk} {options}")
+def install_from_usb(plant: Journey, gateway: Machine, image: Path, options: str) -> str:
+    """Boot from a USB stick that is larger than the empty internal disk, and install. Return the stick's console."""
+    stick = gateway.disk.with_name("stick.img")
+    plant.laptop.run(f"image flash {image} {stick} {options}")
+    os.truncate(stick, 5 << 30)
+    gateway.disk.touch()
     gateway.grow(4 << 30)
+    gateway.usb_disk = stick
+    console = boot(gateway)
+    assert "i: install it on an internal disk" in console
+    for confirmation, answer in (("y", "nothing was erased"), ("ERASE vda", "Press Enter to switch off")):
+        assert gateway.disk.stat().st_blocks == 0
+        since = len(gateway.said())
+        gateway.type("i\n")
+        offer = gateway.wait_for("type ERASE vda, or press Enter to cancel", since)
+        assert "vda: unknown model, 4.0 GiB" in offer and "no partitions and no file system" in offer
+        gateway.type(f"{confirmation}\n")
+        gateway.wait_for(answer, since)
+    assert "firmware's setup" not in gateway.said()
+    gateway.type("\n")
+    gateway.wait(BOOT_S)
+    gateway.usb_disk = None
+    stick.unlink()
+    return console
+
+
+def boot_and_log_in(plant: Journey, gateway: Machine, name: str) -> str:
     console = boot(gateway)
     plant.laptop.until(
         f"login 127.0.0.1:{gateway.ports[8443]} --name {name} --fingerprint {fingerprint_on(console)} "
@@ -124,10 +149,16 @@ def stamped(payload: str | bytes) -> tuple[str, int]:
     return str(found["value"]), found["timestamp"]
 
 
-def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Journey, built: Built) -> None:
+def test_a_pc_installs_itself_from_a_usb_stick_and_boots_without_it(plant: Journey, built: Built) -> None:
     (plant.laptop.folder / "card.toml").write_text(f'[network]\naddress = "{GUEST}/24"\n')
-    console = flash_and_log_in(plant, plant.first, built.image, "--card card.toml --hostname line-4", "line-4")
-    assert fingerprint_on(console).encode() in plant.first.read("forebay-fingerprint.txt")
+    on_stick = install_from_usb(plant, plant.first, built.image, "--card card.toml --hostname line-4")
+    console = boot_and_log_in(plant, plant.first, "line-4")
+    assert (fingerprint_on(console), setup_code_on(console)) == (fingerprint_on(on_stick), setup_code_on(on_stick))
+    assert "USB disk" not in console and "data partition" not in console
+
+
+def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Journey) -> None:
+    assert fingerprint_on(plant.first.said()).encode() in plant.first.read("forebay-fingerprint.txt")
     (plant.laptop.folder / "ca.crt").write_bytes(plant.first.read("ca.crt"))
     port = plant.first.ports[8883]
     plant.cli("user add plc --role device --password-file plc.pw")
@@ -198,7 +229,9 @@ def test_update_is_installed_and_confirmed(plant: Journey) -> None:
 def test_backup_restores_the_gateway_onto_a_freshly_flashed_disk(plant: Journey, built: Built) -> None:
     plant.cli("backup line-4.backup")
     plant.first.kill()
-    flash_and_log_in(plant, plant.spare, built.image, "", "spare")
+    plant.laptop.run(f"image flash {built.image} {plant.spare.disk}")
+    plant.spare.grow(4 << 30)
+    boot_and_log_in(plant, plant.spare, "spare")
     plant.laptop.run("--gateway spare restore line-4.backup --yes")
     network = plant.laptop.until("--gateway line-4 network show")
     assert (network["hostname"], network["network"]["address"]) == ("line-4", f"{GUEST}/24")

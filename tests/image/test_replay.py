@@ -24,7 +24,6 @@ BOOTS = int(os.environ.get("FOREBAY_BOOTS", "10"))
 DELIVERIES = int(os.environ.get("FOREBAY_DELIVERIES", "2"))  # of the boots, which go on until the broker delivers
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 KEPT = os.environ.get("FOREBAY_RECORDING")  # a folder in which the recording stays, and is used again
-SHOW_STATUS = "type=11,value=io.systemd.boot.kernel-cmdline-extra=systemd.show_status=true"
 
 
 @pytest.fixture(scope="module")
@@ -136,7 +135,7 @@ def test_a_sample_of_the_states_boots(recording, built, tmp_path):
     assert len(sample) == BOOTS
     for cut, disk in states(recording, sample):
         gateway = Machine(tmp_path, "amd64", built.manifest)
-        gateway.extra += ["-smbios", SHOW_STATUS]
+        gateway.kernel_options.append("systemd.show_status=1")
         gateway.log.unlink(missing_ok=True)
         copy_disk(disk, gateway.disk)
         gateway.start()

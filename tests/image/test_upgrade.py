@@ -122,6 +122,8 @@ def test_the_old_version_is_set_up_and_queues_messages(site: Site) -> None:
     gateway = site.gateway
     gateway.ports[PORT] = gateway.ports.pop(1883)
     gateway.address = ADDRESS
+    if tuple(map(int, site.old_version.split(".")[:2])) < (0, 7):
+        gateway.kernel_options = []  # the gateway has a serial console by itself, and must keep it
     allow_ssh(gateway)
     gateway.grow(4 << 30)
     gateway.write("forebay.toml", CARD.encode())

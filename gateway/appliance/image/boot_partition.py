@@ -75,6 +75,7 @@ def _fill_pi(plan: Plan, root: Path, out: Path) -> None:
     (out / OWNER_SETTINGS).write_text(
         "# Your own lines for config.txt. Updates keep this file.\n"
         "# Settings of the first boot stage, such as gpu_mem and total_mem, have no effect here.\n"
+        "# Neither have dtoverlay and dtparam: the image has no overlays for add-on boards.\n"
     )
     (slot / "cmdline.txt").write_text(plan.command_line(SLOT) + "\n")
 

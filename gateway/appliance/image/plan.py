@@ -41,13 +41,14 @@ class Plan:
     arch: str
     kernel: str  # its Debian package
     boot: str  # EFI or PI
-    consoles: tuple[str, ...]
+    serial_ports: tuple[str, ...]  # a serial console is on the first of them that exists
     compatible: str  # an update bundle must have the same value
     packages: tuple[str, ...]
     efi_loader: tuple[str, ...]  # its path in the root file system, and its path on the boot partition
     device_trees: tuple[str, ...]
     components: tuple[str, ...]  # of Debian, beside those of the build machine
     backports: tuple[str, ...] = ()  # packages to take from backports, as patterns
+    kernel_options: tuple[str, ...] = ()
     boot_mib: int
     slot_mib: int
     data_mib: int
@@ -90,13 +91,13 @@ class Plan:
             f"forebay.boot={self.boot}",
             f"forebay.data={self.data_number}",
         ]
-        words += [f"console={console}" for console in self.consoles]
+        words += ["console=tty0", *self.kernel_options]  # serial ports belong to the plant
         words.append("net.naming_scheme=v252")  # ports keep the names that they had under Debian 12
         return " ".join([*words, "systemd.gpt_auto=0", "quiet", "panic=10"])
 
 
 _TEXTS: Final = ("description", "arch", "kernel", "boot", "compatible")
-_LISTS: Final = ("consoles", "packages", "efi_loader", "device_trees", "components", "backports")
+_LISTS: Final = ("serial_ports", "packages", "efi_loader", "device_trees", "components", "backports", "kernel_options")
 _SIZES: Final = ("boot_mib", "slot_mib", "data_mib")
 _CHOICES: Final = {"arch": tuple(ARCHITECTURES), "boot": (EFI, PI)}
 

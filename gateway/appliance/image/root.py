@@ -11,7 +11,7 @@ from typing import Final
 from gateway import __version__
 from gateway.appliance.image.apt_sources import SUITE, Source
 from gateway.appliance.image.build_tools import environment, run
-from gateway.appliance.image.initrd import dependencies, modules_below, named
+from gateway.appliance.image.initrd import dependencies, module_name, modules_below, named
 from gateway.appliance.image.plan import BuildError, Plan
 
 PACKAGES: Final = (
@@ -143,7 +143,9 @@ def kernel_release(root: Path) -> str:
 
 
 def require_drivers(plan: Plan, root: Path) -> None:
-    """Raise BuildError for a listed driver that the kernel has neither as a module nor built in."""
+    """Raise BuildError for a listed driver that the kernel has neither as a module nor built in, and for another
+    version of DRBD than the pair's commands are written for.
+    """
     folder = root / "lib/modules" / kernel_release(root)
     built_in = (folder / "modules.builtin").read_text().split()
     present = dependencies((folder / "modules.dep").read_text()) | {path: [] for path in built_in}
@@ -151,6 +153,10 @@ def require_drivers(plan: Plan, root: Path) -> None:
     missing += [prefix for prefix in plan.modules_keep if not modules_below(present, [prefix])]
     if missing:
         raise BuildError(f"{plan.folder}/image.toml: the kernel {folder.name} has no {', '.join(missing)}")
+    for module in (path for path in named(present, ["drbd"]) if module_name(path) == "drbd"):
+        version = run(["modinfo", "--field=version", folder / module], environment(0)).decode().strip()
+        if not version.startswith("8.4."):
+            raise BuildError(f"the kernel {folder.name} has DRBD {version or '?'}, but a standby pair needs DRBD 8.4")
 
 
 def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
@@ -189,6 +195,7 @@ def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) 
     (root / "etc/rauc/keyring.pem").write_bytes(keyring)
     about = {"board": plan.board, "version": __version__, "compatible": plan.compatible, "boot": plan.boot}
     (root / "usr/lib/forebay").mkdir(exist_ok=True)
+    about["serial_ports"] = " ".join(plan.serial_ports)
     about["disk_id"] = disk_id  # as shipped: a disk that still has it was never started
     (root / "usr/lib/forebay/image.json").write_text(json.dumps(about, indent=2) + "\n")
 

@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.appliance.provisioning import card as cards
-from gateway.appliance.provisioning import card_users, fat, identity, network_trial, ssh
+from gateway.appliance.provisioning import card_users, fat, identity, network_trial, serial_console, ssh
+from gateway.appliance.provisioning.boot_report import ERRORS_FILE
 from gateway.appliance.provisioning.card import BYTES_MAX, Card
 from gateway.appliance.provisioning.card_changes import Changes, Record, label, record_of
 from gateway.appliance.provisioning.card_files import CardFile, read_files
@@ -34,7 +35,7 @@ from gateway.common.util.files import replace, replace_durably, replace_on_fat
 from gateway.common.util.masking import mask_urls
 from gateway.common.util.text import TextError, decode
 
-ERRORS: Final = "forebay-errors.txt"
+ERRORS: Final = ERRORS_FILE
 _START_ERROR: Final = (
     b"The MQTT broker could not start. Management still works, and forebay status shows the cause:\r\n"
 )
@@ -47,6 +48,7 @@ _MISNAMED: Final = {  # editors add an extension, and file managers hide it
     "forebay.toml.rtf": ", saved as plain text and not as Rich Text (RTF)",
     "forebay.rtf": ", saved as plain text and not as Rich Text (RTF)",
 }
+_OF_IMAGER: Final = ("user-data", "network-config", "firstrun.sh")  # Raspberry Pi Imager's OS customisation
 
 Writable = Callable[[], AbstractContextManager[None]]  # makes the card writable during a with block
 
@@ -90,9 +92,7 @@ def apply(
     broker. If ``lasts`` is false (storage is not persistent), passwords stay on the card, because the next boot needs
     them again. ``hosts`` are further names for the certificate.
     """
-    errors = [
-        f"{n}: expected the name {cards.FILE}{hint}" for n, hint in _MISNAMED.items() if (places.fat / n).exists()
-    ]
+    errors = _ignored_files(places.fat)
     step = partial(_step, errors)
     data = _read(places.fat, cards.FILE, errors)
     card = Card(is_toml=False) if data is None else cards.parse(data)
@@ -110,6 +110,7 @@ def apply(
 
     step("network", lambda: network_trial.revert(places.own))
     step("network", lambda: prepare_new_installation(places.own))
+    step(serial_console.KEY, lambda: serial_console.store(places.own, card.serial_console, card.may_omit))
     step("hostname", lambda: name_machine(places))
     step("settings", lambda: first_settings(places, stamp))
     if is_new:
@@ -151,6 +152,19 @@ def apply(
             _as_gateway(places, partial(_tell_broker, list(lines)))
     codes = frozenset(error.parts.code for error in errors if isinstance(error, Message))
     return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys, codes)
+
+
+def _ignored_files(folder: Path) -> list[str]:
+    """Return an error for the files on the card that the user must expect to have an effect."""
+    errors = [
+        f"{name}: expected the name {cards.FILE}{hint}" for name, hint in _MISNAMED.items() if (folder / name).exists()
+    ]
+    if customised := [name for name in _OF_IMAGER if (folder / name).exists()]:
+        errors.append(
+            f"{', '.join(customised)}: the settings of Raspberry Pi Imager have no effect: put them in {cards.FILE}, "
+            "and delete these files, which may hold a password"
+        )
+    return errors
 
 
 def skip_gateway(places: Places) -> None:

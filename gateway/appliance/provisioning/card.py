@@ -1,5 +1,6 @@
 """Parse ``forebay.toml`` on the FAT partition. An invalid section is one error, and the other sections still apply."""
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -8,7 +9,7 @@ from typing import Any, Final, TypeGuard, TypeVar, final
 import tomlkit
 import tomlkit.exceptions
 
-from gateway.appliance.provisioning import setup_code
+from gateway.appliance.provisioning import serial_console, setup_code
 from gateway.appliance.provisioning.network import (
     CardError,
     Network,
@@ -27,7 +28,7 @@ from gateway.common.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Co
 from gateway.common.settings.sources import flat
 from gateway.common.util import typed_toml
 from gateway.common.util.masking import MASK
-from gateway.common.util.text import TextError
+from gateway.common.util.text import TextError, decode
 
 FILE: Final = "forebay.toml"
 BYTES_MAX: Final = 262_144  # a Raspberry Pi would parse a much longer file for minutes
@@ -37,6 +38,7 @@ PLACEHOLDERS: Final = ("at least 8 characters", "remote password")  # in the shi
 _SECTIONS: Final = (
     "hostname",
     "ssh_keys",
+    "serial_console",
     "network",
     "wifi",
     "pair",
@@ -46,6 +48,8 @@ _SECTIONS: Final = (
     "output",
     "settings",
 )
+_HEADER: Final = re.compile(r"\s*(?P<comment>#[#\s]*)?(?P<header>\[\[?\s*\w+\s*]]?)\s*(#.*)?")
+_KEY: Final = re.compile(r"\s*([\w-]+)[\w.-]*\s*=")
 T = TypeVar("T")
 
 
@@ -90,6 +94,7 @@ class Card:
     is_toml: bool = True
     may_omit: set[str] = field(default_factory=set)  # sections that are certainly absent, rather than misspelled
     pair: PairSection | None = None
+    serial_console: str = ""
 
     @property
     def network(self) -> Network | None:
@@ -107,7 +112,8 @@ def parse(data: bytes) -> Card:
             raise TextError(f"expected {BYTES_MAX} bytes at most")
         document = typed_toml.parse(data)
     except TextError as error:
-        return Card(errors=[f"nothing was applied: {FILE}: {error}"], is_toml=False)
+        hints = "".join(f". {hint}" for hint in _commented_headers(data, lambda key: True)[:1])
+        return Card(errors=[f"nothing was applied: {FILE}: {error}{hints}"], is_toml=False)
     card, table = Card(), document.table
 
     def read(where: str, value: object, reader: Callable[[Any], T]) -> T | None:
@@ -138,6 +144,7 @@ def parse(data: bytes) -> Card:
     card.may_omit = set() if unknown else set(_SECTIONS) - table.keys()
     card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
+    card.serial_console = read(serial_console.KEY, table.get(serial_console.KEY), serial_console.parse_choice) or ""
     card.networks = read("network", table.get("network"), parse_networks) or ()
     card.wifi = read("wifi", table.get("wifi"), parse_wifi)
     card.pair = read("pair", table.get("pair"), parse_pair)
@@ -146,7 +153,27 @@ def parse(data: bytes) -> Card:
     card.collectors = rows("collector", _collector)
     card.outputs = rows("output", _named_table)
     card.settings = read("settings", table.get("settings"), lambda value: flat(table_of("settings", value))) or {}
+    card.errors += _commented_headers(data, lambda key: any(f"{key}: unknown key" in line for line in card.errors))
     return card
+
+
+def _commented_headers(data: bytes, is_suspect: Callable[[str], bool]) -> list[str]:
+    """Name each section whose header is still a comment above a suspect key. TOML gives such a key to the section
+    before, where it causes an error that makes no sense to the user.
+    """
+    try:
+        lines = decode(data).content.splitlines() if len(data) <= BYTES_MAX else []
+    except TextError:
+        return []
+    hints, hint = [], ""
+    for number, line in enumerate(lines, 1):
+        if found := _HEADER.fullmatch(line):
+            hint = f'line {number}: {found["header"]} is still a comment, but keys below it are not: remove its "# "'
+            hint = hint if found["comment"] else ""
+        elif hint and (key := _KEY.match(line)) and is_suspect(key[1]):
+            hints.append(hint)
+            hint = ""
+    return hints
 
 
 def _unknown(key: str) -> str:
@@ -161,7 +188,7 @@ def _take_misplaced(table: Mapping[str, Any]) -> Iterator[str]:
     """
     for section, value in table.items():
         has_remote_host = section in ("uplink", "output")  # which "hostname" may mean there
-        keys = ["ssh_keys"] if has_remote_host else ["hostname", "ssh_keys"]
+        keys = ["ssh_keys", serial_console.KEY] if has_remote_host else ["hostname", "ssh_keys", serial_console.KEY]
         inside = [value]
         for part in inside:
             if isinstance(part, dict):

@@ -13,6 +13,8 @@ from gateway.common.base.acl import OPERATOR
 from gateway.common.system import addresses as interfaces
 
 WORD: Final = "RESET"
+INSTALL_KEY: Final = "i"
+_LINK_LOCAL: Final = "169.254."
 
 
 class View(NamedTuple):
@@ -28,6 +30,7 @@ class View(NamedTuple):
     web_port: int | None = 8443
     closed: Collection[str] = ()  # interfaces on which the firewall blocks management
     has_menu: bool = True
+    can_install: bool = False
 
 
 def addresses() -> list[str]:
@@ -40,14 +43,19 @@ def screen(view: View) -> str:
     lines = ["", f"Forebay {view.version}, {view.board}", "", f"  name       {view.name}"]
     lines += [f"  address    {address}" for address in view.addresses] or ["  address    none: no cable, or no DHCP"]
     reachable = [address for address in view.addresses if address.partition("(")[2][:-1] not in view.closed]
+    reachable.sort(key=lambda address: address.startswith(_LINK_LOCAL))
     if reachable and view.web_port is not None:
         lines.append(f"  web UI     https://{reachable[0].partition(' ')[0]}:{view.web_port}")
+    if reachable and reachable[0].startswith(_LINK_LOCAL):
+        lines.append(f"  no DHCP    from a laptop on a direct cable, use the name {view.name.partition('.')[0]}.local")
     if view.fingerprint:
         lines += ["", "  CA fingerprint (SHA-256), which forebay login asks you to compare:", f"  {view.fingerprint}"]
     if view.code:
         lines += ["", f"  setup code {view.code}", "  Use it with forebay login, or as the password of the user setup."]
         lines += ["  It is valid until there is an admin."]
     lines += [f"  note       {note}" for note in view.notes]
+    if view.can_install:
+        lines += ["", f"  This gateway runs from a USB disk.   {INSTALL_KEY}: install it on an internal disk"]
     menu = "   a: add an admin   u: add an operator   r: reboot   f: factory reset" if view.has_menu else ""
     lines += ["", f"  Enter: refresh{menu}", ""]
     return "\n".join(lines)

@@ -42,7 +42,7 @@ def errors() -> list[str]:
 
 
 def show(text: str, consoles: Path = _CONSOLES, devices: Path = Path("/dev")) -> None:
-    """Write the text to the screen and serial consoles that the kernel uses."""
+    """Write the text to the consoles that the kernel uses."""
     try:
         names = consoles.read_text().split()
     except OSError:

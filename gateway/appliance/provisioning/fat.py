@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.util.files import replace_on_fat
 
 _FILLER: Final = "forebay-wipe.tmp"
@@ -52,9 +53,10 @@ def remove_filler(folder: Path) -> None:
 @contextmanager
 def remounted(mount: Path, remount: Callable[[Path, bool], None]) -> Iterator[None]:
     """Make the FAT writable for the block only, so that a power cut at other times cannot harm it."""
-    remount(mount, True)
-    try:
-        yield
-    finally:
-        os.sync()
-        remount(mount, False)
+    with fat_lock(mount):
+        remount(mount, True)
+        try:
+            yield
+        finally:
+            os.sync()
+            remount(mount, False)

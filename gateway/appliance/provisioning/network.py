@@ -263,6 +263,8 @@ def network_file(network: Network, ports: Callable[[], list[str]] = list, vlans:
     lines = ["[Match]", *match, "", "[Network]"]
     if network.address == DHCP:
         lines.append("DHCP=yes")
+        if not network.vlan:  # for a laptop on a direct cable; the address exists only while DHCP fails
+            lines.append("LinkLocalAddressing=yes")
     else:
         lines.append(f"Address={network.address}")
     if network.gateway:

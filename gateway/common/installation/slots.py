@@ -3,12 +3,13 @@
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
 from gateway.common.installation.facts import Facts, about, read
+from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.installation.pair import UNSETTLED
 
 SLOTS: Final = ("a", "b")
@@ -99,15 +100,13 @@ def require_data(where: Appliance) -> None:
 @contextmanager
 def writable(boot: Path) -> Iterator[None]:
     """Remount the boot partition writable during the ``with`` block, and sync it afterwards. Raises OSError."""
-    is_mount = os.path.ismount(boot)
-    if is_mount:
-        _remount(boot, "rw")
-    try:
+    with ExitStack() as undo:
+        if os.path.ismount(boot):
+            undo.enter_context(fat_lock(boot))
+            _remount(boot, "rw")
+            undo.callback(_remount, boot, "ro")
+        undo.callback(os.sync)
         yield
-    finally:
-        os.sync()
-        if is_mount:
-            _remount(boot, "ro")
 
 
 def _remount(boot: Path, how: str) -> None:

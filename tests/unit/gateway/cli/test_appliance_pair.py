@@ -32,6 +32,7 @@ def test_console_of_a_standby_shows_the_state_and_has_no_menu(tmp_path, capsys):
     with (
         mock.patch.multiple(appliance, read=mock.Mock(), PLACES=places, FAT=tmp_path, answer=answer, _line=typed),
         mock.patch.multiple(appliance.pair, is_standby=lambda: True, read_status=lambda: status),
+        mock.patch.multiple(appliance, _wait_for_line=lambda shown: True, _install_targets=list),
         pytest.raises(SystemExit),
     ):
         appliance.console()

@@ -117,3 +117,19 @@ def test_factory_reset_flag_is_removed_through_a_writable_mount(tmp_path: Path, 
     assert "/sbin/mke2fs -q -F -t ext4 -L data /dev/data" in said
     assert said[-2:] == ["factory reset done", f"mount -o remount,ro {tmp_path}/{mount}"]
     assert not list((tmp_path / mount).iterdir())
+
+
+def test_a_report_is_written_to_a_new_card_and_for_a_new_error_only(tmp_path: Path) -> None:
+    script = (Path(__file__).parents[5] / "images/initramfs/init").read_text()
+    function = script[script.index("report() {") : script.index("# nothing can be started")]
+    function = function.replace("/card", f"{tmp_path}/card").replace("/run/", f"{tmp_path}/")
+    tools = 'mount() { echo "$2"; }; umount() { :; }; sync() { :; }; model() { echo PC; }'
+
+    def writes(error: str) -> bool:
+        line = f"{tools}\nsettings=/dev/card fat_options=ro stage=checking\n{function}\nreport '{error}'"
+        return "remount,rw" in subprocess.run(["sh", "-uc", line], capture_output=True, text=True, check=True).stdout
+
+    assert [writes(error) for error in ("", "", "no root", "no root", "")] == [True, False, True, False, False]
+    assert (
+        tmp_path / "card/forebay-boot.txt"
+    ).read_bytes() == b"stage:   checking\r\nerror:   no root\r\nboard:   PC\r\n"

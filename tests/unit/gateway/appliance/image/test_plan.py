@@ -1,3 +1,4 @@
+import re
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,8 @@ def test_kernel_command_line_has_the_initrd_parameters(name: str) -> None:
     words = plan.command_line("b").split()
     assert "forebay.slot=b" in words
     assert f"forebay.data={plan.data_number}" in words
+    assert [word for word in words if word.startswith("console=")] == ["console=tty0"]
+    assert len(plan.command_line("b")) < 512 and "\n" not in plan.command_line("b")  # a Pi's firmware adds its own
     script = (IMAGES / "initramfs/init").read_text()
     for key in ("forebay.slot", "forebay.boot", "forebay.data"):
         assert f"$(option {key})" in script
@@ -72,3 +75,9 @@ def test_error_for_an_invalid_image_plan_names_the_file_and_the_problem(
         read_plan(tmp_path, "x")
     assert said in str(error.value)
     assert str(tmp_path / "x/image.toml") in str(error.value)
+
+
+@pytest.mark.parametrize("name", boards(IMAGES))
+def test_a_kernel_from_backports_is_pinned(name: str) -> None:
+    plan = read_plan(IMAGES, name)
+    assert not plan.backports or re.fullmatch(r"linux-image-\d+\.\d+\.\d+\+deb13-arm64", plan.kernel)

@@ -17,6 +17,7 @@ def test_enabled_units_exist(tmp_path: Path) -> None:
     # a board without a radio must not wait for one
     assert links.pop("wpa_supplicant@wlan0.service").parent.name == "sys-subsystem-net-devices-wlan0.device.wants"
     assert {"forebay-firewall.service", "forebay-firewall.path", "forebay-time.service"} <= links.keys()
+    assert (TOP / "systemd" / links.pop("forebay-console@tty1.service").readlink().name).is_file()
     assert all(link.is_file() for link in links.values())
     assert not [path for path in (TOP / "images").rglob("*") if path.is_symlink()]
 
@@ -80,3 +81,16 @@ def test_listed_drivers_are_kept_and_a_missing_one_fails_the_build(
     monkeypatch.setattr("gateway.appliance.image.root.run", lambda *_: b"")
     trim_modules(plan, tmp_path, 0)
     assert {path.name for path in folder.rglob("*.ko")} == {"vmw_pvscsi.ko", "base.ko"}
+
+
+def test_a_kernel_with_drbd_9_fails_the_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    folder = tmp_path / "lib/modules/7.9"
+    folder.mkdir(parents=True)
+    (folder / "modules.dep").write_text("kernel/drivers/block/drbd/drbd.ko.xz: kernel/lib/lru_cache.ko.xz\n")
+    (folder / "modules.builtin").touch()
+    plan = dataclasses.replace(read_plan(TOP / "images", "rpi5"), modules_early=(), modules_keep=())
+    monkeypatch.setattr("gateway.appliance.image.root.run", lambda *_: b"8.4.11\n")
+    require_drivers(plan, tmp_path)
+    monkeypatch.setattr("gateway.appliance.image.root.run", lambda *_: b"9.3.0\n")
+    with pytest.raises(BuildError, match=r"has DRBD 9\.3\.0, but a standby pair needs DRBD 8\.4"):
+        require_drivers(plan, tmp_path)

@@ -258,3 +258,14 @@ def test_a_start_error_replaces_the_last_one_and_leaves_those_of_the_card(places
     assert has_card_errors(places.fat) == bool(of_card)
     note_start_error(places.fat, contextlib.nullcontext, "")
     assert [path.read_bytes() for path in places.fat.iterdir()] == ([of_card] if of_card else [])
+
+
+def test_the_settings_of_raspberry_pi_imager_are_reported_until_they_are_deleted(places: Places) -> None:
+    for name in ("user-data", "network-config"):
+        (places.fat / name).write_text("password: radio-secret")
+    start(places, "")
+    errors = (places.fat / "forebay-errors.txt").read_text()
+    assert "user-data, network-config: the settings of Raspberry Pi Imager have no effect" in errors
+    for name in ("user-data", "network-config"):
+        (places.fat / name).unlink()
+    assert start(places).errors == [] and not (places.fat / "forebay-errors.txt").exists()

@@ -1,3 +1,4 @@
+import re
 from pathlib import Path
 
 import pytest
@@ -58,8 +59,10 @@ def test_shipped_provisioning_file_sets_nothing_and_its_examples_are_valid() -> 
     card = parse(text)
     assert card.errors == []
     assert (card.hostname, card.network, card.user, card.uplinks, card.settings) == ("", None, None, [], {})
-    examples = b"\n".join(line.removeprefix(b"# ") for line in text.splitlines() if not line.startswith(b"##"))
-    assert len([line for line in parse(examples).errors if "this is the example text" in line]) == 6
+    text = re.sub(rb"# \[network]\n(# .*\n)+# interface.*\n", b"", text)  # [[network]] is its alternative
+    text = text.replace(b"ssh-ed25519 AAAA...", b"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5")
+    examples = b"\n".join(line.replace(b"# ", b"", 1) for line in text.splitlines())
+    assert len([line for line in parse(examples).errors if "this is the example text" in line]) == 7
     for placeholder in PLACEHOLDERS:
         examples = examples.replace(placeholder.encode(), b"my own secret")
     card = parse(examples)
@@ -72,6 +75,7 @@ def test_shipped_provisioning_file_sets_nothing_and_its_examples_are_valid() -> 
     assert card.collectors
     assert card.outputs
     assert card.settings
+    assert card.pair and card.ssh_keys and card.serial_console
 
 
 def test_files_saved_by_notepad_are_parsed() -> None:
@@ -201,3 +205,26 @@ def test_empty_or_mistyped_value_is_one_error_and_the_rest_applies(old, new, key
     (error,) = card.errors
     assert f".{key}" in error and "1234567890" not in error
     assert card.hostname == "line-4"
+
+
+@pytest.mark.parametrize(
+    ("before", "header"),
+    [
+        ("", "[[user]]"),
+        ('[network]\naddress = "192.168.10.5/24"', "[[user]]"),
+        ('[wifi]\nssid = "plant"\npassword = "radio-secret"', "[[user]]"),
+        ('[[user]]\nname = "first"\npassword = "first-secret"', "[[user]]"),
+        ('[network]\naddress = "192.168.10.5/24"\n# [wifi]\n# ssid = "plant"', "[[collector]]"),
+    ],
+)
+def test_a_header_that_is_still_a_comment_is_named(before: str, header: str) -> None:
+    text = f'{before}\n## Users\n# {header}\n# role = "admin"\nname = "admin"\npassword = "user-secret"\n'
+    errors = " ".join(parse(text.replace("\n", "\r\n").encode()).errors)
+    number = text.splitlines().index(f"# {header}") + 1
+    assert f"line {number}: {header} is still a comment" in errors and errors.count("still a comment") == 1
+    assert "secret" not in errors
+
+
+def test_a_valid_key_may_follow_a_commented_header() -> None:
+    card = parse(b'[network]\naddress = "192.168.10.5/24"\n# [wifi]\n# ssid = "plant"\ndns = ["192.168.10.1"]\n')
+    assert card.errors == [] and card.networks[0].dns == ("192.168.10.1",)

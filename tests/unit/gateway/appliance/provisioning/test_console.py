@@ -92,3 +92,10 @@ def test_machine_addresses_are_listed_with_their_interface() -> None:
 def test_web_ui_address_is_shown_for_an_interface_that_allows_it() -> None:
     view = View("line-4", "1.0.0", "rpi", ["192.0.2.5 (eth0)", "10.0.0.5 (eth1)"], "", [], closed=["eth0"])
     assert "https://10.0.0.5:8443" in screen(view)
+
+
+def test_a_link_local_address_is_the_last_choice_for_the_web_ui() -> None:
+    direct = View("line-4", "1.0.0", "rpi", ["169.254.7.7 (eth0)"], "", [])
+    assert "https://169.254.7.7:8443" in screen(direct) and "line-4.local" in screen(direct)
+    both = screen(direct._replace(addresses=["169.254.7.7 (eth0)", "10.0.0.5 (eth1)"]))
+    assert "https://10.0.0.5:8443" in both and "no DHCP" not in both
