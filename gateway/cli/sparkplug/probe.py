@@ -66,7 +66,7 @@ def probe(
     It first says how long it takes and how much data it may cost, and asks.
     All injected faults are removed on exit, even after an error.
     """
-    plan = _plan(step, counter, overflow, reconnect, settle, outage)
+    plan = dataclasses.replace(_plan(step, counter, overflow, reconnect, settle, outage), is_attended=not yes)
     if node.count("/") != 1 or not all(node.split("/")):
         raise UsageError(f"{node}: expected GROUP/NODE")
     target = out if out is not None else Path(f"{name_of(node)}.toml")

@@ -407,11 +407,10 @@ class Probe:
     def _reboot(self) -> Script:
         findings = self.findings
         gather = max(10 * findings.interval_ms, self._plan.margin_ms)
-        question = "Also test a restart? The node then stays offline until you have power-cycled it."
-        self._ends_at = None  # the operator sets the pace from here
-        if not (yield from self._ask(question, is_extra=True)):
+        if not self._plan.is_attended:
             findings.skipped["reboot"] = "the device was not restarted"
             return
+        self._ends_at = None  # the operator sets the pace from here
 
         def wait() -> Generator[None, None, bool]:
             yield from self._sleep(gather)

@@ -27,6 +27,7 @@ class Plan:
     outage_ms: int = 20_000
     margin_ms: int = 5_000
     overflow_ms: int = 3_600_000
+    is_attended: bool = True  # somebody can restart the device
 
 
 def dead_link_ms(plan: Plan, keep_alive_s: int) -> int:
@@ -53,8 +54,11 @@ def announcement(plan: Plan, keep_alive_s: int) -> str:
     at_risk_ms = offline_ms(plan, keep_alive_s)
     usual_min = math.ceil((at_risk_ms + (_cuts(plan) + 1) * plan.settle_ms) / 60_000)
     limit_min = math.ceil(limit_ms(plan, keep_alive_s) / 60_000)
+    restart = ""
+    if "reboot" in plan.steps and plan.is_attended:
+        restart = " After that, the node stays offline until you have restarted it or skipped that step."
     return (
         f"The probe takes about {usual_min} min, and at most {limit_min} min. It disconnects the node up to "
         f"{_cuts(plan)} times, and hosts see each death and birth. A node without a buffer loses up to "
-        f"{math.ceil(at_risk_ms / 1000)} s of data, plus the time that it takes to reconnect."
+        f"{math.ceil(at_risk_ms / 1000)} s of data, plus the time that it takes to reconnect.{restart}"
     )

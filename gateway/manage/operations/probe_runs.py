@@ -20,7 +20,7 @@ from gateway.manage.operations import nodes, probes, profiles
 POLL_S: Final = 0.2
 LINES_MAX: Final = 20
 RUNS_MAX: Final = 16  # that are remembered; the oldest finished one goes first
-UNATTENDED: Final = Plan(steps=("acknowledge", "outage", "half_open"))  # nobody stands at the device to restart it
+UNATTENDED: Final = Plan(steps=("acknowledge", "outage", "half_open"), is_attended=False)
 
 
 class Caller(Protocol):

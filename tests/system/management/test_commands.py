@@ -181,6 +181,7 @@ WALK = [
     ("profile list", "0", "custom"),
     ("profile show mine", "0", "profiles/mine.toml"),
     ("profile match Simulation/node-1", "01", ""),
+    ("profile use Simulation/node-1 mine", "0", "has the profile mine"),
     ("profile remove mine", "0", "removed"),
     ("safe-mode show", "0", "not in safe mode"),
     ("safe-mode leave", "1", "gw: the broker is not in safe mode"),

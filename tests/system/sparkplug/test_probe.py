@@ -188,7 +188,8 @@ def test_probe_reports_the_behaviour_of_each_device(results: dict[str, tuple[dic
     assert (paho["resent"], paho["resent_dup"], paho["replay_order"]) == (paho["unacked"], True, "after_birth")
     assert paho["noticed_ms"] is not None
     assert paho["half_open"]["missing"] == 0
-    assert findings["paho0"]["half_open"]["missing"] > 0
+    assert "has no buffer" in findings["paho0"]["skipped"]["half_open"]
+    assert findings["native"]["half_open"] is not None
     assert findings["native"]["outage"]["historical"] > 0
     assert findings["forgetful"]["resent"] == 0
     if "mqttjs" in findings:

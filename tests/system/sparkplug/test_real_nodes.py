@@ -27,6 +27,13 @@ from tests.system.sparkplug.device_processes import SYSTEM_TESTS, environment
 FIRST_SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 SEEDS = int(os.environ.get("FOREBAY_NODE_SEEDS", "1"))
 CLIENTS = SYSTEM_TESTS / "clients"
+SUGGESTED = {
+    "Plant/npm": "cirruslink-sparkplug-client",
+    "Plant/pysparkplug": "matteosox-pysparkplug",
+    "Plant/nodered": "nodered-sparkplug-plus",
+    "Plant/tahu": None,
+    "Plant/proto3": None,
+}
 CALM_S = 20  # a series of rebirth requests would have its second and third within this time
 MARGIN_MS = 1500  # around a reported period: a value is dated before it is sent
 
@@ -135,6 +142,7 @@ def test_nodes_survive_cuts_and_restarts_and_the_report_names_what_is_lost(tmp_p
             site.callback(node.kill)
             node.start()
         plant.await_data()
+        assert {row["node"]: row["suggested_profile"] for row in site.json("sparkplug ladder")} == SUGGESTED
 
         for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
             chance = random.Random(seed)
@@ -145,18 +153,24 @@ def test_nodes_survive_cuts_and_restarts_and_the_report_names_what_is_lost(tmp_p
                 assert max((plant.requests() - before).values(), default=0) <= 1, (seed, fault.__name__)
 
         made = {node.name: list(node.made) for node in plant.nodes}
-        report = site.json("report")
+        report = answer_of(site, "report")
         site.run("report --acknowledge 'the test has cut the links'", code=None)
-        site.until(lambda: site.json("status")["health"]["verdict"] == "ok", "the health is ok")
+        site.until(lambda: answer_of(site, "status")["health"]["verdict"] == "ok", "the health is ok")
         requests, calm_until = plant.requests(), time.monotonic() + CALM_S
         while time.monotonic() < calm_until:
-            assert site.json("status")["health"]["reasons"] == []
+            assert answer_of(site, "status")["health"]["reasons"] == []
         assert plant.requests() == requests
 
         for node in plant.nodes:
             site.until(lambda: made[node.name][-1] in stored(database, node), "the rows are stored")  # noqa: B023
             assert_report_agrees(report, node, made[node.name], stored(database, node))
         assert "Traceback" not in site.broker.log()
+
+
+def answer_of(site, command):
+    result = site.run(f"{command} --json", code=None)
+    assert result.out, result.err
+    return json.loads(result.out)
 
 
 def stored(database, node):

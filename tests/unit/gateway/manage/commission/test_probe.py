@@ -96,7 +96,7 @@ def test_no_acknowledgement_is_withheld_at_qos_0() -> None:
     ids=str,
 )
 def test_probe_keeps_to_what_it_has_announced(policy: Policy) -> None:
-    lab = Lab(policy, answer=lambda question: not question.is_extra)
+    lab = Lab(policy, dataclasses.replace(SHORT, is_attended=False), lambda question: not question.is_extra)
     found, at_risk_ms = lab.probe.findings, offline_ms(SHORT, policy.keep_alive_s)
     assert f"loses up to {at_risk_ms // 1000} s of data" in lab.asked[0].text
     away_ms = sum(outage.away_ms for outage in (found.outage, found.half_open) if outage is not None)
