@@ -36,7 +36,7 @@ def about(seconds: float) -> str:
     if seconds < 3600:
         return _with_unit(str(int(seconds // 60)), "minute") if seconds >= 60 else "less than a minute"
     unit, unit_s = next((unit, unit_s) for unit, unit_s, least in _ESTIMATES if seconds >= least * unit_s)
-    return _with_unit(figure(seconds / unit_s, 2), unit)
+    return _with_unit(figure(seconds / unit_s, 1 if unit in ("day", "month") else 2), unit)
 
 
 def years(number: float) -> str:

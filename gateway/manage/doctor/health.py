@@ -8,7 +8,7 @@ from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.common.problems import catalogue
 from gateway.common.problems.causes import root_causes
 from gateway.common.problems.findings import GATEWAY
-from gateway.common.problems.problem import Found, Problem
+from gateway.common.problems.problem import OFFLINE_AFTER, Found, Problem
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.health import OK, VERDICTS, Health, Reason
 from gateway.manage.doctor.finding import Finding
@@ -19,9 +19,12 @@ CHARS_MAX: Final = 400  # of an alarm's subject, text or step, parts of which cl
 
 
 def problems_of(findings: Iterable[Finding]) -> Iterator[Found]:
-    """Yield the findings that are rows of the catalogue. A step on another machine names that machine."""
+    """Yield the findings that are rows of the catalogue. A step on another machine names that machine.
+
+    Only the broker knows for how long a destination has been down, so that problem is left to it.
+    """
     for finding in findings:
-        if finding.found is not None:
+        if finding.found is not None and finding.found.problem.delay_s != OFFLINE_AFTER:
             place = "" if finding.where == GATEWAY else f" (on {finding.machine})"
             yield finding.found._replace(step=finding.found.step + place)
 

@@ -1,6 +1,5 @@
 """Show the outputs that fail, and offer the present defaults to those of an earlier release."""
 
-import dataclasses
 from collections.abc import Iterable, Iterator
 
 from gateway.broker.services.alarms import faults
@@ -10,11 +9,10 @@ from gateway.manage.doctor.finding import Finding, finding_of
 
 
 def failing(outputs: Iterable[OutputStatus]) -> Iterator[Finding]:
-    """They have the words of the health, for which the broker finds them."""
+    """They have the words of the health."""
     for row in outputs:
         if row["state"] == FAILING:
-            finding = finding_of(faults.of_failing_output(row), row["url"], collector=row["session"])
-            yield dataclasses.replace(finding, found=None)
+            yield finding_of(faults.of_failing_output(row), row["url"], collector=row["session"])
 
 
 def check(uncompressed: Iterable[str], unpartitioned: Iterable[str]) -> Iterator[Finding]:

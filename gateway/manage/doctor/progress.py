@@ -60,9 +60,9 @@ def _operation(uplink: UplinkStatus) -> Iterator[Finding]:
     found = faults.of_offline_uplink(uplink)
     what, why = headline.split(found.text, found.fields)
     if uplink["state"] == "refused":
-        yield Finding("uplink_refused", WARNING, what, why, found.step, GATEWAY, HERE)
+        yield Finding("uplink_refused", WARNING, what, why, found.step, GATEWAY, HERE, found=found)
     elif (uplink.get("no_progress_s") or 0) >= OFFLINE_S and not is_explained:
-        yield Finding("uplink_no_progress", WARNING, what, why, found.step, GATEWAY, HERE)
+        yield Finding("uplink_no_progress", WARNING, what, why, found.step, GATEWAY, HERE, found=found)
 
 
 def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:

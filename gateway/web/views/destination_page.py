@@ -6,11 +6,11 @@ from typing import Final, NamedTuple
 from gateway.common.problems import catalogue, remedies, states
 from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
 from gateway.common.status.broker import Status
-from gateway.common.status.health import FAILING, OK, Reason
+from gateway.common.status.health import FAILING, Reason
 from gateway.common.status.outputs import OutputStatus
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.commission.database_growth import growth_of
-from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, DestinationState
+from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, Destination, DestinationState
 from gateway.web.render import Values
 from gateway.web.views import advice, replays
 from gateway.web.views.destinations import Shown
@@ -35,7 +35,7 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
     output = next((one for one in outputs if one["name"] == row.name), None)
     facts = [
         ("last value stored", _last_value(output, now) if output else ""),
-        ("messages delivered", row.rate),
+        ("messages delivered", row.rate if state["state"] in WORKING else ""),
         ("queue", row.figure),
         ("room for an outage of", room_for_outage(status) or ""),
         *row.facts,
@@ -44,29 +44,36 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
     host = shown.destination.host
     listed = [advice.reason_of(reason, is_admin) for reason in own]
     buttons = [button for button in _buttons(state, row.queues) if is_admin or not button.needs_admin]
+    offered = {one["href"] for one in listed}
     return {
         "row": row,
-        "headline": _headline(state, own, output),
+        "headline": _headline(state, own, _has_delivered(shown.destination, output)),
         "reasons": [one | {"href": ""} if one["href"].startswith("/destination") else one for one in listed],
         "facts": [(label, value) for label, value in facts if value],
         "sparkplug": host and replays.card(host),
-        "buttons": buttons,
+        "buttons": [button for button in buttons if button.href not in offered],
     }
 
 
-def _headline(state: DestinationState, reasons: list[Reason], output: OutputStatus | None) -> str:
+def _headline(state: DestinationState, reasons: list[Reason], has_delivered: bool) -> str:
     """Say what happens to the values."""
     if any(reason["level"] == FAILING for reason in reasons):
         return "Values are missing, or are being lost"
-    if state["state"] in _ONLY_DELAYS and all(reason["problem"] in states.OF_DESTINATIONS for reason in reasons):
+    if reasons and all(states.OF_DESTINATIONS.get(reason["problem"]) in _ONLY_DELAYS for reason in reasons):
         return "No values arrive. They wait on the gateway, and none is lost"
-    if state["level"] != OK:
+    if reasons:
         return "This destination needs your attention"
     if state["state"] not in WORKING:
         return "No values arrive yet"
-    if output is not None and not output.get("stored_at"):
-        return "The database is ready, and waits for values"
-    return "Values arrive"
+    return "Values arrive" if has_delivered else "It is ready, and waits for values"
+
+
+def _has_delivered(destination: Destination, output: OutputStatus | None) -> bool:
+    if output is not None:
+        return bool(output.get("stored_at"))
+    host = destination.host
+    is_host_served = host is not None and host["sent_live"] + host["sent_history"] > 0
+    return is_host_served or any(session.get("acknowledged") for session in destination.sessions)
 
 
 def _last_value(output: OutputStatus, now: int) -> str:

@@ -3,7 +3,7 @@
 from contextvars import ContextVar
 from typing import Final
 
-from gateway.common.base.destinations import DEAD_LETTERS, describe, kind_of
+from gateway.common.base.destinations import DEAD_LETTERS, describe, kind_of, output_name, uplink_name
 from gateway.common.settings.table import Settings
 from gateway.manage.destination_names import label_of
 
@@ -19,5 +19,7 @@ def named(client_id: str) -> str:
     """Return a destination's name. The client id of a dead-letter queue stays, since it is also its page's title."""
     if kind_of(client_id) == DEAD_LETTERS:
         return client_id
+    if name := output_name(client_id) or uplink_name(client_id):
+        return name
     settings = _settings.get()
     return describe(client_id).label if settings is None else label_of(client_id, settings)

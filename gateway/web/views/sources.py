@@ -29,7 +29,7 @@ from gateway.web.views.rows import GOOD, WARN, Row, link, per_second
 from gateway.web.views.times import local, range_of
 
 SHOWN_MAX: Final = 8  # entries of each list on a source's page
-_KINDS: Final = {DEVICE: "device", INPUT: "input", CLIENT: "client"}
+_KINDS: Final = {DEVICE: "MQTT device", INPUT: "PLC", CLIENT: "MQTT client"}
 _ACTIVITY_LEVELS: Final = {OFFLINE: WARN, SENDING: GOOD, ONLINE: GOOD, CONNECTED: GOOD}  # without a problem
 
 

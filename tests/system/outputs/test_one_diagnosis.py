@@ -16,7 +16,7 @@ from gateway.common.settings.groups.collector import PRODUCTS
 from gateway.common.settings.uplink_presets import PRESETS
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
-from tests.support.peers.databases import PASSWORD, USER
+from tests.support.peers.databases import PASSWORD, USER, WAIT_S
 from tests.support.process.configured_gateway import ConfiguredGateway
 from tests.support.process.harness import free_port
 from tests.support.process.status_page import Page
@@ -40,7 +40,7 @@ class Plant(OutputGateway):
         return " ".join(html.unescape(re.sub(r"<[^>]+>", " ", self.page.get(path).text)).split())
 
     def printed(self, line):
-        return " ".join(self.run(line, None).out.split())
+        return " ".join(self.forebay(line, "--config", str(self.config)).out.split())
 
     def active(self, name):
         """Return the last notice of each alarm of a destination, unless it is a recovery."""
@@ -76,12 +76,13 @@ class Plant(OutputGateway):
         self.shows("doctor", lambda: self.printed("doctor"), "Health: ok", "0 errors")
         self.shows("the overview", lambda: self.text_of("/"), "ok: no alarm")
         for name in names:
-            self.shows("its page", lambda name=name: self.text_of(f"/destination?name={name}"), "Values arrive")
+            self.shows("its page", lambda name=name: self.page.get(f"/destination?name={name}").text, "verdict good")
 
 
 @pytest.fixture
-def plant(tmp_path):
+def plant(tmp_path, forebay):
     with Plant(tmp_path) as made:
+        made.forebay = forebay  # it runs a command without a new process
         yield made
 
 
@@ -191,11 +192,15 @@ def test_database(plant, database):
     assert sorted(row.value for row in database.rows()) == list(range(len(faults) + 1))
 
 
+def acknowledge(client):
+    client.send(mqtt.ack(mqtt.PUBACK, client.wait_for(mqtt.PUBLISH, WAIT_S)["pid"]))
+
+
 def test_programs(plant):
     passwords, clients = {}, {}
 
     def connect(name, password):
-        client = plant.wire(name, clean=False, username=name, password=password.encode(), keepalive=0)
+        client = plant.wire(name, clean=False, username=name, password=password.encode(), keepalive=0, timeout=WAIT_S)
         client.subscribe("plant/#", qos=1)
         return client
 
@@ -204,22 +209,28 @@ def test_programs(plant):
         added = plant.json(f"collector add {name} {name} --client-id {name} -t 'plant/#' {sparkplug} --no-tls")
         passwords[name] = added["password"]
         clients[name] = connect(name, passwords[name])
-    host = plant.wire("ME-1", username="ignition", password=passwords["ignition"].encode(), keepalive=0)
+    state = "spBv1.0/STATE/ignition"
+    will = mqtt.Will(state, b'{"online":false,"timestamp":1}', qos=1, retain=True)
+    host = plant.wire(
+        "ME-1", username="ignition", password=passwords["ignition"], will=will, keepalive=0, timeout=WAIT_S
+    )
     host.subscribe("spBv1.0/#", qos=1)
-    host.publish("spBv1.0/STATE/ignition", b'{"online":true,"timestamp":1}', 1, True)
+    host.publish(state, b'{"online":true,"timestamp":1}', 1, True)
+    acknowledge(host)
     plant.is_clear(*PRODUCTS)
 
     for name in PRODUCTS:
         clients[name].close()
         plant.publish([("plant/a", {"speed": 1})])
+        for other in clients.keys() - {name}:
+            acknowledge(clients[other])
         plant.tells_everywhere(name, "offline", "start that program")
-        with Wire.open(plant.broker.port) as refused:
+        with Wire.open(plant.broker.port, timeout=WAIT_S) as refused:
             refused.send(mqtt.connect(name, username=name, password=b"wrong-one"))
             refused.expect(mqtt.CONNACK)
         plant.tells_everywhere(name, "wrong password", "correct its password", has_notice=False)  # due after 5 min
         clients[name] = connect(name, passwords[name])
-        for client in clients.values():
-            client.send(mqtt.ack(mqtt.PUBACK, client.wait_for(mqtt.PUBLISH)["pid"]))
+        acknowledge(clients[name])
         plant.is_clear(name)
 
 
@@ -242,11 +253,13 @@ def test_brokers(plant, tmp_path):
     remote.broker.start()
     plant.is_clear(name)
 
-    (plant.folder / "password").write_text("wrong-one\n")
-    remote.broker.kill9()
-    remote.broker.start()
+    def give_password(file):
+        remote.run(f"user add gw --password-file ../{file}")
+        plant.run(f"uplink pause {name}")
+        plant.run(f"uplink resume {name}")
+
+    (plant.folder / "another").write_text("another-one\n")
+    give_password("another")
     plant.tells_everywhere(name, "password", remedies.WRONG_LOGIN)
-    (plant.folder / "password").write_text(PASSWORD + "\n")
-    plant.run(f"uplink pause {name}")
-    plant.run(f"uplink resume {name}")
+    give_password("password")
     plant.is_clear(name)

@@ -100,7 +100,7 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
             rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]
             await rig.site.poll.ask()
             text = await words(rig, "/sources")
-            assert re.search(rf"kiln input: opc.tcp://127.0.0.1\S* {state} .*{error or ''}", text)
+            assert re.search(rf"kiln PLC: opc.tcp://127.0.0.1\S* {state} .*{error or ''}", text)
             assert row.user_name not in text and "Other sources" not in text
         rig.config.write_text("")
         assert f"{row.topic} MQTT quiet" in await words(rig, "/sources")
@@ -111,7 +111,7 @@ async def test_device_has_its_name_for_every_role_but_only_an_admin_sees_unused_
         rig.site.settings.access_file.write_text('[roles]\npress = "device"\nspare = "device"\n')
         rig.answers["source_facts"] = facts("random-id", "press", "typed-password")
         text = await words(rig, "/sources")
-    assert "press device: random-id from 10.0.0.7" in text and "spare" not in text
+    assert "press MQTT device: random-id from 10.0.0.7" in text and "spare" not in text
     assert "Unknown user client random-id, from 10.0.0.7" in text and "typed-password" not in text
 
 
@@ -188,7 +188,8 @@ async def test_a_destination_has_the_cause_of_the_health_in_the_list_and_on_its_
         assert "historian MQTT client: line/# offline " in await words(rig, "/destinations")
         for path in ("/", "/destinations", "/destination?name=historian"):
             assert offline.text in (await words(rig, path)).partition("Overview Sources")[2]
-        assert "none is lost" in await words(rig, "/destination?name=historian")
+        text = await words(rig, "/destination?name=historian")  # this broker has no records of it
+        assert "may be missing" in text and "none is lost" not in text
         assert (await rig.get("/destination?name=nobody")).status == 404
 
 

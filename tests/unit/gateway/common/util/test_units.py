@@ -58,7 +58,7 @@ def test_larger_unit_begins_at_its_first_whole():
         (3600, "1 hour"),
         (5400, "1.5 hours"),
         (1253 * 3600, "52 days"),
-        (240 * 86_400, "7.9 months"),
+        (240 * 86_400, "8 months"),
         (1920 * 365 * 86_400, "over 20 years"),
     ],
 )
