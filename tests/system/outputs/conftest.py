@@ -3,6 +3,7 @@ import pytest
 from tests.support.aged.fixtures import AGED
 from tests.support.peers.databases import Influx, Postgres
 from tests.system.outputs.site import OutputGateway
+from tests.unit.gateway.cli.conftest import forebay as forebay
 
 
 @pytest.fixture

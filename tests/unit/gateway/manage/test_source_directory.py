@@ -5,6 +5,7 @@ import pytest
 from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.services.report.known_sources import KnownSource, KnownTopic
 from gateway.broker.services.report.traffic_summary import Seen
+from gateway.common.problems import catalogue
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.table import Settings
@@ -159,3 +160,19 @@ def test_only_an_admin_sees_unused_accounts_and_unknown_user_names():
     assert [source["name"] for source in shown["sources"]] == devices[:-1]
     assert [row["user"] for row in shown["refusals"]] == ["", "refused"]
     assert "mistyped" not in str(shown)
+
+
+def test_a_source_has_the_cause_and_step_of_its_first_problem():
+    alarms = [
+        catalogue.SOURCE_SILENT.found("scale", silence="1 min", since="noon").as_row(),
+        catalogue.DEVICE_UNCOLLECTED.found("scale", topic="hall/a", start="noon").as_row(),
+    ]
+    (source,) = overview(alarms=alarms)["sources"]
+    assert (source["state"], source["level"], len(source["reasons"])) == ("not collected", "failing", 2)
+    assert (source["cause"], source["next_step"]) == (alarms[1]["text"], alarms[1]["next_step"])
+
+
+def test_a_machine_that_was_not_added_stays_listed_with_its_problem():
+    alarm = catalogue.DEVICE_UNCOLLECTED.found("g/press", topic="g/press", start="noon").as_row()
+    plant = {"devices": [], "known": [known(f"$machine {PRESS}", PRESS)], "uncollected": [PRESS], "alarms": [alarm]}
+    assert column("state", **plant) == {"g/press": "not collected"}

@@ -5,9 +5,12 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from gateway.broker.net.control import CommandError
 from gateway.common.settings.table import TABLE
-from gateway.web.edit import diff
+from gateway.web.edit import diff, meant
+from gateway.web.everyday_settings import plain
 from tests.support.process.web_user import Seen
 from tests.unit.gateway.web.rig import Rig
 
@@ -178,3 +181,21 @@ async def test_text_needs_no_quotes_but_half_a_pair_is_refused(tmp_path):
         plain = await rig.post("/settings/review", form={"set.primary_host.id": " scada\n"})
         assert 'id = "scada"' in html.unescape(plain.text) and "will stay as it is" not in plain.text
         assert (await rig.post("/settings/review", form={"set.primary_host.id": '"scada'})).status == 422
+
+
+@pytest.mark.parametrize(
+    ("name", "typed", "value"),
+    [
+        ("listen", "0.0.0.0:1883, [::1]:1884", ["0.0.0.0:1883", "[::1]:1884"]),
+        ("listeners.tls", "", []),
+        ("allow_anonymous", "true", "true"),
+        ("primary_host.id", "123", "123"),
+        ("primary_host.id", "", ""),
+        ("store.max_bytes", "2GiB", "2GiB"),
+        ("alarms.buffer_percent", "70", 70),
+    ],
+)
+def test_an_everyday_setting_is_typed_and_shown_without_toml(name: str, typed: str, value: object) -> None:
+    kind = TABLE[name].kind
+    saved = kind.parse(meant({name: typed})[name])
+    assert saved == kind.parse(value) and plain(kind.show(saved)) == typed

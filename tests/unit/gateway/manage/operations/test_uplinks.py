@@ -91,3 +91,11 @@ def test_change_to_values_sends_sparkplug_decoded(tmp_path):
     gateway = prepared(tmp_path, uplink_table().replace('"a"', '"spBv1.0/#"'))
     uplinks.set_.function(gateway, "hq", uplink={"values": True})
     assert gateway.settings.decoded_enabled and "uns/#" in gateway.settings_file.read_text()
+
+
+@pytest.mark.parametrize(("keys", "retains"), [({}, False), ({"retain": True}, True), ({"preset": "emqx"}, True)])
+def test_a_new_uplink_to_aws_does_not_retain(tmp_path, keys, retains):
+    gateway = prepared(tmp_path, "", uplinks=[])
+    rules = [{"direction": "out", "filter": "a/#"}]
+    uplinks.add.function(gateway, {"name": "a", "addresses": ["mqtt://h"], "rules": rules, "preset": "aws-iot"} | keys)
+    assert gateway.settings.uplink[0].retain is retains

@@ -123,3 +123,11 @@ def test_client_that_has_sent_as_a_declared_source_stays_one_on_other_topics(int
     session_of(intake.b, "plc").topic_counts = core_of(intake.b).publishers.counts_of(NO_LOGIN, "")
     intake.machine.put("other")
     assert intake.take() == [b"other"]
+
+
+def test_what_nobody_subscribes_to_is_kept_whoever_sends_it(intake):
+    intake.machine.put("hall/scale")
+    assert intake.take(takes_all=True) == [b"hall/scale"]
+    connect(intake.b, "screen", expiry=0).subscribe("hall/#", qos=0)
+    intake.machine.put("hall/scale")
+    assert intake.take(takes_all=True) == []

@@ -126,3 +126,11 @@ def test_bridge_flag_is_only_for_incoming_rules_on_mqtt_311(version, direction, 
 @pytest.mark.parametrize(("direction", "levels", "is_refused"), [("out", 1, True), ("out", 2, False), ("in", 1, False)])
 def test_rule_is_a_problem_if_even_its_shortest_remote_topic_is_too_deep(direction, levels, is_refused):
     assert bool(rule_problem(row(rules=[OUT | {"direction": direction}], max_topic_levels=levels))) == is_refused
+
+
+@pytest.mark.parametrize(("own", "bag"), [("", "topic=a%2Fb%20%26%20c"), ("k=v&t=", "k=v&t=a%2Fb%20%26%20c")])
+def test_iot_hub_gets_the_topic_as_an_encoded_property(own: str, bag: str) -> None:
+    prefix = "devices/gw/messages/events/"
+    rules = [OUT | {"remote_prefix": prefix + own, "qos": 1}]
+    (rule,) = uplink_of(row(preset="azure-iot-hub", client_id="gw", rules=rules)).rules
+    assert rule.remote_name("a/b & c") == prefix + bag
