@@ -22,7 +22,7 @@ from gateway.common.settings.groups.values import Given
 from gateway.common.status.outputs import FAILING, output_text
 from gateway.manage.operations import outputs
 
-app = typer.Typer(help="Write values to InfluxDB and PostgreSQL.", no_args_is_help=True)
+app = typer.Typer(help="Add databases as destinations: InfluxDB and PostgreSQL.", no_args_is_help=True)
 
 _OPTIONS: Final = key_options(FIELDS)
 _TOPIC_HELP: Final = "Topic filter whose values it stores; may be repeated."

@@ -21,7 +21,7 @@ from gateway.common.status.uplinks import ListedUplink, uplink_state
 from gateway.common.util.units import size, span
 from gateway.manage.operations import uplinks
 
-app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
+app = typer.Typer(help="Add other MQTT brokers as destinations, and manage these bridges.", no_args_is_help=True)
 app.command("add")(add)
 app.command("set")(set_uplink)
 app.command("admit")(admit)

@@ -152,7 +152,7 @@ GAP_TABLE_LOST: Final = _gap(
     link=Link(
         "Show the gaps",
         "/report#gaps",
-        "Resend only if the output's repair is off or has failed. Then acknowledge the gap.",
+        "Resend only if the automatic repair is off or has failed. Then acknowledge the gap.",
     ),
 )
 _misdated: Final = functools.partial(
@@ -227,7 +227,7 @@ COLLECTOR_LOSES_TOPICS: Final = _not_queued(
 )
 UPLINK_LOSES_QOS0: Final = _not_queued(
     name="uplink_loses_qos0",
-    message="the uplink {name} has lost QoS 0 messages; to queue them: {command}",
+    message="the destination {name} has lost QoS 0 messages; to queue them: {command}",
     step="`{command}`",
     general_step="run `forebay uplink set NAME --queue-qos0`",
     begins="an uplink without `queue_qos0` loses QoS 0 messages",
@@ -241,8 +241,8 @@ SUBSCRIBER_LOSES_QOS0: Final = _not_queued(
 SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
     name="subscriber_discards_queue",
     message="{names} discarded {count} queued messages with a clean start; turn that off in the client, or keep "
-    "its queue by adding it as a collector: forebay collector add",
-    step="turn clean start off in the client, or keep its queue by adding it as a collector: "
+    "its queue by adding it as a destination: forebay collector add",
+    step="turn clean start off in the client, or keep its queue by adding it as a destination: "
     "`forebay collector add PRODUCT NAME --topic FILTER`",
     begins="any other subscriber discards its backlog with a clean start",
 )
@@ -358,7 +358,7 @@ INPUT_UNCOLLECTED: Final = Problem(
     ends="when a destination takes the messages",
     begins="no destination collects an input",
     recovery="the source {subject} no longer lacks a destination",
-    link=_destinations("Add its topic to a destination. If it is gone, remove the input."),
+    link=_destinations("Add its topic to a destination. If it is gone, remove the source."),
 )
 DEVICE_UNCOLLECTED: Final = Problem(
     name="device_uncollected",
@@ -620,7 +620,7 @@ GATEWAY_UNTRUSTED: Final = _surveyed(
     general_step="run `forebay uplink admit NAME --topic FILTER`, and let that uplink use this login and MQTT 5",
     begins="another gateway's uplink sends to a destination that gets this gateway's arrival times",
     ends="when it is [admitted](values.md#chains-of-gateways), or disconnects",
-    link=Link("Admit it", "/uplinks/admit", "Admit the user of its uplink, which must use MQTT 5.", needs_admin=True),
+    link=Link("Admit it", "/uplinks/admit", "Admit the user of that gateway, which must use MQTT 5.", needs_admin=True),
     diagnosis=Diagnosis("after an outage, its undated values are dated by their delivery, and repeats double rows"),
 )
 DUPLICATE_CLIENT_ID: Final = _surveyed(
@@ -819,14 +819,14 @@ COLLECTOR_WINDOW_FULL: Final = _behind(
 )
 SUBSCRIBER_BEHIND: Final = _behind(
     name="subscriber_behind",
-    message="the backlog of {names} keeps growing behind a full inflight window of {window}; reconnect it after: "
+    message="the queue of {names} keeps growing behind a full inflight window of {window}; reconnect it after: "
     "forebay config set mqtt.max_inflight={wider}",
     step="`forebay config set mqtt.max_inflight={wider}`, then reconnect it",
     begins="the same, for any other persistent subscriber",
 )
 REPUBLISH_BEHIND: Final = _behind(
     name="republish_behind",
-    message="the backlog of {names} keeps growing: it is sent when the destination and its primary host are "
+    message="the queue of {names} keeps growing: it is sent when the destination and its primary host are "
     "online; if they are, the link or mqtt.max_inflight limits it",
     step="check the destination, its primary host and the link to them",
     begins="the same, for `sparkplug republish`",
@@ -1157,7 +1157,7 @@ RETENTION_AGE: Final = _surveyed(
 )
 RETENTION_BYTES: Final = _surveyed(
     name="retention_bytes",
-    message="the backlog of {subject} is limited to {limit}",
+    message="the queue of {subject} is limited to {limit}",
     step='max_bytes = "{wanted}" {place}',
     general_step="raise `max_bytes` of the uplink, of the `[[client_type]]` row or under `[application_log]`",
     begins="a queue's size limit would drop messages during an outage",
@@ -1200,7 +1200,7 @@ DISK_BUDGET: Final = _surveyed(
 )
 DISK_FREE: Final = _surveyed(
     name="disk_free",
-    message="only {free} are free on the disk of the store",
+    message="only {free} are free on the gateway's disk",
     step="data_dir on a larger disk",
     general_step="free some space, or move the data folder to a larger disk",
     begins="the disk would be full before an outage is over",
@@ -1242,35 +1242,35 @@ UPLINK_PAUSED: Final = Problem(
 )
 UPLINK_TAKEN_OVER: Final = Problem(
     name="uplink_taken_over",
-    message="the uplink {subject} keeps losing its session {client_id}: {cause}",
+    message="the destination {subject} keeps losing its session {client_id}: {cause}",
     step="client_id here, and in gateways with a copy of these settings or this data folder",
     general_step="give the uplink a `client_id` of its own, also on gateways with a copy of these settings or this "
     "data folder",
     ends="after 90 s without that",
     begins="another client [uses an uplink's client id](uplinks.md#remote-sessions), or its connections keep "
     "being closed",
-    recovery="the uplink {subject} is no longer taken over",
-    link=Link("Change the destination", "/uplinks/edit?name={subject}", "Give this uplink a client id of its own."),
+    recovery="the destination {subject} is no longer taken over",
+    link=Link("Change the destination", "/uplinks/edit?name={subject}", "Give this connection a client id of its own."),
     diagnosis=Diagnosis("{cause}"),
 )
 UPLINK_ORPHANED: Final = Problem(
     name="uplink_orphaned",
     alarm_name="queue_orphaned",
-    message="nothing sends the backlog of the former uplink {subject}: {cause}",
+    message="nothing sends the queue of the former destination {subject}: {cause}",
     step="`forebay uplink list` shows how to move or drop it",
     general_step="move the backlog with `forebay uplink rename OLD NEW`, or drop it with `forebay uplink remove OLD "
     "--discard`",
     ends="when the backlog is moved or dropped",
     begins="an uplink was renamed or deleted in the settings file while it had a backlog",
-    recovery="the backlog of the former uplink {subject} was moved or dropped",
-    link=_destinations("Add the uplink again under the same name, or remove it with its backlog."),
+    recovery="the queue of the former destination {subject} was moved or dropped",
+    link=_destinations("Add that broker again under the same name, or remove it with its queue."),
     diagnosis=Diagnosis("{cause}"),
 )
 _PERMISSIONS: Final = "the user's publish and subscribe permissions on the remote broker"
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
     level=FAILING,
-    message="the remote broker accepts no message from the uplink {subject}",
+    message="the broker {subject} accepts none of the gateway's messages",
     step=_PERMISSIONS + ", its quotas, and the uplink's remote_prefix, qos and preset",
     general_step="check the user's permissions and quotas there, and the uplink's `remote_prefix`, `qos` and `preset`",
     begins="the remote broker accepts no message from an uplink",
@@ -1280,7 +1280,7 @@ UPLINK_REJECTED: Final = _surveyed(
 UPLINK_DENIED: Final = _surveyed(
     name="uplink_denied",
     level=FAILING,
-    message="the remote broker denied the uplink {subject} a subscription to {topic}",
+    message="the broker {subject} denied the gateway a subscription to {topic}",
     step=_PERMISSIONS,
     general_step="on that broker, let the uplink's user subscribe to the topic",
     begins="the remote broker denies an uplink a subscription",
@@ -1289,7 +1289,7 @@ UPLINK_DENIED: Final = _surveyed(
 )
 UPLINK_HEARTBEAT: Final = _surveyed(
     name="uplink_heartbeat",
-    message="the uplink {subject} is connected, but its heartbeat does not come back",
+    message="the broker {subject} is connected, but the heartbeat does not come back",
     step=_PERMISSIONS + ", and that broker's own bridge; a heartbeat interval of 0 turns the check off",
     general_step="on the remote broker, let its user publish and subscribe to the heartbeat topic; or set `heartbeat "
     "= 0`",

@@ -77,9 +77,9 @@ def _quota(store: StoreStatus) -> Iterator[Finding]:
     if store["when_full"] == "block":
         outcome = f"publishers are paused until {name} drains"
     elif store["evicting"]:
-        outcome = f"the oldest messages of {name} are being evicted"
+        outcome = f"the oldest messages of {name} are being deleted"
     else:
-        outcome = f"the oldest messages of {name} will be evicted in {span((store['evict_in_s'] or 0) * 1000)}"
+        outcome = f"the oldest messages of {name} will be deleted in {span((store['evict_in_s'] or 0) * 1000)}"
     if store["full"] or store["evicting"]:
         yield finding_of(catalogue.STORE_FULL.found(outcome=outcome, queues=name, when_full=store["when_full"]))
     elif store["evict_from"] and store["full_in_s"] and store["used_bytes"] >= FILLING * store["max_bytes"]:

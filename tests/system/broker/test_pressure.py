@@ -27,7 +27,7 @@ def test_log_status_and_doctor_report_eviction_and_a_full_retained_quota(tmp_pat
                 plc.publish_done("t/1", os.urandom(20_000), 1)
         wait_for(lambda: status(broker)["store"]["evicting"], "a full store")
         assert "evicting the oldest messages of laptop" in broker.log()
-        assert "messages of laptop are being evicted" in output_of(broker, "status")
+        assert "messages of laptop are being deleted" in output_of(broker, "status")
         found = {f["code"]: f["what"] for f in json.loads(output_of(broker, "doctor", "--json"))["findings"]}
         assert "laptop" in found["store_full"] and "retained" in found["store_share"]
 

@@ -49,7 +49,7 @@ def test_backlog_survives_an_uplink_rename(tmp_path: Path, forebay: Forebay, how
             assert [(one["alarm"], one["subject"]) for one in control("alarms")["active"]] == [
                 ("queue_orphaned", "old")
             ]
-            assert "orphaned" in run("uplink", "list").out and "former uplink old" in run("doctor").out
+            assert "orphaned" in run("uplink", "list").out and "former destination old" in run("doctor").out
             assert "no longer configured" in run("uplink", "remove", "old").err
             words = ("rename", "old", "new") if how.endswith("move") else ("remove", "old", "--discard")
             assert str(COUNT) in run("uplink", *words).out

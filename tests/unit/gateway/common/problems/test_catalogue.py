@@ -44,7 +44,7 @@ def test_stored_problem_is_read_back_as_far_as_this_release_knows_it():
     [
         ("output_upkeep", "`forebay output show {arg} --sql`"),
         ("nothing_collected", "`forebay collector add "),
-        ("subscriber_discards_queue", "adding it as a collector"),
+        ("subscriber_discards_queue", "adding it as a destination"),
     ],
 )
 def test_step_names_its_remedy(name, remedy):

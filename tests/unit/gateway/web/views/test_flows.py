@@ -65,7 +65,7 @@ def test_the_limit_of_an_uplink_leads_to_its_form() -> None:
         "$uplink/wan", label="uplink wan", limit="64 KiB", lasts="9 s", wanted="40MiB", place="a row"
     )
     (change,) = flows(Report(28_800, [], [finding_of(found)]))["changes"]
-    assert change["what"] == "the backlog of uplink wan is limited to 64 KiB"
+    assert change["what"] == "the queue of uplink wan is limited to 64 KiB"
     assert change["step"] == "Raise the size limit of its queue to 40MiB."
     assert change["link"].href == "/uplinks/edit?name=wan"
 
