@@ -364,7 +364,7 @@ DEVICE_UNCOLLECTED: Final = Problem(
     name="device_uncollected",
     health_code="source_uncollected",
     level=FAILING,
-    message="no destination collects the source {subject} ({topic}), so its values are only in the history",
+    message="no destination collects the source {subject} ({topic})",
     step="add that topic to a destination, then resend from {start}; if nobody needs it: `forebay source ignore {arg}`",
     general_step="add the device's topic to a destination, then resend the period; if nobody needs it: `forebay "
     "source ignore NAME`",

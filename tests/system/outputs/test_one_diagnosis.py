@@ -196,41 +196,40 @@ def acknowledge(client):
     client.send(mqtt.ack(mqtt.PUBACK, client.wait_for(mqtt.PUBLISH, WAIT_S)["pid"]))
 
 
+def connect(plant, name, password):
+    """Return a program's connections, of which the first fetches its queue. Ignition has another for Sparkplug."""
+    login = {"username": name, "password": password, "keepalive": 0, "timeout": WAIT_S}
+    connections = [plant.wire(name, clean=False, **login)]
+    connections[0].subscribe("plant/#", qos=1)
+    if name == "ignition":
+        state = "spBv1.0/STATE/ignition"
+        host = plant.wire("ME-1", will=mqtt.Will(state, b'{"online":false,"timestamp":1}', 1, True), **login)
+        host.subscribe("spBv1.0/#", qos=0)
+        host.publish(state, b'{"online":true,"timestamp":1}', 1, True)
+        connections.append(host)
+    return connections
+
+
 def test_programs(plant):
-    passwords, clients = {}, {}
-
-    def connect(name, password):
-        client = plant.wire(name, clean=False, username=name, password=password.encode(), keepalive=0, timeout=WAIT_S)
-        client.subscribe("plant/#", qos=1)
-        return client
-
+    passwords, connections = {}, {}
     for name in PRODUCTS:
         sparkplug = "-t 'spBv1.0/#'" if name == "ignition" else ""
         added = plant.json(f"collector add {name} {name} --client-id {name} -t 'plant/#' {sparkplug} --no-tls")
         passwords[name] = added["password"]
-        clients[name] = connect(name, passwords[name])
-    state = "spBv1.0/STATE/ignition"
-    will = mqtt.Will(state, b'{"online":false,"timestamp":1}', qos=1, retain=True)
-    host = plant.wire(
-        "ME-1", username="ignition", password=passwords["ignition"], will=will, keepalive=0, timeout=WAIT_S
-    )
-    host.subscribe("spBv1.0/#", qos=1)
-    host.publish(state, b'{"online":true,"timestamp":1}', 1, True)
-    acknowledge(host)
+        connections[name] = connect(plant, name, passwords[name])
     plant.is_clear(*PRODUCTS)
 
     for name in PRODUCTS:
-        clients[name].close()
+        for connection in connections[name]:
+            connection.close()
         plant.publish([("plant/a", {"speed": 1})])
-        for other in clients.keys() - {name}:
-            acknowledge(clients[other])
+        for other in connections.keys() - {name}:
+            acknowledge(connections[other][0])
         plant.tells_everywhere(name, "offline", "start that program")
-        with Wire.open(plant.broker.port, timeout=WAIT_S) as refused:
-            refused.send(mqtt.connect(name, username=name, password=b"wrong-one"))
-            refused.expect(mqtt.CONNACK)
+        Wire.connect(plant.broker.port, name, username=name, password="wrong-one", code=4, timeout=WAIT_S).close()
         plant.tells_everywhere(name, "wrong password", "correct its password", has_notice=False)  # due after 5 min
-        clients[name] = connect(name, passwords[name])
-        acknowledge(clients[name])
+        connections[name] = connect(plant, name, passwords[name])
+        acknowledge(connections[name][0])
         plant.is_clear(name)
 
 
