@@ -81,8 +81,9 @@ class Deadband:
         width, last = self._widths.get(sample.name), self._published.get(sample.name)
         if width is None:
             return True
-        if last is not None and sample.time < last.time:
-            return True  # it was queued during an outage, or a clock was set back
+        if last is not None and sample.time < last.time:  # it was queued during an outage, or a clock was set back
+            self._due.add(sample.name)  # repeats and tag topics now hold this sample, and not the newest
+            return True
         if last is not None and sample.name not in self._due and not sample.is_repeat:
             if sample.quality == last.quality and _is_within(sample.value, last.value, width):
                 return False

@@ -68,6 +68,11 @@ def test_values_that_a_server_has_queued_do_not_leave_a_bad_mark_as_the_newest()
     assert [sample.time for sample in deadband.passing([at(8, 7), at(11, 7), at(12, 7)])] == [8, 11]
 
 
+def test_the_value_of_a_clock_that_was_set_back_does_not_stay_the_last_published_one():
+    samples = [at(100, 20), at(96, 30), at(101, 20), at(102, 20)]
+    assert [sample.time for sample in Deadband(row(deadband=5)).passing(samples)] == [100, 96, 101]
+
+
 def test_a_scale_applies_to_numbers_and_arrays_and_fails_for_anything_else():
     scaler = Scaler(row("scale,offset", "0.1,-1"))
     scaled = scaler.scaled([at(1, 213), at(2, [10, None, [20]]), at(3, None, BAD), at(4, True)])
