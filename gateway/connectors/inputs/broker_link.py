@@ -74,15 +74,17 @@ class BrokerLink:
         if not samples:
             return
         payload = payload_of(samples)
-        if boottime_ms() < self._clock_unset_until:  # readers then take the arrival time, which can be corrected
-            payload = CLOCK_UNSET + payload.removeprefix(b"{")
+        is_clock_unset = boottime_ms() < self._clock_unset_until
+        if is_clock_unset:
+            payload = _marked_clock_unset(payload)
         values = payload.count(b",") - 3 * len(samples)  # about; each element of an array is one
         if len(payload) <= self._bytes_max and (values <= VALUES_MAX or len(samples) == 1):
             await self._send(payload)
             self.values += len(samples)
             self.latest.update((sample.name, sample) for sample in samples)
-            for payloads in _tag_payloads(samples) if self._row.tag_topics else ():
-                await self._control.ask(cmd="input", name=self._row.name, tag_values=payloads)
+            if self._row.tag_topics:
+                for payloads in _tag_payloads(samples, is_clock_unset):
+                    await self._control.ask(cmd="input", name=self._row.name, tag_values=payloads)
         elif len(samples) == 1:
             await self.missed(INPUT_GAP, samples[0].time, samples[0].time)
         else:
@@ -108,21 +110,32 @@ def payload_of(samples: Sequence[Sample]) -> bytes:
     return _json({"metrics": [_metric_of(sample) for sample in samples]}).encode()
 
 
-def _tag_payloads(samples: Sequence[Sample]) -> Iterator[dict[str, str]]:
+def _marked_clock_unset(payload: bytes) -> bytes:
+    """Make readers take the arrival time, which can be corrected, in place of the timestamps."""
+    return CLOCK_UNSET + payload.removeprefix(b"{")
+
+
+def _tag_payloads(samples: Sequence[Sample], is_clock_unset: bool) -> Iterator[dict[str, str]]:
     """Yield the payloads for the tags' own topics by their names, in parts that fit into a report."""
     payloads: dict[str, str] = {}
     total = 0
     for sample in samples:
-        payload = _json(_metric_of(sample))
-        if _reported_bytes(sample.name, payload) > _TAG_BYTES_MAX:  # a large array
-            payload = _json(_metric_of(sample._replace(value=None, quality=BAD)))
+        payload = _tag_payload(sample, is_clock_unset)
         size = _reported_bytes(sample.name, payload)
+        if size > _TAG_BYTES_MAX:  # a large array
+            payload = _tag_payload(sample._replace(value=None, quality=BAD), is_clock_unset)
+            size = _reported_bytes(sample.name, payload)
         if sample.name in payloads or total + size > _TAG_BYTES_MAX:
             yield payloads
             payloads, total = {}, 0
         payloads[sample.name] = payload
         total += size
     yield payloads
+
+
+def _tag_payload(sample: Sample, is_clock_unset: bool) -> str:
+    payload = _json(_metric_of(sample))
+    return _marked_clock_unset(payload.encode()).decode() if is_clock_unset else payload
 
 
 def _reported_bytes(name: str, payload: str) -> int:

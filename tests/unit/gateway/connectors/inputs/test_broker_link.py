@@ -1,5 +1,6 @@
 """An input splits its messages so that the payload reader takes them."""
 
+import asyncio
 import json
 from unittest.mock import AsyncMock, Mock, create_autospec
 
@@ -10,6 +11,7 @@ from gateway.connectors.inputs import broker_link
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import Sample
 from gateway.values.model import GOOD, VALUES_MAX
+from gateway.values.reader import read
 from tests.unit.gateway.connectors.inputs.running import row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import START_S, elapsed_ms, in_virtual_time
 
@@ -31,7 +33,7 @@ async def test_the_elements_of_arrays_count_as_values(monkeypatch):
 def test_the_values_for_tag_topics_fit_the_control_socket_and_keep_their_order():
     samples = [Sample(f"Größe {at % 700}", '"ä' * 20, at, GOOD, "°C") for at in range(2000)]
     samples += [Sample("curve", [0.5] * 20_000, 1, GOOD, ""), Sample("curve", [1], 2, GOOD, "")]
-    parts = list(broker_link._tag_payloads(samples))
+    parts = list(broker_link._tag_payloads(samples, is_clock_unset=False))
     assert (
         max(len(json.dumps({"cmd": "input", "name": "x" * 48, "tag_values": part})) for part in parts) < LINE_BYTES_MAX
     )
@@ -40,13 +42,13 @@ def test_the_values_for_tag_topics_fit_the_control_socket_and_keep_their_order()
     assert (large["value"], large["quality"], small["value"]) == (None, 0, [1])
 
 
-async def opened(monkeypatch, clock_unset_until=0):
+async def opened(monkeypatch, clock_unset_until=0, **keys):
     mqtt, control = AsyncMock(), AsyncMock()
     mqtt.connect.return_value = Mock(properties=Mock(maximum_packet_size=1024 + 150, server_keep_alive=20))
     monkeypatch.setattr(broker_link, "open_mqtt", create_autospec(broker_link.open_mqtt, return_value=mqtt))
     monkeypatch.setattr(ControlStream, "open", AsyncMock(return_value=control))
     monkeypatch.setattr(broker_link, "boottime_ms", elapsed_ms)
-    link = BrokerLink(row_of("plc", "opc.tcp://127.0.0.1", ""), clock_unset_until)
+    link = BrokerLink(row_of("plc", "opc.tcp://127.0.0.1", "", **keys), clock_unset_until)
     await link.open(None)
     return link, mqtt, control
 
@@ -80,3 +82,16 @@ async def test_a_rejected_message_is_repeated_with_its_mark_of_an_unset_clock(mo
     for _ in range(2):
         await link.publish([Sample("a", 1, 5, GOOD, "")])
     assert (sent, link.waiting_since, link.values) == ([(0, 0, True), (1000, 0, True), (1000, 1, False)], None, 2)
+
+
+@in_virtual_time
+async def test_a_tags_own_topic_gets_the_arrival_time_while_the_clock_is_unset(monkeypatch):
+    link, _, control = await opened(monkeypatch, clock_unset_until=500, tag_topics="plant")
+    polled, arrived = 1_769_860_800_000, 1_790_000_000_000
+    times = []
+    for _ in range(2):
+        await link.publish([Sample("a", 1, polled, GOOD, "")])
+        (value,) = read("plant/a", control.ask.call_args.kwargs["tag_values"]["a"].encode(), arrived).values
+        times.append(value.time)
+        await asyncio.sleep(1)
+    assert times == [arrived, polled]
