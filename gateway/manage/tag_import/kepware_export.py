@@ -84,6 +84,8 @@ def _logix_tag(row: dict[str, str]) -> Tag:
     """Here, brackets hold an index. Kepware reads a text as its member DATA, with a length."""
     if not row.get("tagname") or not row.get("address"):
         raise TagError("the name or the address is missing")
+    if "bcd" in row.get("datatype", "").lower():  # the controller calls it an integer, which is another number
+        raise TagError(f"the type {row['datatype']} cannot be read at {row['address']}")
     return Tag(row["tagname"], re.sub(r"(?i)\.DATA/[0-9]+$", "", row["address"]), unit=row.get("engunits", ""))
 
 

@@ -164,3 +164,4 @@ def test_kepwares_export_keeps_an_index_and_names_a_text():
     lines = ["Tag Name,Address,Data Type,Respect Data Type", "a,Zones[3],Float,1", "b,Recipe.DATA/82,String,1"]
     assert [tag.address for tag in imported("\n".join(lines)).tags] == ["Zones[3]", "Recipe"]
     assert imported("\n".join([*lines, "c,Zones[0]{4},Float Array,1"])).error
+    assert "the type BCD cannot be read" in str(imported("\n".join([*lines, "c,Thumbwheel,BCD,1"])).report())
