@@ -48,6 +48,7 @@ class NodeView:
         self._before: dict[str | None, Source] = {}  # the previous birth's tables, for late data
         self._before_at = 0
         self._dead: deque[int | None] = deque(maxlen=_DEATHS)  # bdSeqs of deaths without a birth since
+        self._reuses_bd_seq = False  # it has answered a request with the bdSeq of a death, as Node-RED's node does
         self._suspect: int | None = None  # digest of a rejected birth
         self._early: deque[_Raw] = deque()  # messages that came while the node was offline
         self._early_bytes = 0
@@ -125,6 +126,8 @@ class NodeView:
         actions = self._drop_devices(now)
         again = [*self.order.begin(seq, payload.timestamp, digest), *self._take_early()]
         self._doubt_since = self._suspect = None
+        if self.asked and bd_seq in self._dead:
+            self._reuses_bd_seq = True
         while bd_seq in self._dead:
             self._dead.remove(bd_seq)
         self.asked = self.wants_rebirth = False
@@ -152,7 +155,7 @@ class NodeView:
             reason = "a duplicate of the last birth"
         elif at < self._birth_at:
             reason = "an older birth than the last one"
-        elif bd_seq is not None and bd_seq in self._dead:
+        elif bd_seq is not None and bd_seq in self._dead and not self._reuses_bd_seq:
             reason = f"the death with bdSeq {bd_seq} came before this birth"
         else:
             return None

@@ -433,6 +433,16 @@ def test_accepted_birth_clears_all_deaths_with_its_bd_seq():
     assert seen.get(nbirth(T0 + 1))[0] == Online(ID, NODE, T0 + 1)
 
 
+def test_node_that_keeps_its_bd_seq_and_answers_twice_is_asked_only_once():
+    seen = Seen(nbirth(), ndeath(), nbirth(T0 + 1))
+    assert seen.view.wants_rebirth
+    seen.view.asked = True
+    for time in (T0 + 2, T0 + 3):
+        seen.get(ndeath())
+        assert seen.get(nbirth(time))[0] == Online(ID, NODE, time)
+    assert not seen.view.wants_rebirth
+
+
 @pytest.mark.parametrize(("bd_seq", "age", "asks"), [(5, 10_000, True), (4, 10_001, False)])
 def test_older_birth_causes_a_rebirth_request_only_within_the_session(bd_seq, age, asks):
     seen = Seen(nbirth(bd_seq=5))
