@@ -54,7 +54,7 @@ def test_commands_and_options_mentioned_in_the_docs_exist() -> None:
             while words and hasattr(command, "get_command"):
                 command = command.get_command(None, words.pop(0))
                 assert command is not None, (page, line)
-            options = {option for parameter in command.params for option in parameter.opts}
+            options = {option for parameter in command.params for option in parameter.opts + parameter.secondary_opts}
             assert {word for word in words if word.startswith("--")} <= options, (page, line)
 
 
