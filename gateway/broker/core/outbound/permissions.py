@@ -80,15 +80,13 @@ def withholds(session: Session, topic: str) -> bool:
 def withholds_tag_topic(core: Core, sid: int, topic: str) -> bool:
     """Tell whether this is the topic of an input's tag, and a session or group must not get it.
 
-    A queue that takes the input's own topic would get each value twice. An ACL that denies that topic denies its tags.
+    A queue that takes the input's own topic would get each value twice.
     """
     input_topic = core.limits.tag_topics.get(topic)
     if input_topic is None:
         return False
     session = core.by_sid.get(sid)
-    if session is not None and session.permissions is not None and session.permissions.withholds(input_topic):
-        return True
-    if session is not None and not session.durable:
+    if session is not None and (not session.durable or withholds(session, input_topic)):
         return False
     subscriptions = core.subscriptions.match(input_topic) + core.declared_filters.match(input_topic)
     return any(subscription.sid == sid for subscription in subscriptions)

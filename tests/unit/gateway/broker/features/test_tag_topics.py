@@ -43,11 +43,19 @@ def test_a_shared_subscription_to_both_forms_gets_only_the_inputs_own():
     assert not is_taken(subscribed(["$share/g/#"]), TAG) and is_taken(subscribed(["$share/g/plant/#"]), TAG)
 
 
-def test_a_denial_of_the_inputs_topic_covers_its_tags():
-    b = subscribed(["plant/#"], is_persistent=False)
-    session_of(b, "reader").permissions = Permissions("", "reader", [Rule(True, READ, "#"), Rule(False, READ, INPUT)])
+@pytest.mark.parametrize(
+    ("subscription", "rules", "gets_tags"),
+    [
+        ("plant/#", [Rule(True, READ, "plant/#")], True),
+        ("#", [Rule(True, READ, "#"), Rule(False, READ, INPUT)], True),
+        ("plant/#", [Rule(True, READ, "#"), Rule(False, READ, TAG)], False),
+    ],
+)
+def test_the_acl_judges_a_tags_topic_by_its_own_name(subscription, rules, gets_tags):
+    b = subscribed([subscription])
+    session_of(b, "reader").permissions = Permissions("", "reader", rules)
     core_of(b).subscriptions.generation += 1
-    assert not is_taken(b, TAG)
+    assert is_taken(b, TAG) == gets_tags
 
 
 def test_no_client_can_publish_there_and_the_retained_value_is_never_written():
