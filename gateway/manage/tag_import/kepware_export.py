@@ -52,6 +52,8 @@ _S7_ADDRESS: Final = re.compile(
 _ARRAY: Final = re.compile(r"(?P<first>[^\[]+)(?:\[(?P<rows>[0-9]{1,9})\])?\[(?P<columns>[0-9]{1,9})\]")
 _SCALING_COLUMNS: Final = ("scaling", "rawlow", "rawhigh", "scaledlow", "scaledhigh", "negatevalue")
 _USED_COLUMNS: Final = ("tagname", "address", "datatype", "engunits", *_SCALING_COLUMNS)
+_UNSIGNED_TYPES: Final = ("byte", "word", "dword", "qword")
+_SIGN_NOTE: Final = "read with the controller's type: a SINT, INT or DINT can be negative, unlike in Kepware"
 
 
 def is_header(cells: Sequence[str]) -> bool:
@@ -72,6 +74,8 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
         with account.reading(line.number, row.get("tagname", "")):
             tag = _logix_tag(row) if answers.scheme == ENIP else _tag_or_array(row, meanings)
             account.add(line.number, _scaled(tag, row))
+            if answers.scheme == ENIP and row.get("datatype", "").lower() in _UNSIGNED_TYPES:
+                account.remark_on_line(NOTE, line.number, tag.name, _SIGN_NOTE)
     types = {tag.type.partition("[")[0] for _, tag in account.entries}
     if types.intersection(_MODBUS_TYPES.values()).difference(_ONE_REGISTER) and not answers.has_word_order:
         account.ask(

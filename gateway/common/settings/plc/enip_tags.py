@@ -58,6 +58,11 @@ def points_of(tags: Sequence[Tag]) -> list[Point]:
 def point_of(tag: Tag) -> Point:
     if tag.table or tag.word_order or tag.unit_id or tag.scale_register:
         raise TagError("table, word_order, unit_id and scale_register are only for Modbus")
+    if "[" in tag.type:
+        raise TagError(
+            f"the type {tag.type} is an array: give a tag for each element, as in {tag.address}[0], "
+            "or list the array in a tag file"
+        )
     levels, bit = parse(tag.address)
     is_number = bit is None and not tag.type.upper().startswith(("BOOL", "STRING"))
     return Point(levels, bit, tag.name, scaling_of(tag, is_number, _WIDEST_BYTES), tag.unit)

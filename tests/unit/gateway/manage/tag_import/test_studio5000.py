@@ -5,6 +5,8 @@ import io
 
 import pytest
 
+from gateway.common.settings.plc.enip_tags import point_of
+from gateway.common.settings.plc.tag_table import Tag, TagError
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags
 
@@ -165,3 +167,14 @@ def test_kepwares_export_keeps_an_index_and_names_a_text():
     assert [tag.address for tag in imported("\n".join(lines)).tags] == ["Zones[3]", "Recipe"]
     assert imported("\n".join([*lines, "c,Zones[0]{4},Float Array,1"])).error
     assert "the type BCD cannot be read" in str(imported("\n".join([*lines, "c,Thumbwheel,BCD,1"])).report())
+
+
+def test_kepwares_unsigned_type_gets_a_note():
+    result = imported("Tag Name,Address,Data Type,Respect Data Type\na,Count,Word,1\nb,Level,Short,1")
+    assert [tag.name for tag in result.tags] == ["a", "b"]
+    assert str(result.report()).count("can be negative") == 1
+
+
+def test_array_type_of_a_single_tag_is_refused_instead_of_reading_one_element():
+    with pytest.raises(TagError, match=r"give a tag for each element, as in Levels\[0\]"):
+        point_of(Tag("a", "Levels", type="REAL[10]"))
