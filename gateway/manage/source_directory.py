@@ -323,9 +323,12 @@ def _refused(source: SourceSummary, now: int) -> list[Found]:
     if not source["refusals"] or source["refusals"][0]["last"] <= admitted or _is_connected(source):
         return []
     host, why = source["refusals"][0]["host"], source["refusals"][0]["why"]
-    found = catalogue.LOGIN_REFUSED.found(source["name"], host=host, cause=why, fix=remedy_for_client(why))
+    effect = catalogue.NO_VALUES_ARRIVE
+    found = catalogue.LOGIN_REFUSED.found(
+        source["name"], host=host, effect=effect, cause=why, fix=remedy_for_client(why)
+    )
     if "password" not in why:  # its handshake or one of its messages may be what is refused
-        found = found._replace(text=f"the gateway refuses {source['name']} at {host}, so it gets no values: {why}")
+        found = found._replace(text=f"the gateway refuses {source['name']} at {host}, so {effect}: {why}")
     return [found]
 
 

@@ -603,9 +603,10 @@ PUBLISHER_STUCK: Final = _surveyed(
     link=_setting("mqtt.max_packet_size"),
     diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
 )
+NO_VALUES_ARRIVE: Final = "its values do not arrive, and are lost unless it keeps them"  # the effect on a source
 LOGIN_REFUSED: Final = _surveyed(
     name="login_refused",
-    message="the login of {subject} from {host} is refused, so it can neither send nor receive: {cause}",
+    message="the login of {subject} from {host} is refused, so {effect}: {cause}",
     step="{fix}",
     general_step="read the cause in `forebay source list`; then correct the client's password, client id or will",
     begins="the login of an existing user is refused",

@@ -47,7 +47,10 @@ def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
 def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
     user, host, why = login["user"], login["host"], login["why"]
     fix = remedy_for_client(why)
-    found = catalogue.LOGIN_REFUSED.found(user, label=describe(user).label, host=host, cause=why, fix=fix)
+    effect = "its messages wait on the gateway" if is_collector else catalogue.NO_VALUES_ARRIVE
+    found = catalogue.LOGIN_REFUSED.found(
+        user, label=describe(user).label, host=host, effect=effect, cause=why, fix=fix
+    )
     if is_collector:
         return finding_of(found, host, where=COLLECTOR, collector=user)
     return finding_of(found, host, publisher=user)

@@ -41,7 +41,7 @@ def test_a_wrong_password_is_named_until_the_user_logs_in(site, user, path):
     broker, admin = site
     for name in ("stranger", user):
         Wire.connect(broker.port, name, username=name, password="wrong", code=4).close()
-    shows(admin, path, "from 127.0.0.1 is refused, so it can neither send nor receive")
+    shows(admin, path, "from 127.0.0.1 is refused, so its ")
     shows(admin, path, "wrong password")
     shows(admin, "/sources", "user stranger, client stranger, from 127.0.0.1")
     shows(admin, "/", f"login of {user} from 127.0.0.1 is refused")

@@ -92,7 +92,7 @@ def test_page_of_a_refused_device_without_an_account():
     source = SOURCE | {
         "state": "refused",
         "level": "attention",
-        "reasons": [LOGIN_REFUSED.found("press", host="10.0.0.7", cause="unknown user", fix="").as_reason()],
+        "reasons": [LOGIN_REFUSED.found("press", host="10.0.0.7", effect="", cause="unknown user", fix="").as_reason()],
         "has_account": False,
         "refusals": [refusal],
         "uncollected": [],
