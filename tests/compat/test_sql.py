@@ -2,10 +2,13 @@
 
 import pytest
 
+from gateway.connectors.outputs.schema import Names, create_partitioned
 from tests.compat import rows
 from tests.compat.release import Gateway
 from tests.compat.scenario import put
+from tests.support.peers.databases import USER
 from tests.support.process.harness import gateway_root
+from tests.support.process.waiting import wait_for
 
 COLUMNS = [
     ("time", "timestamp with time zone"),
@@ -25,6 +28,7 @@ COLUMNS = [
 DESCRIBE = (
     "SELECT column_name, data_type FROM information_schema.columns WHERE table_name = '{}' ORDER BY ordinal_position"
 )
+NO_KEY = "no unique or exclusion constraint matching the ON CONFLICT specification"
 USERS_VIEW = "CREATE VIEW oven_heat AS SELECT time, value FROM forebay_values WHERE name = 'heat'"
 
 # Each statement runs after those above it. None stands for a statement that returns no rows.
@@ -34,8 +38,6 @@ ON_EVERY_LAYOUT = [
     ("SELECT source, avg(value) FROM forebay_values WHERE name = 'heat' GROUP BY source", [("plant/oven", 20.5)]),
     ("DELETE FROM forebay_values WHERE name = 'speed' AND value = 1", None),
     ("SELECT value FROM forebay_values WHERE name = 'speed'", [(2,)]),
-]
-ON_A_SINGLE_TABLE = [
     (
         "INSERT INTO forebay_values (time, gateway, source, name, value, quality, tie, part)"
         " VALUES (now(), 'manual', 'lab', 'viscosity', 1.5, 192, 0, 0) RETURNING name",
@@ -55,14 +57,24 @@ ON_PARTITIONS = [
     ("SELECT forebay_values_expire(interval '1 year')", [("",)]),
     ("SELECT count(*) FROM forebay_values", [(3,)]),
 ]
-STATEMENTS = {"0.5.0": ON_EVERY_LAYOUT + ON_A_SINGLE_TABLE, "0.6.0": ON_EVERY_LAYOUT + ON_PARTITIONS}
+STATEMENTS = {"0.5.0": ON_EVERY_LAYOUT, "0.6.0": ON_EVERY_LAYOUT + ON_PARTITIONS}
 
 
-def store_one_reading(root, folder, payload):
+def store_one_reading(root, folder, payload, until=lambda: True):
     with Gateway(root, folder) as gateway:
         put(gateway.connect("oven"), "plant/oven", payload)
         rows.wait_until_stored(gateway)
+        wait_for(until, "the output has done its upkeep", rows.WAIT_S)
         assert gateway.broker.sigterm() == 0
+
+
+def takes_inserts(postgresql):
+    query = (
+        "SELECT 'YES' IN (is_insertable_into, is_trigger_insertable_into) IS TRUE FROM information_schema.tables"
+        " LEFT JOIN (SELECT table_name, is_trigger_insertable_into FROM information_schema.views) AS views"
+        " USING (table_name) WHERE table_name = 'forebay_values'"
+    )
+    return postgresql.query(query) == [(True,)]
 
 
 @pytest.mark.parametrize("version", STATEMENTS)
@@ -70,9 +82,28 @@ def test_users_sql_works_on_the_tables_of_a_release(released, version, influxdb,
     folder = rows.declare_outputs(released, tmp_path / "site", influxdb, postgresql)
     store_one_reading(released, folder, b'{"heat": 20, "speed": 1}')
     postgresql.query(USERS_VIEW)  # which an update must neither drop nor stumble over
-    store_one_reading(gateway_root(), folder, b'{"heat": 21, "speed": 2}')
+    store_one_reading(gateway_root(), folder, b'{"heat": 21, "speed": 2}', until=lambda: takes_inserts(postgresql))
 
     with postgresql.connect() as connection:
         for statement, expected in STATEMENTS[version]:
             cursor = connection.execute(statement)
             assert (cursor.fetchall() if cursor.description else None) == expected, statement
+
+    store_one_reading(released, folder, b'{"heat": 22, "level": 3}')  # after a rollback
+    corrected = postgresql.query("UPDATE forebay_values SET quality = 64 WHERE value IN (22, 3) RETURNING name")
+    assert sorted(corrected) == [("heat",), ("level",)]
+
+
+@pytest.mark.parametrize("version", ["0.5.0"])
+def test_a_gateway_of_0_5_0_keeps_its_values_for_a_view_until_it_is_updated(released, influxdb, postgresql, tmp_path):
+    """It writes with ON CONFLICT (columns), which PostgreSQL allows on no view over a join."""
+    postgresql.query(f"SET ROLE {USER}; {create_partitioned(Names('forebay_values'))}")
+    folder = rows.declare_outputs(released, tmp_path / "site", influxdb, postgresql)
+    log = postgresql.folder / "log"
+    refusals = log.read_text().count(NO_KEY)
+    with Gateway(released, folder) as gateway:
+        put(gateway.connect("oven"), "plant/oven", b'{"heat": 20}')
+        wait_for(lambda: log.read_text().count(NO_KEY) > refusals + 1, "the output tries again", rows.WAIT_S)
+        assert gateway.broker.sigterm() == 0
+    store_one_reading(gateway_root(), folder, b'{"heat": 21}')
+    assert postgresql.query("SELECT value FROM forebay_values ORDER BY value") == [(20,), (21,)]

@@ -68,8 +68,13 @@ def add(
     with _keys(cli, without_empty(given | options), password_file, token_file, proxy_password_file, keep=True) as keys:
         changed = cli.call(outputs.add, without_empty(keys))
     _report(cli, "added to", changed)
-    if not cli.as_json and (growth := cli.call(outputs.show, name).get("growth")):
+    if cli.as_json:
+        return
+    added = cli.call(outputs.show, name)
+    if growth := added.get("growth"):
         typer.echo(f"{shown(name)}: {growth}")
+    if layout := added.get("layout"):
+        typer.echo(layout)
 
 
 @command(app, "set")

@@ -179,13 +179,16 @@ class PostgreSql:
             raise UnavailableError(f"the table lacks its key, as during a restore: {reason}") from None
 
     def maintain(self) -> str:
-        """Create next month's partition in good time, and drop the old ones."""
+        """Create next month's partition in good time, drop the old ones, and upgrade the view of 0.6.0."""
         names, keep = self._names, self._row.retention
         if not self._statements.is_partitioned:
             move = f"forebay output show {self._row.name} --move-sql"
             return f"its retention needs the partitioned layout: see {move}" if keep else ""
         months = f"SELECT {names.add_month}(now()), {names.add_month}(now() + interval '7 days')"
-        chores: dict[str, Statement] = {"create a partition": (months, None)}
+        chores: dict[str, Statement] = {
+            "create a partition": (months, None),
+            "make its view writable": (schema.upgrade_view(names), None),
+        }
         if keep:
             chores["delete old rows"] = (f"SELECT {names.expire}(%s)", [timedelta(seconds=keep)])
         failures = []

@@ -1,7 +1,7 @@
 """The SQL that creates the tables of a PostgreSQL output. docs/reference/outputs.md describes them.
 
 The single table has all columns in each row. The partitioned layout has a table of tags, narrow rows, and a view with
-the name and the columns of the single table.
+the name and the columns of the single table. The view takes INSERT, UPDATE and DELETE from a user's scripts.
 
 ``tie`` is the nanoseconds of a point's time beyond the millisecond, which keep apart values with the same time.
 ``part`` numbers the pieces of a long text from 1, and is otherwise 0.
@@ -16,6 +16,13 @@ KEY: Final = "source, name, time, tie, part, gateway"  # a hypertable's unique k
 CROWDED_ROWS: Final = 2**14  # so many give any month a partition of its own
 PARTITIONS_MAX: Final = 300  # from then on, only recent months get one
 _STEM_CHARS_MAX: Final = 48  # PostgreSQL cuts a name off after 63
+_VIEW_COLUMNS: Final = """\
+data.time, tag.gateway, tag.source, tag.name, data.value,
+    CASE WHEN data.value IS NOT NULL THEN data.value_text::numeric END AS value_integer, data.value_bool,
+    CASE WHEN data.value IS NULL THEN data.value_text END AS value_text, data.quality,
+    CASE WHEN data.quality IS NOT NULL THEN nullif(coalesce(data.note, tag.unit), '') END AS unit,
+    CASE WHEN data.quality IS NULL THEN data.note END AS error, data.tie, tag.part"""
+_VIEW_COLUMN_COUNT: Final = 13
 
 
 @final
@@ -32,6 +39,7 @@ class Names:
         self.other = self._own("data_other")  # the partition for times that have no month of their own
         self.progress, self.old = self._own("progress"), self._own("old")
         self.add_month, self.expire = self._own("add_month"), self._own("expire")
+        self.write_row = self._own("write_row")  # the function of the view's trigger
 
     def _own(self, suffix: str) -> str:
         return quoted_table(f"{self._prefix}_{suffix}")
@@ -130,7 +138,7 @@ BEGIN
         RAISE WARNING 'the hypertable is not compressed: %', SQLERRM;
     END; END IF;
 END $$;
-{_views(names)}{_functions(names)}"""
+{_views(names)}{_make_view_writable(names)}{_functions(names)}"""
 
 
 def _use_key_for_replication(partition: str) -> str:
@@ -142,25 +150,15 @@ EXECUTE (SELECT format('ALTER TABLE %s REPLICA IDENTITY USING INDEX %I', indreli
 
 
 def _views(names: Names) -> str:
-    columns = """\
-data.time, tag.gateway, tag.source, tag.name, data.value,
-    CASE WHEN data.value IS NOT NULL THEN data.value_text::numeric END AS value_integer, data.value_bool,
-    CASE WHEN data.value IS NULL THEN data.value_text END AS value_text, data.quality,
-    CASE WHEN data.quality IS NOT NULL THEN nullif(coalesce(data.note, tag.unit), '') END AS unit,
-    CASE WHEN data.quality IS NULL THEN data.note END AS error, data.tie, tag.part"""
     return f"""\
 CREATE OR REPLACE VIEW {names.values} AS
-SELECT {columns}
+SELECT {_VIEW_COLUMNS}
 FROM {names.data} AS data JOIN {names.tags} AS tag ON tag.id = data.tag_id;
-CREATE OR REPLACE RULE delete_rows AS ON DELETE TO {names.values} DO INSTEAD
-DELETE FROM {names.data} AS data USING {names.tags} AS tag
-WHERE (tag.gateway, tag.source, tag.name, tag.part) = (old.gateway, old.source, old.name, old.part)
-    AND (data.tag_id, data.time, data.tie) = (tag.id, old.time, old.tie);
 -- Older partitions are read only for a tag without a recent value. A time in the future would stay the last for ever.
 -- Each part of a long text is a tag, so the rank leaves out the parts of earlier texts.
 CREATE OR REPLACE VIEW {names.last} AS
 SELECT time, gateway, source, name, value, value_integer, value_bool, value_text, quality, unit, error, tie, part FROM (
-SELECT {columns},
+SELECT {_VIEW_COLUMNS},
     rank() OVER (PARTITION BY gateway, source, name ORDER BY time > now() + interval '1 day', time DESC, tie DESC)
 FROM {names.tags} AS tag, LATERAL (
     (SELECT * FROM {names.data} WHERE tag_id = tag.id
@@ -170,6 +168,96 @@ FROM {names.tags} AS tag, LATERAL (
     LIMIT 1
 ) AS data) AS parts WHERE rank = 1;
 """
+
+
+def _make_view_writable(names: Names) -> str:
+    """DELETE has a rule, which removes many rows in one step. INSERT and UPDATE have a trigger. Both run as the view's
+    owner, so a right on the view is enough, as it is on a single table.
+
+    The trigger's function names its tables with their schema, because others may be able to create functions there.
+    PostgreSQL allows no ``ON CONFLICT (columns)`` on such a view, since a view has no index.
+    """
+    return f"""\
+CREATE OR REPLACE RULE delete_rows AS ON DELETE TO {names.values} DO INSTEAD
+DELETE FROM {names.data} AS data USING {names.tags} AS tag
+WHERE (tag.gateway, tag.source, tag.name, tag.part) = (old.gateway, old.source, old.name, old.part)
+    AND (data.tag_id, data.time, data.tie) = (tag.id, old.time, old.tie)
+RETURNING {_VIEW_COLUMNS};
+DO $$ DECLARE
+    home text := (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = '{names.data}'::regclass);
+    owner text := (SELECT relowner::regrole FROM pg_class WHERE oid = '{names.values}'::regclass);
+BEGIN
+    EXECUTE format($function$CREATE OR REPLACE FUNCTION {names.write_row}() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
+{_write_row_body(f'%1$s."{names.stem}_tags"', f'%1$s."{names.stem}_data"')}$body$ $function$, home);
+    EXECUTE format('ALTER FUNCTION {names.write_row} OWNER TO %s', owner);
+END $$;
+REVOKE ALL ON FUNCTION {names.write_row} FROM PUBLIC;
+DROP TRIGGER IF EXISTS write_row ON {names.values};
+CREATE TRIGGER write_row INSTEAD OF INSERT OR UPDATE ON {names.values}
+FOR EACH ROW EXECUTE FUNCTION {names.write_row}();
+"""
+
+
+def _write_row_body(tags: str, data: str) -> str:
+    """Some columns of the view share one of a narrow row. A row that would read back differently is refused."""
+    columns = "time, tag_id, tie, value, quality, value_bool, value_text, note"
+    values = "new.time, tag.id, new.tie, new.value, new.quality, new.value_bool, new_text, new_note"
+    return f"""\
+DECLARE
+    new_tag_id bigint := {_tag_id_of("new")};
+    old_tag_id bigint;
+    tag record;
+    new_text text := coalesce(new.value_integer::text, new.value_text);
+    new_note text;
+BEGIN
+    IF num_nulls(new.time, new.gateway, new.source, new.name, new.tie, new.part) > 0 THEN
+        RAISE not_null_violation USING MESSAGE = 'a row needs time, gateway, source, name, tie and part';
+    ELSIF new.value IS NOT NULL AND new.value_text IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = 'a row cannot have both value and value_text';
+    ELSIF new.value IS NULL AND new.value_integer IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = 'a row with value_integer also needs value';
+    ELSIF new.quality IS NULL AND new.unit IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = 'a row with a unit also needs a quality, such as 192 for good';
+    ELSIF new.quality IS NOT NULL AND new.error IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = 'a row cannot have both quality and error';
+    END IF;
+    INSERT INTO {tags} (id, gateway, source, name, part, unit)
+    VALUES (new_tag_id, new.gateway, new.source, new.name, new.part, new.unit) ON CONFLICT (id) DO NOTHING;
+    SELECT id, unit INTO STRICT tag FROM {tags} WHERE id = new_tag_id;
+    new_note := CASE WHEN new.quality IS NULL THEN new.error ELSE {note_of("new")} END;
+    IF TG_OP = 'INSERT' THEN
+        INSERT INTO {data} ({columns})
+        VALUES ({values});
+        RETURN new;
+    END IF;
+    old_tag_id := {_tag_id_of("old")};
+    UPDATE {data} SET ({columns})
+        = ({values})
+    WHERE tag_id = old_tag_id AND time = old.time AND tie = old.tie;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    RETURN new;
+END """
+
+
+def upgrade_view(names: Names) -> str:
+    """Return one statement that makes a view of 0.6.0 writable, if the login owns it.
+
+    A view to which somebody has added a trigger, a rule or a column is left as it is.
+    """
+    return f"""\
+DO $upgrade$ BEGIN
+IF (SELECT relkind = 'v' AND relnatts = {_VIEW_COLUMN_COUNT}
+        AND pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'CREATE')
+        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = named.oid)
+        AND NOT EXISTS (SELECT FROM pg_rewrite
+            WHERE ev_class = named.oid AND rulename NOT IN ('_RETURN', 'delete_rows'))
+    FROM pg_class AS named WHERE oid = to_regclass('{names.values}'))
+THEN
+{_make_view_writable(names)}END IF;
+END $upgrade$"""
 
 
 def _functions(names: Names) -> str:
@@ -265,13 +353,9 @@ END IF;
 def move_to_partitions(row: OutputRow) -> str:
     """Return the SQL that copies a single table into the partitioned layout, and keeps it under another name.
 
-    The new tables get the old one's owner if that may create them, and the views get its readers.
+    The new tables get the old one's owner if that may create them, and the views get its readers and writers.
     """
     names = Names(row.table)
-    key = " || decode('00', 'hex') || ".join(
-        f"convert_to(old.{column}::text, 'UTF8')" for column in ("gateway", "source", "name", "part")
-    )
-    tag_id = f"('x' || left(encode(sha256({key}), 'hex'), 16))::bit(64)::bigint"  # as in rows.py
     return f"""\
 BEGIN;
 DO $$ BEGIN
@@ -285,12 +369,16 @@ SELECT set_config('role', pg_get_userbyid(relowner), true) AS owner,
     set_config('search_path', relnamespace::regnamespace::text, true) AS schema
 FROM pg_class WHERE oid = '{names.old}'::regclass AND has_schema_privilege(relowner, relnamespace, 'CREATE');
 {create_partitioned(names)}{_grants(names, row)}\
-DO $$ DECLARE reader text; BEGIN
-    FOR reader IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+DO $$ DECLARE login text; privilege text; BEGIN
+    FOR login, privilege IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, privilege_type
         FROM pg_class, aclexplode(relacl)
-        WHERE oid = '{names.old}'::regclass AND privilege_type = 'SELECT' AND NOT relrowsecurity
+        WHERE oid = '{names.old}'::regclass AND NOT relrowsecurity
+            AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE')
     LOOP
-        EXECUTE 'GRANT SELECT ON {names.values}, {names.last} TO ' || reader;
+        EXECUTE format('GRANT %s ON {names.values} TO %s', privilege, login);
+        IF privilege = 'SELECT' THEN
+            EXECUTE format('GRANT SELECT ON {names.last} TO %s', login);
+        END IF;
     END LOOP;
 END $$;
 SELECT count({names.add_month}(month)) AS months FROM (
@@ -299,7 +387,7 @@ SELECT count({names.add_month}(month)) AS months FROM (
     ORDER BY count(*) DESC LIMIT {PARTITIONS_MAX}
 ) AS months;
 INSERT INTO {names.tags}
-SELECT {tag_id}, gateway, source, name, part, max(unit)
+SELECT {_tag_id_of("old")}, gateway, source, name, part, max(unit)
 FROM {names.old} AS old GROUP BY gateway, source, name, part;
 INSERT INTO {names.data}
 SELECT time, tag.id, value, tie, quality, value_bool, coalesce(value_integer::text, value_text), {note_of("old")}
@@ -307,6 +395,14 @@ FROM {names.old} AS old JOIN {names.tags} AS tag USING (gateway, source, name, p
 COMMIT;
 ANALYZE {names.tags}, {names.data};
 """
+
+
+def _tag_id_of(given: str) -> str:
+    """Return the expression for the id of a row's tag. ``rows.py`` calculates the same."""
+    key = " || decode('00', 'hex') || ".join(
+        f"convert_to({given}.{column}::text, 'UTF8')" for column in ("gateway", "source", "name", "part")
+    )
+    return f"('x' || left(encode(sha256({key}), 'hex'), 16))::bit(64)::bigint"
 
 
 def note_of(given: str) -> str:

@@ -1,4 +1,4 @@
-"""How fast the database of an output grows. docs/reference/outputs.md has the measurements."""
+"""The layout of an output's database, and how fast it grows. docs/reference/outputs.md has the measurements."""
 
 from typing import Final
 
@@ -27,3 +27,15 @@ def growth_of(row: OutputRow) -> str:
         else "without a retention, nothing is deleted"
     )
     return f"a new table grows by {growth}; {kept}"
+
+
+def layout_of(row: OutputRow) -> str:
+    """Return what the author of a script or a backup must know about the output's view, or "" if it creates none."""
+    if row.type == INFLUXDB or not row.partitioned:
+        return ""
+    return (
+        f"Unless a table of that name existed, {row.table} is a view over compact tables. "
+        f"Back up the whole database, because pg_dump -t {row.table} saves no rows. "
+        f"The last value of each tag is in {row.table}_last. "
+        "For a plain table instead, add an output with --no-partitioned and a new --table."
+    )

@@ -24,7 +24,7 @@ from gateway.common.settings.sources import parse
 from gateway.common.status.outputs import PAUSED, OutputStatus
 from gateway.common.util.masking import MASK
 from gateway.connectors.outputs import schema
-from gateway.manage.commission.database_growth import growth_of
+from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.masked import complaint
 from gateway.manage.operation import operation
@@ -48,6 +48,7 @@ class ShownOutput(Output):
     sql: str | None  # with which an administrator prepares a PostgreSQL database
     move_sql: str | None  # that copies a single table into the partitioned layout
     growth: str  # of the database
+    layout: str  # what scripts and backups must know about its view; "" = it creates none
 
 
 class ChangedOutput(TypedDict):
@@ -97,6 +98,7 @@ def show(gateway: Gateway, name: str) -> ShownOutput:
         "sql": sql,
         "move_sql": move_sql,
         "growth": growth_of(row),
+        "layout": layout_of(row),
     }
 
 

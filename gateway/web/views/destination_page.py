@@ -9,7 +9,7 @@ from gateway.common.status.broker import Status
 from gateway.common.status.health import FAILING, Reason
 from gateway.common.status.outputs import OutputStatus
 from gateway.manage.buffer_text import room_for_outage
-from gateway.manage.commission.database_growth import growth_of
+from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, Destination, DestinationState
 from gateway.web.render import Values
 from gateway.web.views import advice, replays
@@ -105,7 +105,7 @@ def _buttons(state: DestinationState, queues: Sequence[Queue]) -> Iterator[Butto
 
 
 def database_help(output: OutputRow) -> Values:
-    """Return a first query to copy, and how fast the database grows."""
+    """Return a first query to copy, the layout of the database, and how fast it grows."""
     if output.type == POSTGRESQL:
         table = output.table if output.table.replace(".", "_").isidentifier() and output.table.islower() else None
         table = table or ".".join(f'"{part}"' for part in output.table.split("."))
@@ -116,4 +116,4 @@ def database_help(output: OutputRow) -> Values:
     else:
         measurement = output.measurement or f"{output.name}_values"
         query = f'SELECT * FROM "{measurement}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100'
-    return {"query": query, "growth": growth_of(output)}
+    return {"query": query, "growth": growth_of(output), "layout": layout_of(output)}

@@ -172,10 +172,15 @@ class OutputRow:
     table: str = row_key(
         Text("TABLE or SCHEMA.TABLE, in lower case", re.compile(r"([a-z_][a-z0-9_]{0,62}\.)?[a-z_][a-z0-9_]{0,62}")),
         DEFAULT_TABLE,
-        "The table, which is created if it is missing.",
+        "The table or view, which is created if it is missing.",
         only_for=FOR_POSTGRESQL,
         option=Option("NAME"),
-        form=FormField(section=_OTHER_SECTION),
+        form=FormField(
+            hint=f"Empty for {DEFAULT_TABLE}. A new name becomes a view over compact tables, so back up the whole "
+            "database. The last values are in a second view, whose name ends with _last. "
+            "For a plain table, use forebay output add --no-partitioned.",
+            section=_OTHER_SECTION,
+        ),
     )
     gateway_name: str = row_key(
         Text("a name of at most 64 characters", lambda name: len(name) <= 64),
@@ -208,7 +213,7 @@ class OutputRow:
     partitioned: bool = row_key(
         Boolean(),
         False,
-        "Create a table of tags and narrow, partitioned rows, if there is no table yet; on when added.",
+        "If there is no table yet, create a view over compact tables instead of a plain table; on when added.",
         form=None,
         since="0.6.0",
         only_for=FOR_POSTGRESQL,

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.manage.commission.database_growth import growth_of
+from gateway.manage.commission.database_growth import growth_of, layout_of
 
 
 @pytest.mark.parametrize(
@@ -17,3 +17,10 @@ from gateway.manage.commission.database_growth import growth_of
 )
 def test_growth_follows_the_layout(type, partitioned, text):
     assert text in growth_of(SimpleNamespace(type=type, partitioned=partitioned, retention=172_800))
+
+
+def test_only_an_output_that_creates_a_view_says_how_to_back_it_up():
+    text = layout_of(SimpleNamespace(type="postgresql", partitioned=True, table="own.plant"))
+    assert "pg_dump -t own.plant saves no rows" in text and "own.plant_last" in text and "--no-partitioned" in text
+    assert layout_of(SimpleNamespace(type="postgresql", partitioned=False)) == ""
+    assert layout_of(SimpleNamespace(type="influxdb", partitioned=True)) == ""
