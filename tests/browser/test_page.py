@@ -110,7 +110,7 @@ def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
     page.get_by_role("link", name="Live values").click()
     page.get_by_role("rowheader", name="Oil temperature").wait_for()
     page.get_by_role("link", name="Destinations", exact=True).click()
-    see(page, "Other MQTT brokers")
+    see(page, "Other brokers")
     assert page.get_by_role("link", name=re.compile("^Add |^Settings$")).count() == 0
     tab.reset()
 
