@@ -8,7 +8,7 @@ from gateway.broker.core.outbound.permissions import rule_of
 from gateway.broker.store.admin.queue_reader import QueueError, queue_users, waiting
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.destinations import replay_id, uplink_id
-from gateway.common.base.limits import UNSET
+from gateway.common.base.limits import ClientQueueLimits, queue_limits_of
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
@@ -30,12 +30,36 @@ class Backlog(NamedTuple):
     oldest_ms: int
 
 
+class _QueueRules:
+    """The limits that one version of the settings gives to each queue."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._limits = settings.limits()
+        self._of_uplinks: dict[str, ClientQueueLimits] = {}
+        for row in settings.uplink:
+            max_bytes = row.max_bytes if row.when_full == "drop_oldest" else 0
+            self._of_uplinks[uplink_id(row.name)] = ClientQueueLimits(max_bytes, row.max_age_s)
+            # A Sparkplug replay always drops its oldest messages.
+            self._of_uplinks[replay_id(row.name)] = ClientQueueLimits(row.max_bytes, row.max_age_s)
+
+    def of(self, owner: Owner) -> ClientQueueLimits:
+        if owner.client_id.startswith("$"):  # the gateway's own queues and shared groups have no client type
+            return self._of_uplinks.get(owner.client_id, ClientQueueLimits())
+        return queue_limits_of(self._limits, rule_of(self._limits, owner.client_id, owner.user or None))
+
+    def summary(self) -> object:
+        """Return a value that changes whenever the limits of any queue may change."""
+        rules = [None, *self._limits.client_types]
+        return self._of_uplinks, [(rule, queue_limits_of(self._limits, rule)) for rule in rules]
+
+
 def deletions(gateway: Gateway, old: Settings, new: Settings) -> list[str]:
     """Describe what a change of the settings would delete."""
     found = list(_quota(gateway, old, new))
-    if _queue_settings(old) != _queue_settings(new):
+    before, after = _QueueRules(old), _QueueRules(new)
+    if before.summary() != after.summary():
         try:
-            found += _queues(gateway, old, new)
+            found += _queues(gateway, before, after)
         except QueueError as error:
             gateway.warn(f"the queues were not compared with the new limits: {error}")
     return found
@@ -58,15 +82,6 @@ def _quota(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
         used, about = file.stat().st_size if file.exists() else 0, "up to"
     if quota < used:
         yield f"store.max_bytes = {size(quota)} deletes {about} {size(used - quota)} of the {size(used)} in the store"
-
-
-def _queue_settings(settings: Settings) -> tuple[object, ...]:
-    return (
-        settings.application_log_max_bytes,
-        settings.application_log_max_age,
-        settings.limits().client_types,
-        [(row.name, row.max_bytes, row.max_age_s, row.when_full) for row in settings.uplink],
-    )
 
 
 def _backlogs(gateway: Gateway, is_lowered: Callable[[Owner], bool]) -> Iterator[Backlog]:
@@ -92,35 +107,16 @@ def _stored(database: Path, owner: Owner) -> Backlog:
     return Backlog(owner, messages, total, now - oldest)
 
 
-def _queues(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
-    before, after = _limits(old), _limits(new)
-    for backlog in _backlogs(gateway, lambda owner: any(map(_is_lower, after(owner), before(owner)))):
+def _queues(gateway: Gateway, before: _QueueRules, after: _QueueRules) -> Iterator[str]:
+    for backlog in _backlogs(gateway, lambda owner: any(map(_is_lower, after.of(owner), before.of(owner)))):
         if not backlog.messages:
             continue
-        (old_bytes, old_age_s), (most_bytes, age_s) = before(backlog.owner), after(backlog.owner)
+        old, new = before.of(backlog.owner), after.of(backlog.owner)
         queue = f"the {backlog.messages} messages queued for {backlog.owner.client_id}"
-        if _is_lower(most_bytes, old_bytes) and most_bytes < backlog.size:
-            yield f"a limit of {size(most_bytes)} deletes {size(backlog.size - most_bytes)} of {queue}"
-        if _is_lower(age_s, old_age_s) and 1000 * age_s < backlog.oldest_ms:
-            yield f"a maximum age of {span(1000 * age_s)} deletes the older ones of {queue}"
-
-
-def _limits(settings: Settings) -> Callable[[Owner], tuple[int, int]]:
-    """Return a function that gives the size and age above which a queue loses its oldest messages; 0 = none."""
-    limits, uplinks = settings.limits(), {uplink_id(row.name): row for row in settings.uplink}
-    replays = {replay_id(row.name): row for row in settings.uplink}
-
-    def of(owner: Owner) -> tuple[int, int]:
-        if uplink := uplinks.get(owner.client_id):
-            return uplink.max_bytes if uplink.when_full == "drop_oldest" else 0, uplink.max_age_s
-        if uplink := replays.get(owner.client_id):  # a Sparkplug replay always drops its oldest messages
-            return uplink.max_bytes, uplink.max_age_s
-        rule = None if owner.client_id.startswith("$") else rule_of(limits, owner.client_id, owner.user or None)
-        if rule is None or not rule.application:
-            return 0, 0
-        return (
-            limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes,
-            limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s,
-        )
-
-    return of
+        if _is_lower(new.max_bytes, old.max_bytes) and new.max_bytes < backlog.size:
+            yield f"a limit of {size(new.max_bytes)} deletes {size(backlog.size - new.max_bytes)} of {queue}"
+        if _is_lower(new.max_messages, old.max_messages) and new.max_messages < backlog.messages:
+            yield f"a limit of {new.max_messages} messages deletes {backlog.messages - new.max_messages} of {queue}"
+        for age_s, old_age_s in ((new.max_age_s, old.max_age_s), (new.ttl_s, old.ttl_s)):
+            if _is_lower(age_s, old_age_s) and 1000 * age_s < backlog.oldest_ms:
+                yield f"a maximum age of {span(1000 * age_s)} deletes the older ones of {queue}"

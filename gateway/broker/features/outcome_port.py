@@ -25,7 +25,6 @@ from gateway.broker.core.model.outcomes import LATE_MS, MINUTE_MS, ArrivalRange
 from gateway.broker.core.model.record_format import delayed_message
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.unset_clock import Misdated
-from gateway.broker.core.outbound.permissions import has_device_queue
 from gateway.broker.core.pressure.eviction import is_declared
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.features.conversion.state import conversion_of
@@ -129,12 +128,9 @@ class OutcomePort:
 
     def device_limits(self, session: Session) -> tuple[int, int]:
         """Return the messages and the age in ms that a session's queue keeps as a DEVICE's; 0 = no limit."""
-        limits = self._core.limits
-        if not limits.device_limit and not limits.device_ttl_s:
+        if session.backlog is None:
             return 0, 0
-        if not has_device_queue(self._core, session):
-            return 0, 0
-        return limits.device_limit, 1000 * limits.device_ttl_s
+        return int(session.limits.max_messages), int(session.limits.ttl_ms)
 
     def oldest_ms(self, session: Session, now: int) -> int:
         """Return the age of a session's oldest stored message."""

@@ -29,7 +29,6 @@ from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.record_format import Entry
 from gateway.broker.core.model.session import Session, Target
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
-from gateway.broker.core.outbound.permissions import has_device_queue
 from gateway.broker.core.outbound.shared_subscriptions import send_to_owner
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK, reserve
@@ -410,8 +409,8 @@ def _is_nearly_full(core: Core, session: Session, size: int) -> bool:
     for max_bytes in [int(session.limits.full_bytes), int(session.limits.max_bytes)]:
         if max_bytes and backlog_bytes(session) + size > max_bytes * QUEUE_PERCENT // 100:
             return True
-    max_messages = core.limits.device_limit
-    if not max_messages or not has_device_queue(core, session):
+    max_messages = int(session.limits.max_messages)
+    if not max_messages:
         return False
     return int(session.backlog_length()) >= max(max_messages * QUEUE_PERCENT // 100, 1)
 

@@ -42,6 +42,15 @@ class ClientRule(NamedTuple):
     max_inflight: int = UNSET  # overrides ``Limits.max_inflight``
 
 
+class ClientQueueLimits(NamedTuple):
+    """The limits beyond which a client's queue loses its oldest messages; 0 = no limit."""
+
+    max_bytes: int = 0
+    max_age_s: int = 0
+    max_messages: int = 0  # applied at delivery
+    ttl_s: int = 0  # applied at delivery, to messages without an expiry of their own
+
+
 class Collector(NamedTuple):
     """A collector that the settings declare."""
 
@@ -170,6 +179,18 @@ class Limits:
         self.flush_cache_expiration_ms: int = 300_000
         self.flush_interval_ms: int = 100
         self.flush_idle_ms: int = 200
+
+
+def queue_limits_of(limits: Limits, rule: ClientRule | None) -> ClientQueueLimits:
+    """Return the limits of a client's queue, given the first rule that matches the client.
+
+    The core applies them, and manage/backlog_guard.py compares them before the settings are changed.
+    """
+    if rule is None or not rule.application:
+        return ClientQueueLimits(0, 0, limits.device_limit, limits.device_ttl_s)
+    max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
+    max_age_s = limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s
+    return ClientQueueLimits(max_bytes, max_age_s, 0, 0)
 
 
 def users_of(limits: Limits, realm: int) -> Users:

@@ -32,7 +32,7 @@ from gateway.broker.core.sparkplug.birth_repeats import missing_births
 from gateway.broker.core.sparkplug.primary_host import choose_host, identify_host, on_candidate_connected
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
-from gateway.common.base.limits import NEVER, UNSET, Collector, Limits
+from gateway.common.base.limits import NEVER, UNSET, Collector, Limits, queue_limits_of
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp, is_sparkplug
 from gateway.common.base.topics import SHARE, Subscription
@@ -146,13 +146,13 @@ class ClientPolicy(Policy):
         if session.connection is not None:
             session.connection.set_stamping(stamp, is_trusted(limits, session, session.connection))
         rule = application_rule_of(core, session)
+        queue_limits = queue_limits_of(limits, rule)
+        retention.set_limits(core, session, queue_limits.max_bytes, queue_limits.max_age_s)
+        session.limits.max_messages = queue_limits.max_messages
+        session.limits.ttl_ms = 1000 * queue_limits.ttl_s
         if rule is None:
-            retention.set_limits(core, session, 0, 0)
             session.limits.set_rate(0)
         else:
-            max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
-            max_age_s = limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s
-            retention.set_limits(core, session, max_bytes, max_age_s)
             session.limits.set_rate(limits.app_drain_rate if rule.drain_rate == UNSET else rule.drain_rate)
 
     def stamp(self) -> Stamp:

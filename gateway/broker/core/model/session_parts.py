@@ -23,6 +23,8 @@ class QueueLimits:
         self.max_bytes: i64 = 0  # above this size, the oldest messages are dropped
         self.max_age_ms: i64 = 0
         self.full_bytes: i64 = 0  # above this size, new messages are dropped
+        self.max_messages: i64 = 0  # of a DEVICE client: older ones are dropped at delivery
+        self.ttl_ms: i64 = 0  # of a DEVICE client, for messages without an expiry of their own
         # What has entered the queues in this run, and since when. It tells how long the limits last.
         self.entered: i64 = 0
         self.entered_bytes: i64 = 0

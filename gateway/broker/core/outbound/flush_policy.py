@@ -211,14 +211,14 @@ def delay_flush(core: Core, connection: Connection, now: i64) -> None:
         core.wake(flush.run_at)
 
 
-def device_drop_reason(core: Core, backlog: Backlog, message: Message, now: i64) -> str:
+def device_drop_reason(session: Session, backlog: Backlog, message: Message, now: i64) -> str:
     """Return the drop reason if a DEVICE-type client's oldest message exceeds the queue limit or its TTL, else ""."""
-    limits = core.limits
-    if limits.device_limit and queue_length(backlog) > limits.device_limit:
+    limits = session.limits
+    if limits.max_messages and queue_length(backlog) > limits.max_messages:
         return QUEUE_FULL
     segment = message.segment
-    if limits.device_ttl_s and message.expires_at == 0 and segment is not None:
-        if now - segment.last_commit_at > limits.device_ttl_s * 1000:
+    if limits.ttl_ms and message.expires_at == 0 and segment is not None:
+        if now - segment.last_commit_at > limits.ttl_ms:
             return EXPIRED
     return ""
 

@@ -35,11 +35,6 @@ def application_rule_of(core: Core, session: Session) -> ClientRule | None:
     return rule if rule is not None and rule.application else None
 
 
-def has_device_queue(core: Core, session: Session) -> bool:
-    """Tell whether the limits of the DEVICE client type apply to this session's queue."""
-    return session.backlog is not None and session.policy.has_client_type and application_rule_of(core, session) is None
-
-
 def permissions_for(
     core: Core, client_id: str, user: str, auth_method: int, realm: int = DEFAULT_REALM
 ) -> Permissions | None:

@@ -252,7 +252,7 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
     if delivery.message.expires_at and has_expired(core, delivery, now):
         drop(core, session, pop(backlog), EXPIRED, now)
         return True
-    if connection.flush.path == DEVICE and (drop_reason := device_drop_reason(core, backlog, delivery.message, now)):
+    if connection.flush.path == DEVICE and (drop_reason := device_drop_reason(session, backlog, delivery.message, now)):
         drop(core, session, pop(backlog), drop_reason, now)
         return True
     if is_held_back(core, session, connection, delivery, now):

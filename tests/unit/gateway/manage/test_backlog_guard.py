@@ -8,6 +8,7 @@ from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 
 MIB = 1 << 20
 APPLICATION = '\n[[client_type]]\nusername = "mes"\ntype = "application"\n'
+DEVICE = "mqtt.persistent-session.device.persisted-messages"
 QUOTA = 'store.max_bytes = "64MiB"\n'
 
 
@@ -21,6 +22,13 @@ QUOTA = 'store.max_bytes = "64MiB"\n'
         (APPLICATION, APPLICATION + 'max_age = "1h"', "age of 1 h 0 min"),
         (APPLICATION, APPLICATION + 'max_age = "3h"', ""),
         (APPLICATION + 'max_age = "1m"', APPLICATION + 'max_age = "1h"', ""),
+        ("", f"{DEVICE}.limit = 2", "deletes 5 of the 7 messages queued for mes-1"),
+        ("", f"{DEVICE}.limit = 7", ""),
+        (f"{DEVICE}.limit = 2", f"{DEVICE}.limit = 3", ""),
+        ("", f'{DEVICE}.ttl = "1h"', "age of 1 h 0 min"),
+        ("", f'{DEVICE}.ttl = "3h"', ""),
+        (APPLICATION, f"{DEVICE}.limit = 2" + APPLICATION, ""),
+        (f"{DEVICE}.limit = 2" + APPLICATION, f"{DEVICE}.limit = 2", "deletes 5 of the 7"),
         (uplink_table(), uplink_table('max_age = "1h"'), "queued for $uplink/hq"),
         (
             uplink_table('max_bytes = "2MiB"\nwhen_full = "drop_newest"'),

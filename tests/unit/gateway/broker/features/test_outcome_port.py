@@ -180,7 +180,10 @@ def test_dated_delayed_messages_wait_in_their_minute():
 @pytest.mark.parametrize(("count", "ttl_s"), [(7, 0), (0, 9)])
 def test_device_limits_spare_applications_and_uplinks(count, ttl_s):
     core = bare_core(device_limit=count, device_ttl_s=ttl_s, client_types=[ClientRule("app", "", True)])
-    found = [OutcomePort(core).device_limits(persistent_session(core, name)) for name in ("plc", "app", "$uplink/up")]
+    sessions = [persistent_session(core, name) for name in ("plc", "app", "$uplink/up")]
+    for session in sessions:
+        session.policy.apply()
+    found = [OutcomePort(core).device_limits(session) for session in sessions]
     assert found == [(count, 1000 * ttl_s), (0, 0), (0, 0)]
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
+from gateway.broker.core.outbound.permissions import apply_all
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.history.stored_message import StoredMessage
@@ -72,6 +73,7 @@ async def test_copies_displace_nothing_under_the_message_limit_of_a_device(limit
         site.put(payload=b"%04d" % number)
     received(site)
     core_of(site.b).limits.device_limit = limit
+    apply_all(core_of(site.b))
     for number in live:
         site.put(payload=b"%04d" % number)
     state = await resend(site)
