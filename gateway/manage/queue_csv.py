@@ -8,11 +8,36 @@ from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.unnamed import unnamed_of
 from gateway.broker.history.logged_births import LoggedBirths
 from gateway.broker.store.admin.log_reader import open_log
-from gateway.broker.store.admin.queue_reader import Waiting
+from gateway.broker.store.admin.queue_reader import Waiting, queue_users
+from gateway.common.base.limits import Limits
+from gateway.common.base.name_patterns import matches
+from gateway.common.base.stamp import NO_STAMP, Stamp
+from gateway.common.base.value_options import DEFAULTS, Options, combined
 from gateway.connectors.collect.value_table import HEADER, Entry, ValueTable
 from gateway.manage.queued_rows import queued_row
 
 Named = tuple[Waiting, list[KnownBirth]]  # a message, and the births that name it
+
+
+def table_for_queue(limits: Limits, database: Path, client_id: str, asked: Options | None) -> ValueTable:
+    """Return a table that reads messages as the queue's destination does. The ``asked`` options win.
+
+    Without any, plain messages stay whole. Raises QueueError.
+    """
+    stamp = _stamp_of(limits, database, client_id)
+    if asked is None and not stamp.sparkplug:  # the destination gets Sparkplug unchanged, with the node's times
+        return ValueTable()
+    own = combined(asked or DEFAULTS, stamp.values or DEFAULTS)
+    return ValueTable(asked, exact_times=True, options_of=lambda topic: limits.source_options.for_topic(topic, own))
+
+
+def _stamp_of(limits: Limits, database: Path, client_id: str) -> Stamp:
+    """Return the form in which the queue's destination gets its messages."""
+    collectors = [collector for collector in limits.declared if matches(client_id, collector.client_id)]
+    if len(collectors) > 1:  # their patterns overlap
+        user = queue_users(database).get(client_id)
+        collectors = [collector for collector in collectors if collector.user == user]
+    return collectors[0].stamp if collectors else NO_STAMP
 
 
 def csv_lines(messages: Iterable[Named], table: ValueTable) -> Iterator[bytes]:

@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.core.model.recent_births import RecentBirths
@@ -15,7 +15,9 @@ from gateway.common.base.value_options import NO_SOURCES, Options, SourceOptions
 from gateway.common.util.safe_csv import Cell, csv_line, utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
+from gateway.values.model import Result
 from gateway.values.reader import read
+from gateway.values.times import Clock
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
 
@@ -86,15 +88,22 @@ class ValueTable:
 
     With ``options``, plain messages are read as values too. One that cannot be read stays whole, with the reason.
     With ``exact_times``, the samples of one tag that share a time keep it, as in an output's rows.
+    ``options_of`` gives the options with which a destination reads a topic. They replace ``options`` and ``sources``,
+    and Sparkplug values then get the times that the destination has stored.
     """
 
     def __init__(
-        self, options: Options | None = None, sources: SourceOptions = NO_SOURCES, exact_times: bool = False
+        self,
+        options: Options | None = None,
+        sources: SourceOptions = NO_SOURCES,
+        exact_times: bool = False,
+        options_of: Callable[[str], Options] | None = None,
     ) -> None:
         self.unread = self.rejected_times = 0  # counts of unreadable messages, and of device times that were not used
         self._options = options
         self.sources = sources
         self._exact_times = exact_times
+        self._options_of = options_of
         self._interpreter = Interpreter()
         self._births = RecentBirths(_BIRTH_BYTES_MAX)
 
@@ -129,6 +138,8 @@ class ValueTable:
             found = self._interpreter.rows(entry.stored or self._births.follow(_unnamed(entry)))
             fault = found.fault
         values = [row | {"note": ""} for row in found.rows]
+        if self._options_of is not None and topic.type not in COMMANDS:
+            _date_as_delivered(values, entry, self._options_of(entry.topic))
         if fault:
             return Decoded(values, f"not decoded: {fault}")
         return Decoded(values or [{"note": "death" if topic.type in DEATHS else "no values"}])
@@ -136,7 +147,10 @@ class ValueTable:
     def _read(self, entry: Entry) -> list[Values]:
         if self._options is None or is_sparkplug(entry.topic.encode()):
             return [_plain(entry.payload)]
-        options = self.sources.for_topic(entry.topic, self._options)
+        if self._options_of is None:
+            options = self.sources.for_topic(entry.topic, self._options)
+        else:
+            options = self._options_of(entry.topic)
         result = read(entry.topic, entry.payload, entry.time or 0, entry.clock == "synchronised", options)
         if result.error:
             self.unread += 1
@@ -163,6 +177,18 @@ class BatchValues:
         if rows is not self._batch:
             self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
         return self._found
+
+
+def _date_as_delivered(values: list[Values], entry: Entry, options: Options) -> None:
+    """Give the arrival time to Sparkplug values whose own time is ignored or not believable, and note that time."""
+    if not entry.arrived:
+        return
+    clock = Clock(entry.arrived, entry.clock == "synchronised", options, Result())
+    for value in values:
+        own_time = value["timestamp"]
+        if own_time and own_time != entry.arrived and not clock.time_for(clock.checked(own_time)):
+            value["timestamp"] = entry.arrived
+            value["note"] = f"dated by its arrival; the node's time was {utc_text(own_time)}"
 
 
 def _unnamed(entry: Entry) -> Unnamed:

@@ -74,7 +74,7 @@ def export(
         from gateway.connectors.collect.value_table import ValueTable  # imported late: they load the Sparkplug decoder
         from gateway.manage.queue_csv import csv_lines
 
-        table = ValueTable(DEFAULTS, gateway.settings.source_options, exact_times=True)
+        table = ValueTable(DEFAULTS, exact_times=True, options_of=_own_times(gateway).options_of)
         lines: Iterator[bytes] = chain(csv_lines(messages, table), _csv_notes(reading, selection))
     else:
         lines = (json_line(found) for found, _ in messages)
@@ -145,9 +145,13 @@ def _write_waiting(gateway: Gateway, first: int, last: int) -> bool:
     return True
 
 
-def _reading(gateway: Gateway, selection: Selection) -> Reading:
+def _own_times(gateway: Gateway) -> OwnTimes:
     limits = gateway.settings.limits()
-    return Reading(gateway.data_dir, selection, OwnTimes(limits.source_options, limits.declared), with_queues=True)
+    return OwnTimes(limits.source_options, limits.declared)
+
+
+def _reading(gateway: Gateway, selection: Selection) -> Reading:
+    return Reading(gateway.data_dir, selection, _own_times(gateway), with_queues=True)
 
 
 def _messages(gateway: Gateway, reading: Reading, is_running: bool) -> Iterator[tuple[Waiting, list[KnownBirth]]]:

@@ -40,22 +40,18 @@ def export(
         raise UsageError(str(error.inside("values"))) from None
     except (ValueError, RecursionError):
         raise UsageError(f"values: expected {VALUES.allowed}, as JSON") from None
-    messages = islice(_messages(gateway, session_named(gateway, client_id)), count)
+    session_id = session_named(gateway, client_id)
+    messages = islice(_messages(gateway, session_id), count)
     if format not in ("jsonl", "csv"):
         raise UsageError(f"format {format}: expected jsonl or csv")
     if format == "csv" or options is not None:
-        from gateway.connectors.collect.value_table import (
-            ValueTable,  # imported late, since they load the Sparkplug decoder
-        )
-        from gateway.manage.queue_csv import csv_lines, json_lines, with_births
+        # imported late, since it loads the Sparkplug decoder
+        from gateway.manage.queue_csv import csv_lines, json_lines, table_for_queue, with_births
 
+        database = gateway.data_dir / "forebay.db"
+        table = table_for_queue(gateway.settings.limits(), database, session_id, options)
         lines = csv_lines if format == "csv" else json_lines
-        chunks = in_chunks(
-            lines(
-                with_births(messages, gateway.data_dir / "forebay.db"),
-                ValueTable(options, gateway.settings.source_options, exact_times=True),
-            )
-        )
+        chunks = in_chunks(lines(with_births(messages, database), table))
     else:
         chunks = in_chunks(map(json_line, messages))
     return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream

@@ -1,12 +1,17 @@
 """The export of a stopped gateway."""
 
+import csv
+
 import pytest
 
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.util.safe_csv import utc_text
 from gateway.manage.operations.history_export import export, notes_in
 from tests.support.history_files import HOUR, T0, write_history
+from tests.support.sparkplug.messages import metric, nbirth
 from tests.unit.gateway.broker.store.small_log import small_log
 from tests.unit.gateway.manage.prepared import prepared
+from tests.unit.gateway.manage.test_queue_csv import BY_ARRIVAL, OUTPUT
 
 
 @pytest.mark.parametrize("own_times", [False, True])
@@ -18,3 +23,22 @@ def test_export_tells_of_a_crash_and_of_the_late_values_that_it_leaves_out(tmp_p
     assert (b"heat" in text, bool(notes_in(text))) == (own_times, own_times)
     assert "did not stop cleanly" in gateway.warnings[-1]
     assert ("left out" in gateway.warnings[0]) != own_times
+
+
+def exported_times(tmp_path, settings, topic, payload):
+    write_history(tmp_path, [[(topic, payload, T0 + HOUR)]])
+    gateway = prepared(tmp_path, settings)
+    with small_log(tmp_path / DATABASE):
+        text = b"".join(export.function(gateway, str(T0 + HOUR), str(T0 + HOUR + 9), format="csv").chunks)
+    return {row["time"] for row in csv.DictReader(text.decode().splitlines()) if row["metric"]}
+
+
+@pytest.mark.parametrize(("settings", "time"), [("", T0), (BY_ARRIVAL, T0 + HOUR)])
+def test_export_dates_a_nodes_values_as_its_source_declares(tmp_path, settings, time):
+    birth = nbirth(T0, metrics=[metric("speed", at=T0)])
+    assert exported_times(tmp_path, settings, *birth) == {utc_text(time)}
+
+
+@pytest.mark.parametrize(("options", "time"), [("", T0), ("values = {arrival_time = true}", T0 + HOUR)])
+def test_export_reads_a_plain_message_with_the_options_of_its_destination(tmp_path, options, time):
+    assert exported_times(tmp_path, OUTPUT + options, "oven", b'{"timestamp":%d,"heat":7}' % T0) == {utc_text(time)}
