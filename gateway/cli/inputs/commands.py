@@ -206,9 +206,9 @@ def _keys(cli: Invocation, given: Keys, password_file: Path | None, keep: bool =
 
 
 def _given_tags(cli: Invocation, name: str, tag_options: TagOptions, keys: Keys) -> list[Tag]:
-    """Read a file for a saved input as for a new one with the same unit id, word order and first address."""
+    """Read a file for a saved input as for a new one with the same address, unit id, word order and first address."""
     settings = cli.call(inputs.show, name)["settings"] if name and tag_options.tags else {}
-    saved = {key: settings[key] for key in ("unit_id", "word_order", "first_address") if key in settings}
+    saved = {key: settings[key] for key in ("address", "unit_id", "word_order", "first_address") if key in settings}
     return tag_options.all_tags(_browser(cli, name, keys), saved | keys)
 
 

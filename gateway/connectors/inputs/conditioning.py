@@ -96,7 +96,8 @@ def _is_within(value: object, published: object, width: float) -> bool:
     number, published_number = _number(value), _number(published)
     if number is None or published_number is None:
         return value == published and type(value) is type(published)
-    return abs(number - published_number) <= width
+    change = abs(number - published_number)
+    return change <= width or math.isclose(change, width)  # in binary, 83.7 - 83.6 is a little more than 0.1
 
 
 @final

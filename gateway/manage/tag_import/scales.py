@@ -20,6 +20,8 @@ _FACTOR: Final = re.compile(r"(?:x|1|raw|value)? ?(?P<operator>[*/x×÷]) ?(?P<n
 _UNIT_WITH_NUMBER: Final = re.compile(r"(?<![0-9])0[.,][0-9]|[*/x×] ?10+\)?$|^(1/|[*x×] ?)10|10\^")  # such as V/10
 _FINE_UNITS: Final = ("V", "A", "Hz", "%", "°C", "℃")  # devices count these in tenths, and rarely in tens
 _EXPONENT_MAX: Final = 20
+_NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
+_MAY_BE_THOUSANDS: Final = re.compile(r"-?[1-9][0-9]{0,2}\.000")  # such as 1.000
 
 
 def large_number_of(column: str, cell: str) -> Decimal:
@@ -68,15 +70,23 @@ def _question_directions(heading: str, rows: Sequence[Row], account: Account) ->
 
 
 def question_thousands(rows: Sequence[Row], is_named: bool, account: Account) -> None:
-    """Ask about a scale such as 1.000, unless its column shows that the point is a decimal one."""
-    doubtful = [row for row in rows if re.fullmatch(r"[1-9][0-9]{0,2}\.000", row["scale"])]
-    has_decimal_points = sum("." in row["scale"] for row in rows) > len(doubtful)
-    is_fixed_format = len(doubtful) == len(rows) > 1
-    has_decimal_commas = any("," in row["scale"] for row in rows)
-    if has_decimal_commas or not (has_decimal_points or is_fixed_format or is_named):
-        for row in doubtful:
-            cell = row["scale"]
-            cause = f"scale {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0"
+    """Ask about a number such as 1.000, unless the file shows that the point is a decimal one."""
+    if any("," in row[column] for row in rows for column in _NUMBER_COLUMNS):
+        for column in _NUMBER_COLUMNS:
+            _ask_about_thousands(rows, column, account)
+        return
+    doubtful_count = sum(bool(_MAY_BE_THOUSANDS.fullmatch(row["scale"])) for row in rows)
+    has_decimal_points = sum("." in row["scale"] for row in rows) > doubtful_count
+    is_fixed_format = doubtful_count == len(rows) > 1
+    if not (has_decimal_points or is_fixed_format or is_named):
+        _ask_about_thousands(rows, "scale", account)
+
+
+def _ask_about_thousands(rows: Sequence[Row], column: str, account: Account) -> None:
+    for row in rows:
+        cell = row[column]
+        if _MAY_BE_THOUSANDS.fullmatch(cell):
+            cause = f"{column} {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0"
             account.remark_on_line(QUESTION, row.line, row["name"], cause)
 
 

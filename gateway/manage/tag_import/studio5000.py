@@ -192,6 +192,8 @@ def _add_all(exported: list[_Exported], types: Types, account: Account, is_l5x: 
             else:
                 resolved = one._replace(declared=_resolved(one, by_address, types))
                 counted.append((resolved, types.count(resolved.declared)))
+                if resolved.declared.type == UNSTATED and one.alias_for.lower().endswith(".data"):
+                    _remark(account, NOTE, one, f"if {one.alias_for} is an array, only its first element is read")
         except UnknownTypeError as error:
             if is_l5x or one.declared.type.upper().startswith((*_WITHOUT_VALUES, "AB:", "AXIS_")):
                 _remark(account, NOTE, one, f"left out, as {error}")

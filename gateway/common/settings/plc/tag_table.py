@@ -181,7 +181,9 @@ def read_option(text: str) -> Tag:
     if address.startswith('"') and address.endswith('"') and _SPACED_NODE_ID.fullmatch(address[1:-1]):
         address = address[1:-1]
     if not name or not address or name in ("ns", "nsu"):
-        raise TagError(f"{text}: expected NAME=ADDRESS, such as Speed=40001,type=int16 or 'Speed=ns=2;s=Speed'")
+        raise TagError(
+            f"{text}: expected NAME=ADDRESS, such as Speed=40001,type=int16, Speed=Motor.Speed or 'Speed=ns=2;s=Speed'"
+        )
     return Tag(
         name, address, **{key.replace("-", "_"): cell.strip() for key, cell in zip(rest[::2], rest[1::2], strict=True)}
     )

@@ -178,3 +178,11 @@ def test_an_allen_bradley_input_takes_its_tags_from_the_controller(options, fold
     ]
     tags = read_table(gateway.sent("inputs.add")[0]["input"]["tags"])
     assert [tag.name for tag in tags] == ["A.X", "B.X"][: len(folders)]
+
+
+def test_file_is_read_for_the_protocol_of_the_saved_input(tmp_path):
+    (tmp_path / "t.csv").write_text("name,address\nLevel,Level\n")
+    settings = {"tags": "name,address\na,Speed\n", "address": "enip://plc"}
+    gateway = Scripted({"inputs.show": {"settings": settings}, "inputs.set": SAVED})
+    assert gateway.run(f"input set plc --json --tags {tmp_path}/t.csv").code == 0
+    assert "Level,Level" in str(gateway.sent("inputs.set"))

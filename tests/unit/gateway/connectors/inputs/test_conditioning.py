@@ -81,3 +81,8 @@ def test_a_scale_applies_to_numbers_and_arrays_and_fails_for_anything_else():
     scaler.scaled([at(5, 1)])
     assert not scaler.failures
     assert "too large" in Scaler(row("scale", "1e10")).scaled([at(1, 1e308)])[0].error
+
+
+def test_a_change_of_exactly_the_deadband_never_passes():
+    for first, second in [(83.4, 83.5), (83.6, 83.7)]:
+        assert passing(Deadband(row("deadband", "0.1")), [first, second]) == [first]

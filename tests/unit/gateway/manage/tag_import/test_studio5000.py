@@ -178,3 +178,17 @@ def test_kepwares_unsigned_type_gets_a_note():
 def test_array_type_of_a_single_tag_is_refused_instead_of_reading_one_element():
     with pytest.raises(TagError, match=r"give a tag for each element, as in Levels\[0\]"):
         point_of(Tag("a", "Levels", type="REAL[10]"))
+
+
+@pytest.mark.parametrize(
+    ("cells", "column"), [("0,1;1.000;", "offset"), ("0,1;;1.000", "deadband"), ("1.000;0,5;", "scale")]
+)
+def test_thousands_beside_a_decimal_comma_are_questioned_in_each_column(cells, column):
+    result = imported(f"name;address;scale;offset;deadband\nRaw;Raw;{cells}\n")
+    assert result.error
+    assert f"{column} 1.000: write 1000 if these are thousands" in str(result.report())
+
+
+def test_alias_of_a_modules_data_warns_that_it_may_be_an_array():
+    result = imported(CSV + 'ALIAS,,Counts,"","","Local:2:I.Data","(RADIX := Decimal)"\n')
+    assert str(result.report()).count("only its first element is read") == 1
