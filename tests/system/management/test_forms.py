@@ -211,7 +211,8 @@ def test_an_admin_tests_adds_and_removes_an_output(site):
     assert site.operator.get("/outputs/add").status == 403
     assert "Connection refused" in site.admin.submit("/outputs/add", typed | {"preview": "test="}).text
     assert site.admin.submit("/outputs/add", typed).status == 303
-    assert site.admin.get("/destination?name=rows").printed.startswith("SELECT")
+    page = site.admin.get("/destination?name=rows")
+    assert page.printed.startswith("SELECT"), page.html
     assert "CREATE TABLE" in site.admin.get("/outputs/sql?name=rows").printed
     assert site.row("output", "rows") == typed | {"topics": ["rows/#"]} | new_defaults("postgresql")
     done(site.admin.submit("/outputs/pause?name=rows"))
