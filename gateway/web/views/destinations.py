@@ -11,7 +11,7 @@ from gateway.common.status.health import OK, Reason
 from gateway.common.status.outputs import output_remarks
 from gateway.common.status.sessions import SenderRow, SessionRow, subscriptions_of
 from gateway.common.status.sparkplug import MappingStatus
-from gateway.common.util.units import count, span
+from gateway.common.util.units import count, size, span
 from gateway.manage import destination_states, queued
 from gateway.manage.destination_states import WORKING, Destination, DestinationState, is_reader
 from gateway.web.views import advice, replays
@@ -74,6 +74,9 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
     queues = [Queue(session["client_id"], session["client_id"] if len(own) > 1 else "") for session in own]
     if host is not None:
         queues.append(Queue(host["session"], replays.title(host) if own else ""))
+    facts = [("dropped", count(dropped))] if dropped else []
+    if destination.kind == destination_states.UPLINK and state["queued"]:  # its queue often has a limit of its own
+        facts.insert(0, ("queue size", size(sum(session["queue_bytes"] for session in own))))
     is_idle = state["level"] == OK and state["state"] not in WORKING
     return Row(
         destination.name,
@@ -84,7 +87,7 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
         figure=_figure(destination),
         href=path_of(destination.kind, destination.name),
         error=advice.first_sentence(state["reasons"]),
-        facts=(("dropped", count(dropped)),) if dropped else (),
+        facts=tuple(facts),
         key=destination.name,
         queued=state["queued"],
         queues=tuple(queues),
