@@ -43,12 +43,17 @@ class Marker(Client):
     def idle(self) -> bool:
         return super().idle and not self._waiting
 
+    def accepted(self, present: bool) -> None:
+        """Read the marks too, or the gateway would report a machine whose values nobody takes."""
+        self.send(mqtt.subscribe([("marker", 0)], self.next_pid()))
+
     def mark(self) -> None:
         self._waiting = self.connected
         self.send(mqtt.publish("marker", b"now", 1, True, pid=self.next_pid()))
 
     def received(self, packet: mqtt.Packet) -> None:
-        self._waiting = False
+        if packet.type == mqtt.PUBACK:
+            self._waiting = False
 
     def closed(self) -> None:
         self._waiting = False

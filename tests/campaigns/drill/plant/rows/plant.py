@@ -140,6 +140,7 @@ class Plant(contextlib.ExitStack):
                     "user": USER,
                     "password": PASSWORD,
                     "topics": TOPICS,
+                    "auto_resend": not isinstance(self.database, ModelDatabase),  # the model answers no query
                 }
             ],
         }
