@@ -9,7 +9,7 @@ from gateway.connectors.outputs import schema
 from gateway.connectors.outputs.postgresql import PostgreSql
 from tests.support.peers.databases import USER, Postgres
 from tests.support.peers.timescale import Timescale
-from tests.system.outputs.test_postgresql import EACH_KIND, NOW, point, row_of
+from tests.system.outputs.points import EACH_KIND, NOW, point, row_of
 
 INSERT = "INSERT INTO {} (time, gateway, source, name, tie, part, "
 LAB_ROW = INSERT + "value) VALUES ('2024-05-01', 'manual', 'lab', 'pH', 0, 0, 7)"

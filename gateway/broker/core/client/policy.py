@@ -148,8 +148,7 @@ class ClientPolicy(Policy):
         rule = application_rule_of(core, session)
         queue_limits = queue_limits_of(limits, rule)
         retention.set_limits(core, session, queue_limits.max_bytes, queue_limits.max_age_s)
-        session.limits.max_messages = queue_limits.max_messages
-        session.limits.ttl_ms = 1000 * queue_limits.ttl_s
+        session.limits.set_device_limits(queue_limits.max_messages, 1000 * queue_limits.ttl_s)
         if rule is None:
             session.limits.set_rate(0)
         else:

@@ -47,6 +47,10 @@ class QueueLimits:
         self.entered += 1
         self.entered_bytes += size
 
+    def set_device_limits(self, max_messages: i64, ttl_ms: i64) -> None:
+        self.max_messages = max_messages
+        self.ttl_ms = ttl_ms
+
     def set_rate(self, messages_s: int, bytes_s: int = 0, paces_live: bool = False) -> None:
         self.drain_rate = messages_s
         self._drain_bytes = bytes_s

@@ -25,7 +25,7 @@ from gateway.broker.services.nodes.rebirths import can_rebirth
 from gateway.broker.services.resend.copies import Copier
 from gateway.broker.services.resend.history_source import messages_of
 from gateway.broker.services.resend.waiting import StoppedError, Waits
-from gateway.common.base.destinations import UPLINK_PREFIX
+from gateway.common.base.destinations import uplink_name
 from gateway.common.base.ingest_properties import is_late
 from sparkplug._cache.interpreter import BIRTHS, DATA
 from sparkplug.scan import Scan
@@ -151,7 +151,7 @@ class CurrentValues:
             if topic is None or target is None or (topic.device or "") not in self._sources[node]:
                 continue
             gets_values = self._port.names_metrics(target)
-            gets_births = not gets_values and not self._queue.startswith(UPLINK_PREFIX)  # before its first data
+            gets_births = not gets_values and not uplink_name(self._queue)  # before its first data
             if topic.type in BIRTHS and are_original and gets_births:
                 continue
             if (copy := self._copier.copy(stored, name, gets_values).message) is not None:

@@ -11,7 +11,7 @@ from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.base import Context, Service
-from gateway.common.base.destinations import REPLAY_PREFIX, output_id
+from gateway.common.base.destinations import is_replay, output_id
 from gateway.common.base.topics import matches
 from gateway.common.settings.table import Settings
 
@@ -39,7 +39,7 @@ class NewDestinations(Service):
         places = {output_id(row.name): row.place for row in settings.output}
         before, self._intakes = self._intakes, {}
         for queue in port.declared_queues():
-            if queue.startswith(REPLAY_PREFIX):  # a replay starts each node with its births
+            if is_replay(queue):  # a replay starts each node with its births
                 continue
             sid = port.sid_of(queue)
             intake = self._intakes[sid] = _Intake(port.filters([queue]), places.get(queue, ""))

@@ -15,6 +15,7 @@ from gateway.common.util.safe_csv import utc_text
 from gateway.connectors.collect.value_table import ValueTable, entry_of
 from gateway.manage import queue_csv
 from tests.support.sparkplug.messages import T0, data, nbirth
+from tests.unit.gateway.manage.export_settings import BY_ARRIVAL, OUTPUT
 from tests.unit.gateway.manage.prepared import prepared
 
 
@@ -51,9 +52,6 @@ def test_samples_that_share_a_time_keep_it_with_exact_times(exact_times, times):
     assert [row["timestamp"] for row in rows] == times
 
 
-OUTPUT = '[[output]]\nname = "db"\ntype = "influxdb"\nurl = "http://127.0.0.1:1"\ndatabase = "p"\ntopics = ["#"]\n'
-NODE = "/".join(nbirth()[0].split("/")[1:4:2])
-BY_ARRIVAL = f'[[source]]\nname = "press"\nnode = "{NODE}"\nvalues = {{arrival_time = true}}\n'
 UNSET_CLOCK, SLOW_CLOCK = 86_400_000, T0 - 3_600_000
 
 

@@ -78,7 +78,8 @@ class Works(contextlib.ExitStack):
         self.enter_context(mock.patch.object(webhook, "_request", self._take_notice))
         self.enter_context(mock.patch.object(tls, "server_context", _ignoring_dates))
         self.enter_context(mock.patch.object(doctor_limits, "RATE_LEAST", math.inf))  # it would extrapolate the bursts
-        self.enter_context(mock.patch.object(outputs, "COMMAND", ["echo", "null"]))  # the test after a change passes
+        passed_test = ["echo", '{"error": null}']  # the test of an output after a change
+        self.enter_context(mock.patch.object(outputs, "COMMAND", passed_test))
         self._write_settings()
         self.enter_context(self.board).boot()
         printed = self.type(f"collector add telegraf {COLLECTOR} --values --no-tls -t " + " -t ".join(TOPICS)).out

@@ -22,7 +22,9 @@ def test_client_replacing_the_host_does_not_inherit_its_subscriptions() -> None:
     host = connect(b, "host", will=WILL)
     host.subscribe("spBv1.0/g/#")
     assert b.router.port(HostPort).receives(DATA)
-    connect(b, "other", will=WILL)
+    other = connect(b, "other", will=WILL)
+    assert b.router.port(HostPort).receives(DATA), "a candidate that subscribes to nothing replaces no host"
+    other.subscribe("spBv1.0/another/#")
     assert not b.router.port(HostPort).receives(DATA)
 
 

@@ -10,8 +10,8 @@ from gateway.manage.operations.history_export import export, notes_in
 from tests.support.history_files import HOUR, T0, write_history
 from tests.support.sparkplug.messages import metric, nbirth
 from tests.unit.gateway.broker.store.small_log import small_log
+from tests.unit.gateway.manage.export_settings import BY_ARRIVAL, OUTPUT
 from tests.unit.gateway.manage.prepared import prepared
-from tests.unit.gateway.manage.test_queue_csv import BY_ARRIVAL, OUTPUT
 
 
 @pytest.mark.parametrize("own_times", [False, True])
