@@ -118,7 +118,9 @@ def test_selected_source_shows_when_nothing_collected_it(page: Any, site: Report
 
 def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/destinations")
-    page.locator("li", has_text="ignition").filter(has_text=re.compile(r"disconnected\s*\d+ queued")).first.wait_for()
+    page.locator("li", has_text="ignition").filter(
+        has_text=re.compile(r"offline.*\d+ queued", re.DOTALL)
+    ).first.wait_for()
     state = re.compile(r"offline.*30 queued", re.DOTALL)
     away = page.locator("li", has_text="line/#").filter(has_text=state).first
     away.get_by_role("link", name="away").click()

@@ -16,6 +16,7 @@ from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import free_port
 from tests.support.process.managed_gateway import PASSWORD
 from tests.support.process.waiting import wait_for
+from tests.support.sparkplug import spb_bytes
 
 
 class Operator:
@@ -142,6 +143,13 @@ def _refuse_topic(operator):
         wire.expect_closed()
 
 
+def _announce_node(operator):
+    """The node has no QoS metric, so an upgrade prints instructions. test_qos_upgrade.py upgrades a real device."""
+    with operator.connect("node") as wire:
+        wire.publish("spBv1.0/Plant/NBIRTH/press", spb_bytes.nbirth())
+        wire.ping()
+
+
 def _make_dead_letter(operator):
     operator.publish("line/1", b"1")
     operator.publish("line/1", bytes(1000))
@@ -246,4 +254,6 @@ TRIALS = (
         typed=_restart,
     ),
     Trial("safe-mode leave", ends="safe_mode"),
+    Trial("sparkplug upgrade --withdraw", "accepts QoS 0", before=_announce_node),
+    Trial("sparkplug upgrade", "Plant/press: ", codes=(1,)),
 )
