@@ -4,6 +4,7 @@
 """
 
 import json
+import re
 import sys
 import tempfile
 import zlib
@@ -16,6 +17,7 @@ from tests.support.peers.databases import PASSWORD, USER, WAIT_S, Influx, Postgr
 from tests.support.process.waiting import wait_for
 
 OUTPUTS = ("influxdb", "postgresql")
+RANDOM_GATEWAY_NAME = "forebay-[0-9a-f]{8}"  # in the tag "gateway" of a point
 
 
 def pinned_file(version):
@@ -69,7 +71,7 @@ def as_lines(rows):
         columns = {name: _shortened(value) for name, value in row.items() if value is not None}
         after_ms = row["time"] - DEVICE_MS
         columns["time"] = PINNED_MS + after_ms if 0 <= after_ms < 1000 else "arrival"
-        lines.append(json.dumps(columns))
+        lines.append(re.sub(RANDOM_GATEWAY_NAME, "forebay-random", json.dumps(columns)))
     return sorted(lines)
 
 
