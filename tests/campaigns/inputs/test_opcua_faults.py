@@ -89,7 +89,8 @@ def test_a_server_without_queues_works_and_its_gaps_are_reported(plant):
     require(missing=Gopcua.missing())
     server = plant.enter_context(Gopcua(plant.folder / "opcua"))
     campaign = Campaign(plant, server, "--security none --interval 100ms")
-    assert plant.json("report")["gaps"] == []
+    # The campaign's set-up has restarted the input, which is a true gap with this server.
+    assert [gap for gap in plant.json("report")["gaps"] if gap["from"] >= campaign.begin] == []
     for faults in (["kill gateway"], ["cut link"], ["kill server"]):
         campaign.strike(faults, 1.5)
     missing, _ = campaign.finish(1)
