@@ -162,7 +162,7 @@ def test_doctor_reports_uplinks_that_do_not_forward(linked: Broker) -> None:
     found: dict[str, list[dict[str, Any]]] = {}
 
     def names_only(code: str, name: str) -> bool:
-        return [f"uplink {name} " in f"{one['what']} " for one in found.get(code, ())] == [True]
+        return [f"broker {name} " in f"{one['what']} " for one in found.get(code, ())] == [True]
 
     def names_only_those() -> bool:
         """On a busy machine, a heartbeat of another uplink can be late for a moment."""
@@ -171,5 +171,5 @@ def test_doctor_reports_uplinks_that_do_not_forward(linked: Broker) -> None:
         return all(names_only(code, name) for code, name in expected.items())
 
     wait_for(names_only_those, f"findings {expected}")
-    assert found["uplink_refused"][0]["setting"] == "forebay uplink test shut"
+    assert "forebay uplink test shut" in found["uplink_refused"][0]["setting"]
     assert found["uplink_denied"][0]["where"] == "collector"

@@ -29,7 +29,7 @@ from gateway.manage.commission.sizing import (
 from tests.bench.plant.sensors import Sensors
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
-from tests.support.process.harness import Broker
+from tests.support.process.harness import REPO, Broker
 from tests.support.process.waiting import wait_for
 from tests.system.disks import leave_behind, status
 from tests.unit.gateway.broker.store.plant import reading
@@ -159,6 +159,8 @@ def test_nothing_is_written_for_a_collector_that_acknowledges_at_once(broker: Br
 
 
 def test_ram_usage_matches_the_model(broker: Broker) -> None:
+    if (REPO / ".venv/.installed").read_text().strip() == "draft":
+        pytest.skip("the unoptimised code of a draft takes more RAM; make test-all runs this test")
     load = Load(rate=1000, payload=200, topic=len(TOPIC), connections=CLIENTS, outage_s=20)
     clients = [Wire.connect(broker.port, f"c{number}") for number in range(CLIENTS)]
     for number, client in enumerate(clients):

@@ -129,7 +129,8 @@ def loaded(page: str) -> int:
     return sum(path.stat().st_size for path in (HERE / "static").iterdir() if f"/static/{path.name}" in page)
 
 
-@pytest.mark.parametrize("view", [*VIEWS, "uplinks"])
+# The page of one destination does not list the plant's sessions or sources.
+@pytest.mark.parametrize("view", [*(view for view in VIEWS if view != "destination"), "uplinks"])
 async def test_full_page_stays_small_and_reports_omissions(tmp_path: Path, view: str) -> None:
     query = {"session": "?id=collector", "node": f"?id={urllib.parse.quote(name(7) + '/' + name(7))}"}
     query["source"] = f"?name={urllib.parse.quote(name(7))}"
