@@ -288,7 +288,7 @@ async def test_web_ui_and_metrics_show_the_replay(site: ReplaySite) -> None:
         return False
 
     await until(lambda: shows("/metrics", 'replay_nodes_live{primary_host="scada",uplink="wan"} 1'))
-    await until(lambda: shows("/uplinks", "Sparkplug host behind uplink wan"))
+    await until(lambda: shows("/destination?name=wan", "1 live of 1 online"))
 
 
 async def test_uplink_obeys_next_server_and_switches_away_from_an_offline_host(
