@@ -1,6 +1,5 @@
 import dataclasses
 import os
-import shutil
 import struct
 import subprocess
 from pathlib import Path
@@ -79,7 +78,7 @@ def test_a_gateway_that_cannot_be_copied_whole_is_refused(tmp_path, name, cause)
         self_install.require_movable(PC, tmp_path)
 
 
-@pytest.mark.skipif(not all(map(shutil.which, ("sfdisk", "mke2fs", "debugfs"))), reason="needs fdisk and e2fsprogs")
+@pytest.mark.needs("sfdisk", "mke2fs", "debugfs")
 @pytest.mark.parametrize("grows", [True, False])
 def test_the_copy_has_the_system_and_the_files_and_boots_only_when_whole(tmp_path, grows):
     contents = {"boot": os.urandom(MIB), "root-a": struct.pack("<4s36xQ", b"hsqs", MIB) + os.urandom(MIB - 48)}
