@@ -25,6 +25,7 @@ from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import OK, VERDICTS
 from gateway.common.status.inputs import CONNECTED
+from gateway.common.status.sessions import NOT_ADMITTED, WRONG_PASSWORD
 from gateway.common.status.sources import (
     ADDED,
     CLIENT,
@@ -256,9 +257,13 @@ class _Directory:
         uncollected = set(self._facts["uncollected"])
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
         problems: dict[str | None, list[Found]] = {}
+        of_topics: dict[str, list[Found]] = {}  # by the name of their source
         for found in map(catalogue.from_row, self._facts["alarms"]):
             if found is not None and found.problem.alarm in states.OF_SOURCES:
                 problems.setdefault(found.subject, []).append(found)
+                if found.problem is catalogue.VALUES_MISREAD:  # its subject is a topic
+                    for owner in self._owners(found.subject):
+                        of_topics.setdefault(owner["name"], []).append(found)
         for source in self.sources:
             source["uncollected"] = [topic for topic in source["topics"] if topic in uncollected]
             if source["kind"] == DEVICE or source["clients"]:
@@ -266,6 +271,7 @@ class _Directory:
             quiet_ms = silences.get(source["declaration"] or "") or QUIET_MS
             source["state"] = self._activity(source, now - quiet_ms)
             own = [found for subject in _subjects(source) for found in problems.get(subject, ())]
+            own += [found for found in of_topics.get(source["name"], ()) if found not in own]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])
 
     def _refusals_of(self, source: SourceSummary) -> list[RefusalRow]:
@@ -322,12 +328,13 @@ def _refused(source: SourceSummary, now: int) -> list[Found]:
     admitted = max([source["last_seen"] or 0, now - REFUSED_MS, *(client["since"] for client in source["clients"])])
     if not source["refusals"] or source["refusals"][0]["last"] <= admitted or _is_connected(source):
         return []
-    host, why = source["refusals"][0]["host"], source["refusals"][0]["why"]
+    refusal = source["refusals"][0]
+    host, why, code = refusal["host"], refusal["why"], refusal.get("code", NOT_ADMITTED)
     effect = catalogue.NO_VALUES_ARRIVE
     found = catalogue.LOGIN_REFUSED.found(
-        source["name"], host=host, effect=effect, cause=why, fix=remedy_for_client(why)
+        source["name"], host=host, effect=effect, cause=why, fix=remedy_for_client(code)
     )
-    if "password" not in why:  # its handshake or one of its messages may be what is refused
+    if code != WRONG_PASSWORD:  # its handshake or one of its messages may be what is refused
         found = found._replace(text=f"the gateway refuses {source['name']} at {host}, so {effect}: {why}")
     return [found]
 

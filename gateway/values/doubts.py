@@ -35,6 +35,7 @@ TEXTS: Final = {
     "time_out_of_range": "a time is too far in the past or the future, so the arrival time is used",
     "no_date": "a time is no recent date (an uptime?), so the enclosing object's time or the arrival time is used",
     "no_time_field": "it has no such time field, so the arrival time is used",
+    "decimal_comma": "a number has a comma, so the message gives no values",
     "same_time": "samples of one tag have the same time, so destinations without exact times get them 1 ms apart",
 }
 TURNS_BAD: Final = "turn good values bad"  # the harm that leaves a doubt its options, but without their values
@@ -54,6 +55,7 @@ class Doubt:
         self.fields: list[str] = []  # the first few that it concerns
         self.options: dict[str, str | bool] = {}  # keys of ``values``; "" stands for what only the user knows
         self.harm: str = ""  # why its options were withdrawn
+        self.observed: str = ""  # the wrong rows that the messages show, if it is more than a guess
 
     def concerns(self, field: str) -> "Doubt":
         field = field[:_FIELD_CHARS_MAX]
@@ -74,17 +76,7 @@ class Doubt:
         return f"{text}; the usual option could {self.harm}" if self.harm else text
 
     def flags(self) -> str:
-        """Return the options as they are typed in a shell."""
-        words: list[str] = []
-        for option, value in self.options.items():
-            flag = "--" + option.replace("_", "-")
-            if isinstance(value, bool):
-                words.append(flag)
-            elif value.startswith("-"):
-                words.append(f"{flag}={shlex.quote(value)}")
-            else:
-                words.append(f"{flag} {shlex.quote(value or PLACEHOLDERS.get(option, 'FIELD'))}")
-        return " ".join(words)
+        return flags_of(self.options)
 
     def note(self) -> str:
         if self.harm and self.options:
@@ -93,3 +85,17 @@ class Doubt:
 
     def as_record(self) -> dict[str, Any]:
         return {"code": self.code, "text": self.statement(), "fields": list(self.fields), "options": dict(self.options)}
+
+
+def flags_of(options: dict[str, str | bool]) -> str:
+    """Return reading options as they are typed in a shell."""
+    words: list[str] = []
+    for option, value in options.items():
+        flag = "--" + option.replace("_", "-")
+        if isinstance(value, bool):
+            words.append(flag)
+        elif value.startswith("-"):
+            words.append(f"{flag}={shlex.quote(value)}")
+        else:
+            words.append(f"{flag} {shlex.quote(value or PLACEHOLDERS.get(option, 'FIELD'))}")
+    return " ".join(words)

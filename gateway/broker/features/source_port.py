@@ -70,6 +70,7 @@ class SourcePort:
             "host": "" if record is None else host_of(record.peer),
             "connected": session.connection is not None,
             "since": 0 if record is None else self._core.utc_at(record.connected_at),
+            "left": self._core.utc_at(record.left_at) if record is not None and record.left_at else 0,
             "messages": 0 if record is None else int(record.messages),
             "rate": 0.0 if record is None else record.rate(now),
             "topics": sorted(topics),

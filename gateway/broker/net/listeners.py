@@ -19,6 +19,7 @@ from gateway.broker.net.pending import Pending
 from gateway.broker.net.tls_accept import accept_tls
 from gateway.common.base.acl import DEFAULT_REALM
 from gateway.common.base.token_bucket import Bucket
+from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED
 from gateway.common.system.container import is_container
 from gateway.common.system.sd_daemon import InheritedSockets
 from gateway.common.util.log import Log
@@ -259,12 +260,15 @@ class Listener:
         except (OSError, TimeoutError) as e:  # ssl.SSLError is an OSError
             sock.close()
             self._log.noise("no connection", f"{peer} handshake failed: {_why(e)}")
-            self._note_refusal(peer, f"the {'' if tls is None else 'TLS '}handshake failed: {_why(e)}")
+            if tls is None:
+                self._note_refusal(peer, f"the handshake failed: {_why(e)}")
+            else:
+                self._note_refusal(peer, f"the TLS handshake failed: {_why(e)}", TLS_FAILED)
         except asyncio.CancelledError:
             sock.close()
 
-    def _note_refusal(self, peer: str, why: str) -> None:
-        self._turn.router.port(SourcePort).refusals.add(peer, "", "", why, self._turn.now())
+    def _note_refusal(self, peer: str, why: str, code: str = NOT_ADMITTED) -> None:
+        self._turn.router.port(SourcePort).refusals.add(peer, "", "", why, self._turn.now(), code)
 
     def _over_websocket(self, mqtt: MqttProtocol, peer: str) -> asyncio.Protocol:
         from gateway.broker.net.websocket import ServerWebSocket

@@ -503,6 +503,24 @@ NUMBER_BECAME_TEXT: Final = _of_values(
     recovery="{subject} no longer sends text in place of a number, or has done so for seven days",
     link=_SHOW_VALUES,
 )
+VALUES_MISREAD: Final = _surveyed(
+    name="values_misread",
+    message="the values on {subject} are stored wrongly: {harm}",
+    step="`{command}`",
+    general_step="apply the fix that `forebay doctor` prints for the topic",
+    ends="when the fix is applied, or an hour after the last such message",
+    begins="devices on one topic [share a series, or their quality codes are ignored](values.md#wrong-rows)",
+    recovery="the values on {subject} are no longer stored wrongly",
+    link=Link(
+        "Review the fix",
+        "/sources/fix?topic={subject}",
+        "Apply the fix, so that new values are stored rightly. Stored rows stay as they are.",
+        True,
+    ),
+    diagnosis=Diagnosis(
+        "the fix applies to new and queued values; stored rows stay as they are{also}", severity=WARNING
+    ),
+)
 DEVICE_CLOCK: Final = _of_values(
     name="device_clock",
     message="the clock of {subject} is {difference} the gateway's, as on {topic}",

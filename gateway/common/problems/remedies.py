@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED, WRONG_PASSWORD
+
 UNTRUSTED: Final = "give Forebay the certificate of the server's CA, and check that the address has the server's name"
 WRONG_LOGIN: Final = "enter the right user and password, or the right token"
 LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
@@ -21,16 +23,17 @@ _BY_WORDS: Final = (  # the first match counts
     (RESTORING, r"restore"),
     (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|resolve|name or service|shutting"),
 )
+_FOR_CLIENTS: Final = {
+    WRONG_PASSWORD: "correct its password, or give its account a new one",
+    TLS_FAILED: "correct its certificate or its TLS settings",
+    NOT_ADMITTED: "correct its client id, login or will, or the gateway's rules",
+}
 
 
 def remedy_for(cause: str) -> str:
     return next((remedy for remedy, words in _BY_WORDS if re.search(words, cause.lower())), UNKNOWN)
 
 
-def remedy_for_client(why: str) -> str:
-    """Return the step for a client that this gateway refuses."""
-    if "password" in why.lower():
-        return "correct its password, or give its account a new one"
-    if re.search("tls|certificate", why.lower()):
-        return "correct its certificate or its TLS settings"
-    return "correct its client id or will, or the gateway's rules"
+def remedy_for_client(code: str) -> str:
+    """Return the step for a client that this gateway refuses, by the code of that refusal."""
+    return _FOR_CLIENTS.get(code, _FOR_CLIENTS[NOT_ADMITTED])

@@ -26,6 +26,7 @@ OF_SOURCES: Final[Mapping[str, str]] = {
     "payload_unreadable": "unreadable",
     "payload_lost": "unreadable",
     "number_became_text": "unreadable",
+    "values_misread": "wrong values",
     "input_clock": "wrong clock",
     "device_clock": "wrong clock",
     "device_clock_stopped": "wrong clock",

@@ -65,6 +65,7 @@ class RefusedLogin(TypedDict):
 
 
 WRONG_PASSWORD: Final = "wrong_password"
+TLS_FAILED: Final = "tls_failed"
 NOT_ADMITTED: Final = "not_admitted"  # by a rule or a limit
 
 

@@ -21,6 +21,7 @@ class RefusalRow(TypedDict):
     client_id: str  # empty if it was refused before its CONNECT
     user: str
     why: str
+    code: NotRequired[str]  # see RefusedLogin
     count: int
     last: int
 
@@ -31,6 +32,7 @@ class ClientRow(TypedDict):
     host: str
     connected: bool
     since: int  # its last CONNECT; 0 = before the gateway's start
+    left: NotRequired[int]  # its last disconnect; 0 = it is connected, or left before the start
     messages: int  # published since the gateway's start
     rate: float  # messages/s
     topics: list[str]  # some of them; none for a source that was added

@@ -9,7 +9,7 @@ from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
 from gateway.common.problems.remedies import remedy_for_client
-from gateway.common.status.sessions import RefusedLogin
+from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus
 from gateway.manage import headline
 from gateway.manage.doctor.finding import Finding, finding_of
@@ -46,7 +46,7 @@ def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
 
 def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
     user, host, why = login["user"], login["host"], login["why"]
-    fix = remedy_for_client(why)
+    fix = remedy_for_client(login.get("code", NOT_ADMITTED))
     effect = "its messages wait on the gateway" if is_collector else catalogue.NO_VALUES_ARRIVE
     found = catalogue.LOGIN_REFUSED.found(
         user, label=describe(user).label, host=host, effect=effect, cause=why, fix=fix

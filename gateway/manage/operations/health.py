@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 from gateway.common.auth.tokens import READ_ONLY
+from gateway.common.errors import RefusedError
 from gateway.common.status.health import Health, HealthFacts, Reason
 from gateway.common.status.history import HistoryStatus
 from gateway.common.status.report import GapRow
@@ -10,7 +11,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
 if TYPE_CHECKING:
-    from gateway.manage.doctor.finding import Report
+    from gateway.manage.doctor.finding import Finding, Report
 
 
 class Examination(NamedTuple):
@@ -48,6 +49,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     else:
         findings = found.findings
     problems = list(problems_of(findings))
+    problems += problems_of(_misread_topics(gateway))
     stored = read_stored(gateway)
     if missing := open_gaps(gateway, stored):
         destinations = stored_destinations(stored.rows).values()
@@ -63,6 +65,20 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     named = [with_name(problem, facts.get("source_names", {})) for problem in problems]
     return Examination(judge(watched, named), found, all_reasons(watched, named))
+
+
+def _misread_topics(gateway: Gateway) -> "list[Finding]":
+    from gateway.manage.operations.report import current_settings
+
+    try:
+        samples = gateway.ask("value_samples")
+    except RefusedError:  # by a broker of an earlier release
+        return []
+    if not samples:
+        return []
+    from gateway.manage.doctor import doubts
+
+    return list(doubts.check(doubts.doubts_in(samples, current_settings(gateway), only_harm=True)))
 
 
 def _has_history_of(gaps: list[GapRow], history: HistoryStatus | None) -> bool:

@@ -217,6 +217,16 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     return {"name": name, "file": str(path), "running": saved["running"]}
 
 
+@operation("POST", "/sources/fix", ADMIN)
+def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
+    """Add reading options to the source of a topic, such as the `fix` of doctor. Without such a source, add one."""
+    rules = gateway.settings.source
+    for rule in rules:
+        if rule.topic == topic:
+            return set_.function(gateway, rule.name, values=(_table(rule).get("values") or {}) | values)
+    return add.function(gateway, name_for(topic, {rule.name for rule in rules}), topic=topic, values=values)
+
+
 @operation("DELETE", "/sources", ADMIN)
 def remove(gateway: Gateway, name: str) -> ChangedSource:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""

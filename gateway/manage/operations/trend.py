@@ -7,7 +7,8 @@ from gateway.broker.services.report.summary import summarize
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.acl import covers
 from gateway.common.errors import NoBrokerError, RefusedError
-from gateway.common.status.report import GATEWAY_DOWN
+from gateway.common.status.report import GATEWAY_DOWN, SILENCE
+from gateway.common.status.sources import DEVICE, SourceSummary
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
 from gateway.manage.operations import report
@@ -44,32 +45,48 @@ def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, unt
 
     topics = topic_selection(gateway, "#", "" if series else source)
     first, last = parse_period(since, until)
-    absences = _absence(gateway, series or source, last) if tag else []
+    absences = _absences(gateway, series or source, first, last) if tag else []
     return Query(gateway, topics, series, tag, first, last, _downtimes(gateway, first, last), absences)
 
 
-def _absence(gateway: Gateway, name: str, last: int) -> list[tuple[int, int]]:
-    """Return the time since the last message of a source that is not connected now.
+def _absences(gateway: Gateway, name: str, first: int, last: int) -> list[tuple[int, int]]:
+    """Return the periods in which a source is known to have been offline.
 
-    A Sparkplug node and an input say themselves when they go offline. A plain MQTT device does not.
+    A Sparkplug node and an input also say that in their messages. A plain MQTT device does not.
     """
     everyone = read_overview(gateway)["sources"]
     senders = (one for one in everyone if any(covers(topic, name) for topic in one["topics"]))
     source = find_source(everyone, name) or next(senders, None)
-    if source is None or not source["last_seen"] or any(client["connected"] for client in source["clients"]):
+    if source is None:
         return []
-    return [] if source["state"] in (SENDING, ONLINE) or source["last_seen"] >= last else [(source["last_seen"], last)]
+    periods = _interruptions(gateway, SILENCE, first, last, source["name"]) if source["topics"] else []
+    since = _offline_since(source)
+    return periods if since is None or since >= last else [*periods, (since, last)]
+
+
+def _offline_since(source: SourceSummary) -> int | None:
+    """Without a login or a session, only its silence shows that a source has gone."""
+    clients = source["clients"]
+    if not source["last_seen"] or source["state"] == ONLINE or any(client["connected"] for client in clients):
+        return None
+    if source["state"] == SENDING and source["kind"] != DEVICE and not clients:
+        return None
+    return max([source["last_seen"], *(client.get("left", 0) for client in clients)])
 
 
 def _downtimes(gateway: Gateway, first: int, last: int) -> list[tuple[int, int]]:
     """Return the parts of a period in which the gateway was down. A line across one would claim a steady value."""
+    return [(max(begin, first), end) for begin, end in _interruptions(gateway, GATEWAY_DOWN, first, last)]
+
+
+def _interruptions(gateway: Gateway, cause: str, first: int, last: int, source: str = "") -> list[tuple[int, int]]:
     try:
         stored = report.read_stored(gateway)
     except (NoBrokerError, RefusedError):  # there are no readable records
         return []
-    query = dataclasses.replace(report.query_of(gateway, stored), first=first, last=last, clip=False)
+    query = dataclasses.replace(report.query_of(gateway, stored, source=source), first=first, last=last, clip=False)
     return [
-        (max(row["from"], first), min(row["to"], last))
+        (row["from"], min(row["to"], last))
         for row in summarize(stored, query)["interruptions"]
-        if row["cause"] == GATEWAY_DOWN and row["from"] < last and row["to"] > first
+        if row["cause"] == cause and row["from"] < last and row["to"] > first
     ]

@@ -79,7 +79,7 @@ class Query:
                 "points": [(point.time, point.value, point.is_good) for point in thinning.points()],
                 "before": self._held_point(before),
                 "holds_until": min(self._until, utc_ms()),
-                "offline": [period for period in self._absences if period[1] > self._since],
+                "offline": self._offline(last),
                 "holes": self._holes(reading),
                 "tags": sorted(self._reader.seen),
             }
@@ -134,6 +134,12 @@ class Query:
         if any(before.time <= first <= self._since < end for first, end in self._absences):
             return None
         return self._since, float(before.value), before.quality == GOOD
+
+    def _offline(self, last: Sample | None) -> list[tuple[int, int]]:
+        """An absence that still lasts begins after the last value, also if the device's clock is a little ahead."""
+        newest = last.time if last else 0
+        periods = [(max(first, newest) if end >= self._until else first, end) for first, end in self._absences]
+        return [period for period in periods if period[1] > self._since]
 
     def _holes(self, reading: Reading) -> list[tuple[int, int, str]]:
         holes = [(hole.first, hole.last, CAUSES.get(hole.cause, hole.cause)) for hole in reading.missing()]

@@ -5,7 +5,8 @@ values: a field that was left as a plain value, although it looks like a time, a
 for previews and doctor, and never for a delivery.
 
 Each ``review_`` module looks for one kind of doubt, and adds it to ``result`` with the field that it ``concerns`` and
-the options that it can ``suggest``. ``trial`` then withdraws the options that do harm.
+the options that it can ``suggest``. ``trial`` then withdraws the options that do harm. ``harm`` tells which doubts
+are more than a guess.
 """
 
 from gateway.common.base.value_options import DEFAULTS, Options
@@ -14,7 +15,7 @@ from gateway.manage.value_review.fields import LEAVES_MAX, Parsed, is_suggested
 from gateway.manage.value_review.headings import review_headings
 from gateway.manage.value_review.layouts import LayoutReview
 from gateway.manage.value_review.names import review_items, review_name_table, review_names
-from gateway.manage.value_review.qualities import review_codes, review_replies, review_statuses
+from gateway.manage.value_review.qualities import review_codes, review_ignored_codes, review_replies, review_statuses
 from gateway.manage.value_review.series import review_series
 from gateway.manage.value_review.texts import review_delimited, review_marker, review_positions, review_text
 from gateway.manage.value_review.transient import mark_transient
@@ -42,6 +43,7 @@ def explain(
     mark_transient(messages, options)
     _review_contents(own, topic, options)
     review_codes(messages, options, result)
+    review_ignored_codes(own, messages, options)
     review_statuses(own.leaves, options, result)
     review_replies(own.leaves, result)
     review_headings(own, messages, options)

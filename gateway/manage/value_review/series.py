@@ -19,10 +19,11 @@ from gateway.manage.value_review.fields import (
     THING_WORDS,
     Leaf,
     Parsed,
-    is_suggested,
 )
+from gateway.manage.value_review.harm import NUMBERING_WORDS, is_id_or_name, names_equipment
 from gateway.manage.value_review.trial import Trial
 from gateway.values import roles
+from gateway.values.doubts import Doubt
 from gateway.values.model import Result, Value
 from gateway.values.recent import MESSAGES_MAX
 from gateway.values.roles import DEVICE, ID, NAME, VALUE, words_of
@@ -34,6 +35,7 @@ from gateway.values.scalars import (
 )
 
 _CANDIDATES_MAX: Final = 4  # each costs several readings of all messages
+_NAMING_OPTIONS: Final = frozenset(["name_field", "device_field"])
 _RETURNS_MIN: Final = 2  # as in A, B, A, B
 _ENDING: Final = re.compile(r"\d{1,20}$|[-_ /][^-_ /]{1,20}$")  # which tells "press1" or "probe-left" from its peers
 _PROCESS_WORDS: Final = frozenset(  # one device goes through many of these
@@ -43,13 +45,13 @@ _PROCESS_WORDS: Final = frozenset(  # one device goes through many of these
 )
 _PLACE_WORDS: Final = frozenset("id name address addr location source src sender station slave probe unit".split())
 _IDENTITY_WORDS: Final = _PLACE_WORDS | DEVICE_WORDS | THING_WORDS | ASSET_WORDS
-_NUMBERED_WORDS: Final = frozenset("id address addr station slave unit node port slot idx line channel".split())
+_NUMBERED_WORDS: Final = frozenset(
+    "id address addr station slave unit node port slot idx line channel serial sn".split()
+)
 
 
 def review_series(own: Parsed, trial: Trial) -> None:
     result = own.result
-    if is_suggested("name_field", result) or is_suggested("device_field", result):
-        return
     labels = {leaf.path: leaf for leaf in own.leaves if _may_identify(leaf)}
     by_key: dict[str, dict[str, list[Value]]] = {leaf.key: {} for leaf in labels.values()}  # and by the value's name
     for parsed in trial.messages:
@@ -57,16 +59,49 @@ def review_series(own: Parsed, trial: Trial) -> None:
             by_name = by_key.get(value.name.rpartition("/")[2])
             if by_name is not None:
                 by_name.setdefault(value.name, []).append(value)
-    candidates: list[Leaf] = []
+    proven: list[Leaf] = []
+    guessed: list[Leaf] = []
     for leaf in list(labels.values())[:SIBLINGS_MAX]:
         all_series = by_key[leaf.key].values()
-        if any(_is_simultaneous(series) or _alternates(leaf, series) for series in all_series):
-            candidates.append(leaf)
-    for leaf in candidates[:_CANDIDATES_MAX]:
-        for option, field in _remedies(leaf, own, trial.options):
-            if _separates(trial, option, field):
-                result.doubt("shared_series").concerns(leaf.path).suggest(option, field)
-                return
+        if any(_shows_devices(leaf, series) for series in all_series):
+            proven.append(leaf)
+        elif any(_is_simultaneous(series) or _alternates(leaf, series) for series in all_series):
+            guessed.append(leaf)
+    naming = [doubt for doubt in result.doubts.values() if not _NAMING_OPTIONS.isdisjoint(doubt.options)]
+    for leaf in proven[:_CANDIDATES_MAX]:
+        if doubt := _doubt_that_separates(leaf, naming, trial) or _add_doubt(leaf, own, trial):
+            doubt.observed = f"devices that differ in the field {leaf.path} share one series"
+            return
+    for leaf in [] if naming else guessed[:_CANDIDATES_MAX]:
+        if _add_doubt(leaf, own, trial):
+            return
+
+
+def _doubt_that_separates(label: Leaf, naming: list[Doubt], trial: Trial) -> Doubt | None:
+    """Another review may already suggest this label as a name."""
+    for doubt in naming:
+        fields = [str(value).rpartition("/")[2] for option, value in doubt.options.items() if option in _NAMING_OPTIONS]
+        if label.key in fields and _separates(trial, doubt.options, label.key):
+            return doubt
+    return None
+
+
+def _add_doubt(label: Leaf, own: Parsed, trial: Trial) -> Doubt | None:
+    for option, field in _remedies(label, own, trial.options):
+        if _separates(trial, {option: field}, label.key):
+            return own.result.doubt("shared_series").concerns(label.path).suggest(option, field)
+    return None
+
+
+def _shows_devices(label: Leaf, series: list[Value]) -> bool:
+    """Tell whether a label proves that several devices send. A pallet also returns, but never beside another."""
+    if not is_id_or_name(label):
+        return False
+    has_returns = _count_returns(series) >= _RETURNS_MIN
+    if names_equipment(label):
+        return has_returns or (_is_simultaneous(series) and not NUMBERING_WORDS.issuperset(label.words))
+    times = {value.time - value.shift for value in series}
+    return has_returns and _is_simultaneous(series) and 3 * len(times) <= 2 * len(series)
 
 
 def _may_identify(leaf: Leaf) -> bool:
@@ -78,7 +113,9 @@ def _may_identify(leaf: Leaf) -> bool:
     if not _PROCESS_WORDS.isdisjoint(words) or not STATUS_WORDS.isdisjoint(leaf.words):
         return False
     if is_number(leaf.content):
-        return leaf.role.kind == roles.TYPE or not _NUMBERED_WORDS.isdisjoint(leaf.words[-1:])
+        is_equipment_number = len(leaf.words) > 1 and leaf.words[-1] in NUMBERING_WORDS and names_equipment(leaf)
+        is_numbered = not _NUMBERED_WORDS.isdisjoint(leaf.words[-1:])
+        return leaf.role.kind == roles.TYPE or is_numbered or is_equipment_number
     return not _is_state(str(leaf.content)) and quantity_in(leaf.content, "", DEFAULTS) is None
 
 
@@ -100,6 +137,13 @@ def _alternates(leaf: Leaf, series: list[Value]) -> bool:
     latest = [value.value for value in series[-MESSAGES_MAX:]]
     if len([label for label, following in pairwise(latest) if label != following]) < _RETURNS_MIN:
         return False
+    stems = {_ENDING.sub("", str(value.value)) for value in series}
+    is_name = len(stems) == 1 or not _IDENTITY_WORDS.isdisjoint(leaf.words[-1:])
+    return is_name and _count_returns(series) >= _RETURNS_MIN
+
+
+def _count_returns(series: list[Value]) -> int:
+    """Count how often a label comes back after another."""
     seen: set[str] = set()
     previous = ""
     returns = 0
@@ -109,8 +153,7 @@ def _alternates(leaf: Leaf, series: list[Value]) -> bool:
             returns += 1
         seen.add(label)
         previous = label
-    stems = {_ENDING.sub("", label) for label in seen}
-    return returns >= _RETURNS_MIN and (len(stems) == 1 or not _IDENTITY_WORDS.isdisjoint(leaf.words[-1:]))
+    return returns
 
 
 def _remedies(label: Leaf, own: Parsed, options: Options) -> list[tuple[str, str]]:
@@ -125,10 +168,10 @@ def _remedies(label: Leaf, own: Parsed, options: Options) -> list[tuple[str, str
     return [as_name, as_device] if label.in_list else [as_device, as_name]
 
 
-def _separates(trial: Trial, option: str, field: str) -> bool:
-    options = trial.options_with({option: field})
+def _separates(trial: Trial, suggested: dict[str, str | bool], key: str) -> bool:
+    """Tell whether options give each content of the label ``key`` its own series, and do no harm."""
+    options = trial.options_with(suggested)
     results = trial.results_with(options)
-    key = field.rpartition(",")[2].rpartition("/")[2]
     before = _count_series([parsed.result for parsed in trial.messages], key)
     return _count_series(results, key) > before and not trial.harm_of(options, results)
 

@@ -79,6 +79,7 @@ class Field:
     options: Options = ()
     required: bool = False
     section: str = ""  # the title under which it is folded away
+    is_folded: bool = False  # its section stays closed even if it has a value
     when: str = ""  # NAME=VALUE|VALUE: it is shown only while that field has one of these values
     aka: tuple[str, ...] = ()  # the other options and keys by which errors name it
     is_saved: bool = True  # if not, editing it alone is no change

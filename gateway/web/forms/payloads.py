@@ -186,6 +186,17 @@ def _doubt_note(doubt: Values) -> Note:
     return Note(text, link=Link(f"Apply: {', '.join(choices)}", _APPLY + urllib.parse.urlencode(known), is_step=True))
 
 
+def effects_of(options: Values) -> str:
+    """Say what a fix sets, what the user must add, and which series get new names."""
+    known = [_LABELS[name] + ("" if value is True else f": {value}") for name, value in options.items() if value]
+    text = f"The fix sets {'; '.join(known)}." if known else ""
+    for name in (name for name, value in options.items() if not value):
+        text += f' Fill in "{_LABELS[name]}" under the reading options.'
+    if "device_field" in options or "name_field" in options:
+        text += " Each device then gets series with new names, so adjust the queries that use today's names."
+    return text.strip()
+
+
 def no_message() -> Content:
     return Content([Note(f"No message arrived on these topics in {WAIT_S} s. Try again, or preview one of your own.")])
 

@@ -4,7 +4,8 @@ import dataclasses
 from typing import Final
 
 from gateway.common.settings.groups.source import FIELDS, SILENCE
-from gateway.manage.operations import sources
+from gateway.manage.operations import broker, sources
+from gateway.web.callers import HttpError
 from gateway.web.forms import payloads
 from gateway.web.forms.fields import Field, filled, group_of, spread
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link, row_named
@@ -67,7 +68,38 @@ async def _loses(job: Job) -> Content:
     )
 
 
+async def _fix(job: Job) -> Content:
+    """Show what is wrong on a topic, and fill in the options that settle it."""
+    topic = job.query.get("topic", "")
+    doubts = [doubt for doubt in (await job.run(broker.facts)).get("doubts", ()) if doubt["topic"] == topic]
+    settled = [doubt for doubt in doubts if doubt["fix"]]
+    if not settled:
+        raise HttpError(404, f"The latest messages on {topic} need no fix.")
+    notes = [
+        Note(f"On {topic}, {doubt['observed'] or doubt['text']}.", bad=bool(doubt["observed"])) for doubt in settled
+    ]
+    options = settled[0]["fix"]
+    notes.append(Note(payloads.effects_of(options)))
+    return Content(notes, values=spread(payloads.VALUES, {name: value for name, value in options.items() if value}))
+
+
+def _fix_arguments(job: Job) -> Values:
+    return {"topic": job.query.get("topic", ""), "values": group_of(job.given, payloads.VALUES)}
+
+
 FORMS: Final = (
+    Form(
+        path="/sources/fix",
+        title="Fix how a topic is read",
+        lead="The fix applies to new and queued values, for every destination. Stored rows stay as they are.",
+        back="/sources",
+        operation=sources.fix,
+        load=_fix,
+        arguments=_fix_arguments,
+        fields=tuple(dataclasses.replace(field, section="The reading options", is_folded=True) for field in _READING),
+        button="Apply the fix",
+        done="The fix is applied.",
+    ),
     Form(
         path="/sources/add",
         title="Expect a source",

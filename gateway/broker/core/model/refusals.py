@@ -3,6 +3,7 @@
 from typing import Final, final
 
 from gateway.broker.core.model.refused_logins import host_of
+from gateway.common.status.sessions import NOT_ADMITTED
 from gateway.common.status.sources import RefusalRow
 
 ENTRIES_MAX: Final = 200  # the least recent are forgotten
@@ -14,6 +15,7 @@ CHARS_MAX: Final = 200
 class _Attempts:
     def __init__(self) -> None:
         self.client_id = ""  # of the last one
+        self.code = NOT_ADMITTED
         self.count = 0
         self.last = 0  # monotonic ms
 
@@ -23,12 +25,13 @@ class Refusals:
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str, str], _Attempts] = {}  # by host, user and reason; the latest last
 
-    def add(self, peer: str, client_id: str, user: str, why: str, now: int) -> None:
+    def add(self, peer: str, client_id: str, user: str, why: str, now: int, code: str = NOT_ADMITTED) -> None:
         key = (host_of(peer), user[:CHARS_MAX], why[:CHARS_MAX])
         attempts = self._entries.pop(key, None) or _Attempts()
         if len(self._entries) >= ENTRIES_MAX:
             del self._entries[next(iter(self._entries))]
         attempts.client_id = client_id[:CHARS_MAX]
+        attempts.code = code
         attempts.count += 1
         attempts.last = now
         self._entries[key] = attempts
@@ -45,6 +48,7 @@ class Refusals:
                         "client_id": attempts.client_id,
                         "user": user,
                         "why": why,
+                        "code": attempts.code,
                         "count": attempts.count,
                         "last": attempts.last + offset_ms,
                     }

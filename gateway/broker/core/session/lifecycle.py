@@ -146,7 +146,9 @@ def refuse(core: Core, connection: Connection, reason: int, why: str) -> None:
     connect = connection.connect
     if connect is not None:
         core.log_lines.append(f"refused {describe(connection.peer, connect.client_id, connect.username or '')}: {why}")
-        core.refusals.add(connection.peer, connect.client_id, connect.username or "", why, connection.last_packet_at)
+        kind = WRONG_PASSWORD if reason == BAD_USER_NAME_OR_PASSWORD else NOT_ADMITTED
+        user = connect.username or ""
+        core.refusals.add(connection.peer, connect.client_id, user, why, connection.last_packet_at, kind)
     code = reason if connection.version == V5 else connack_v3(reason)
     data = fit(Connack(False, code), connection.version, connection.max_packet)
     if data:  # empty where 3.1.1 has no code for the reason

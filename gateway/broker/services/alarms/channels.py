@@ -4,6 +4,9 @@ Each channel has its own list of waiting entries and its own task, so one that i
 goes into one message. The alarm service stores ``to_save`` whenever ``on_change`` is called.
 
 Each e-mail recipient has a further channel, for the entries that the mail server has taken only for the others.
+
+If a server refuses the content of a message, a plain one follows that only points to the gateway. Once that is
+accepted, the refused entries are given up. Until then they stay, since the server may be refusing everything.
 """
 
 import asyncio
@@ -15,7 +18,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX, Digest, Entry, one_line, slack_body, teams_body
-from gateway.broker.services.alarms.notices import News
+from gateway.broker.services.alarms.notices import News, refuses_content
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.alarms import EMAIL, HEARTBEAT, SLACK, TEAMS, AlarmSettings
 from gateway.common.status.alarms import WebhookStatus
@@ -36,6 +39,7 @@ class _Outcome(NamedTuple):
     is_sent: bool
     error: str
     deferred: Sequence[str] = ()  # the recipients that do not have it yet
+    is_content_refused: bool = False
 
 
 @dataclass
@@ -167,7 +171,13 @@ class Channels:
         channel.is_urgent.clear()
         digest = self._digest_for(channel)
         try:
-            outcome = await in_thread(partial(_send, channel.kind, channel.recipient, self._settings, digest))
+            send = partial(_send, channel.kind, channel.recipient, self._settings)
+            outcome = await in_thread(partial(send, digest))
+            if outcome.is_content_refused and digest.entries:
+                refusal = outcome.error
+                outcome = await in_thread(partial(send, _stand_in(digest)))
+                if outcome.is_sent:
+                    self._log.warning(f"a {channel.name} notification was replaced by a plain one: {refusal}")
         except Exception as fault:  # out of threads or descriptors: delivery must resume afterwards
             outcome = _Outcome(False, f"{type(fault).__name__}: {fault}")
         if outcome.error and outcome.error != channel.error:
@@ -183,6 +193,13 @@ class Channels:
                 channel.entries.append(Entry(utc_ms(), "alarm", "more has changed than a message holds", ""))
             self._on_change()
         return outcome.is_sent
+
+
+def _stand_in(refused: Digest) -> Digest:
+    """Return a short message without any text that a device may have chosen."""
+    state = "alarm" if any(entry.state == "alarm" for entry in refused.entries) else refused.entries[0].state
+    text = f"your server has refused a message about {len(refused.entries) + refused.omitted} changes of the health"
+    return Digest(refused.gateway, [Entry(utc_ms(), state, text, "open the gateway's Overview")], 0, refused.active)
 
 
 def _channel_of(recipient: str) -> str:
@@ -202,6 +219,8 @@ def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) ->
             error = mail.send(settings, digest, recipient)
         except mail.PartlyRefusedError as refusal:
             return _Outcome(True, str(refusal), refusal.deferred)
+        except mail.ContentRefusedError as refusal:
+            return _Outcome(False, str(refusal), is_content_refused=True)
         return _Outcome(not error, error)
 
     from gateway.broker.services.alarms.webhook import call
@@ -212,4 +231,4 @@ def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) ->
         error = call(settings.alarms_slack_url, slack_body(digest), settings.alarms_webhook_ca)
     else:
         error = call(settings.alarms_heartbeat_url, None, settings.alarms_webhook_ca)
-    return _Outcome(not error, error)
+    return _Outcome(not error, error, is_content_refused=refuses_content(error))

@@ -18,6 +18,7 @@ from gateway.common.util.masking import MASK
 TIMEOUT_S: Final = 20
 _IMPLICIT_TLS_PORT: Final = 465
 _PERMANENT: Final = 500  # a refusal with a lower code asks for another attempt
+_TOO_LARGE: Final = 552
 _DOMAIN: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
 
@@ -30,8 +31,12 @@ class PartlyRefusedError(Exception):
         self.deferred = [address for address in refused if address not in for_good]
 
 
+class ContentRefusedError(Exception):
+    """The server has accepted the sender and the recipients, but refuses this text for good."""
+
+
 def send(settings: AlarmSettings, digest: Digest, only_to: str = "") -> str:
-    """Block until the server has taken it. Return an error text or "". Raises PartlyRefusedError."""
+    """Block until the server has taken it. Return an error text or "". Raises the two errors above."""
     if not settings.alarms_smtp_server:
         return "alarms.smtp_server is not set"
     if settings.alarms_smtp_user and settings.alarms_smtp_tls == "off":
@@ -43,7 +48,12 @@ def send(settings: AlarmSettings, digest: Digest, only_to: str = "") -> str:
     except smtplib.SMTPAuthenticationError as error:
         return f"the mail server refuses the login: {error.smtp_code} {_without_password(error.smtp_error, settings)}"
     except smtplib.SMTPResponseException as error:
-        return f"the mail server answers {error.smtp_code} {_text(error.smtp_error)}"
+        answer = f"the mail server answers {error.smtp_code} {_text(error.smtp_error)}"
+        if error.smtp_code == _TOO_LARGE or (
+            isinstance(error, smtplib.SMTPDataError) and error.smtp_code >= _PERMANENT
+        ):
+            raise ContentRefusedError(answer) from error
+        return answer
     except UnicodeError:
         return "the mail server's name, user and password must be ASCII"
     except (OSError, TlsError) as error:

@@ -157,6 +157,10 @@ class ValueWatch:
         self._reported = {found.key for found in reported}
         return reported
 
+    def suspect(self, topics: Iterable[str]) -> None:
+        """Until the next ``found``, let these topics be among the samples that the health's survey gets."""
+        self._samples.suspects.update(topics)
+
     def _cases(self, now: int) -> tuple[list[Found], _Siblings]:
         """Return the cases that keep their subject, and those that may share an alarm."""
         single: list[Found] = []

@@ -132,7 +132,7 @@ async def test_doctor_page_shows_the_doubts_about_live_sources(tmp_path: Path) -
         rig.answers["value_samples"] = [sample | {"payload": base64.b64encode(b'{"level":"19.5"}').decode()}]
         page = await rig.site.view("flows")
         assert "on line/silo, a number is in quotes" in page
-        assert "--quoted-numbers" in page
+        assert "a number is in quotes" in page and "apply the fix" in page
 
 
 async def test_cached_answer_is_for_its_arguments_and_ends_in_time(tmp_path, virtual_clock):

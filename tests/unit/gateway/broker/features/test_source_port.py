@@ -106,6 +106,7 @@ def test_refusal_has_a_utc_time():
             "client_id": "plc",
             "user": "press",
             "why": "wrong password",
+            "code": "not_admitted",
             "count": 1,
             "last": START_UTC,
         }

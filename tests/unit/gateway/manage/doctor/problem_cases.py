@@ -143,6 +143,12 @@ def values(payload_at):
     return provoke
 
 
+def values_misread(plant):
+    plant.doubts = [
+        {"topic": "hall", "observed": "why", "command": "forebay source add hall --topic=hall --device-field id"}
+    ]
+
+
 def payload_lost(plant):
     def send(payload, error=""):
         plant.b.router.port(ConversionPort).value_samples.offer(
@@ -391,6 +397,7 @@ CASES = {
     "input_clock": status(inputs=[INPUT | {"clock_ahead_s": 7200}]),
     "payload_unreadable": values(lambda utc: "182,5"),
     "payload_lost": payload_lost,
+    "values_misread": values_misread,
     "number_became_text": values(lambda utc: '{"temp": "182.5"}'),
     "device_clock": values(lambda utc: f'{{"temp": 1, "timestamp": {utc - 7_200_000}}}'),
     "device_clock_stopped": values(lambda utc: f'{{"temp": {utc % 997}, "timestamp": 1767225600000}}'),

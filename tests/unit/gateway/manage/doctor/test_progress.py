@@ -29,7 +29,7 @@ def test_blocked_queue_is_one_finding(cause):
 )
 def test_refused_login_has_its_side_and_its_remedy(user, code, where, fix):
     plant = scene(gateway={"collectors": (CollectorRule("mes", HISTORIAN, "other", ()),)})
-    found = only(dataclasses.replace(plant, refused_logins=[{"user": user, "host": "h", "why": code}]))
+    found = only(dataclasses.replace(plant, refused_logins=[{"user": user, "host": "h", "why": "any", "code": code}]))
     assert found.where == where and fix in found.setting
 
 

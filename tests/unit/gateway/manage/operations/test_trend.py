@@ -1,6 +1,8 @@
-"""The downtimes in a trend."""
+"""The downtimes and absences in a trend."""
 
 import json
+
+import pytest
 
 from gateway.manage.operations import trend
 from tests.support.history_files import T0, write_history
@@ -23,3 +25,32 @@ def test_chart_and_table_have_the_tag_of_the_named_source_in_the_period(tmp_path
     given = {"source": "oven", "tag": "temp", "since": str(T0), "until": str(T0 + 9)}
     assert json.loads(list(trend.points.function(gateway, **given).chunks)[-1])["points"] == [[T0 + 2, 1.5, True]]
     assert b"".join(trend.table.function(gateway, **given).chunks).count(b",temp,") == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "clients", "offline"),
+    [
+        ("device", [], [[T0 + 5, T0 + 9]]),  # after its last value, which is dated later than it arrived
+        ("client", [{"connected": False, "left": T0 + 7}], [[T0 + 7, T0 + 9]]),
+        ("device", [{"connected": False, "left": T0}, {"connected": True, "left": 0}], []),
+        ("topics", [], []),  # nobody knows
+    ],
+)
+def test_a_line_ends_as_soon_as_its_device_has_disconnected(tmp_path, monkeypatch, kind, clients, offline):
+    write_history(tmp_path, [[("a/1", b'{"temp":1.5}', T0 + 5)]])
+    source = {"name": "oven", "kind": kind, "state": "sending", "topics": ["a/#"], "last_seen": T0 + 4}
+    source |= {"clients": clients, "login": None, "input": None, "declaration": None}
+    monkeypatch.setattr(trend, "read_overview", lambda _: {"sources": [source]})
+    gateway = prepared(tmp_path, 'source = [{name = "oven", topic = "a/#"}]')
+    lines = trend.points.function(gateway, source="oven", tag="temp", since=str(T0), until=str(T0 + 9)).chunks
+    assert json.loads(list(lines)[-1])["offline"] == offline
+
+
+def test_a_line_also_ends_where_an_expected_source_fell_silent_earlier(tmp_path, monkeypatch):
+    source = {"name": "oven", "topics": ["a/#"], "last_seen": 19, "state": "sending", "clients": [{"connected": True}]}
+    monkeypatch.setattr(trend, "read_overview", lambda _: {"sources": [source]})
+    monkeypatch.setattr(trend, "find_source", lambda *_: source)
+    monkeypatch.setattr(trend, "summarize", lambda *_: {"interruptions": [{"cause": "silence", "from": 8, "to": 15}]})
+    rows = 'source = [{name = "oven", topic = "a/#"}]'
+    gateway = prepared(tmp_path, rows, completeness={"rows": [], "now": 10**12, "queues": []})
+    assert trend._absences(gateway, "oven", 10, 20) == [(8, 15)]

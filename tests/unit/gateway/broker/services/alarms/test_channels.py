@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from smtplib import SMTPDataError, SMTPSenderRefused
 from unittest.mock import Mock, create_autospec
 
 import pytest
@@ -166,3 +167,31 @@ def test_damaged_notifications_are_a_warning(saved):
     log = Mock()
     Channels(log, list, Mock()).restore(saved)
     assert "cannot be read" in log.warning.call_args.args[0]
+
+
+async def test_a_message_whose_content_is_refused_gives_way_to_a_plain_one_and_blocks_nothing(chat, monkeypatch):
+    def post(url, body, ca):
+        return "HTTP status 400: invalid_payload" if b"poison" in body else chat.post(url, body, ca)
+
+    monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", post)
+    for text in ("poison", None, "later", None):
+        await chat.proceed(*filter(None, [text]))
+    assert "refused a message about 1 changes" in chat.sent[0] and "later" in chat.sent[1]
+    assert chat.channels.status()["slack"] == {"pending": 0, "dropped": 0, "error": None}
+
+
+async def test_nothing_is_given_up_while_a_server_refuses_every_message(chat):
+    chat.error = "HTTP status 400"
+    for text in ("first", "second", "third"):
+        await chat.proceed(text)
+    chat.error = ""
+    await chat.proceed()
+    assert all(text in chat.sent[-1] for text in ("first", "second", "third"))
+
+
+def test_a_mail_that_the_server_refuses_after_its_text_is_told_from_other_failures(monkeypatch):
+    settings = Settings(alarms_smtp_server="127.0.0.1:25", alarms_email_to=["a@example.com"])
+    digest = module.Digest("gateway", [module.Entry(0, "alarm", "text", "")], 0, 1)
+    answers = [SMTPDataError(554, b"spam"), SMTPDataError(451, b"later"), SMTPSenderRefused(550, b"who?", "a")]
+    monkeypatch.setattr(mail, "_submit", create_autospec(mail._submit, side_effect=answers))
+    assert [module._send("email", "", settings, digest).is_content_refused for _ in answers] == [True, False, False]

@@ -118,5 +118,6 @@ def test_a_repeat_goes_to_one_recipient_and_counts_although_the_goodbye_fails(sm
 
 def test_a_refused_message_and_a_missing_server_are_errors(smtp):
     smtp.send_message.side_effect = smtplib.SMTPDataError(552, b"too large")
-    assert send_short() == "the mail server answers 552 too large"
+    with pytest.raises(mail.ContentRefusedError, match="the mail server answers 552 too large"):
+        send_short()
     assert send_short(smtp_server="") == "alarms.smtp_server is not set"
