@@ -81,7 +81,7 @@ class Points:
         for value in values:
             reading = value.value
             if isinstance(reading, str):
-                lines += _parts(value.series, "value_string", reading, value.fields, self.timestamp(value))
+                lines += text_lines(value.series, "value_string", reading, value.fields, self.timestamp(value))
             else:
                 lines.append(f"{value.series} {value.fields}{self.timestamp(value)}\n")
         return "".join(lines).encode()
@@ -167,8 +167,8 @@ class _SeriesCache:
             self._head = ""
         series = by_name.get(name)
         if series is None:
-            self._head = self._head or _head(topic)
-            series = f"{self._head},metric={_tag(name)}"
+            self._head = self._head or head_of(topic)
+            series = f"{self._head},metric={escaped(name)}"
             self.chars += _ENTRY_CHARS + len(name) + len(series) + (0 if by_name else _ENTRY_CHARS + len(topic))
             by_name[name] = series
             if self.chars > CACHED_CHARS_MAX:
@@ -187,14 +187,14 @@ def prepare_points(topic: str, values: list[Value]) -> None:
         if not value.series:
             value.series = _SERIES.series(topic, value.name)
         if not value.fields:
-            value.fields = _fields_of(value)
+            value.fields = fields_of(value)
 
 
-def _fields_of(value: Value) -> str:
+def fields_of(value: Value) -> str:
     """Return the fields of a value's point, other than a text."""
     fields = "quality=192i" if value.quality == GOOD else f"quality={value.quality}i"
     if value.unit:
-        fields = f"{fields},unit={_string(value.unit[:PART_CHARS])}"
+        fields = f"{fields},unit={quoted(value.unit[:PART_CHARS])}"
     reading = value.value
     if reading is None or isinstance(reading, str):
         return fields
@@ -212,7 +212,7 @@ def as_lines(topic: str, values: list[Value], serial: int) -> bytes:
 
 
 def series_of(topic: str, name: str) -> str:
-    return f"{_head(topic)},metric={_tag(name)}"
+    return f"{head_of(topic)},metric={escaped(name)}"
 
 
 def unread_lines(topic: str, payload: bytes, reason: str, arrived: int, serial: int) -> bytes:
@@ -222,16 +222,17 @@ def unread_lines(topic: str, payload: bytes, reason: str, arrived: int, serial: 
         field, text = "payload", payload.decode()
     except (UnreadableError, UnicodeDecodeError):
         field, text = "payload_base64", b64encode(payload).decode()
-    rest = f"error={_string(reason)}"
+    rest = f"error={quoted(reason)}"
     time = _time(arrived, serial or crc32((text + rest).encode()))
-    return "".join(_parts(_head(topic), field, text, rest, time)).encode()
+    return "".join(text_lines(head_of(topic), field, text, rest, time)).encode()
 
 
-def _parts(series: str, field: str, text: str, rest: str, time: str) -> list[str]:
+def text_lines(series: str, field: str, text: str, rest: str, time: str) -> list[str]:
+    """Return the point of a text, or one point for each part of a long text."""
     if len(text) <= PART_CHARS:
-        return [f"{series} {field}={_string(text)},{rest}{time}\n"]
+        return [f"{series} {field}={quoted(text)},{rest}{time}\n"]
     return [
-        f"{series},part={at // PART_CHARS + 1} {field}={_string(text[at : at + PART_CHARS])},{rest}{time}\n"
+        f"{series},part={at // PART_CHARS + 1} {field}={quoted(text[at : at + PART_CHARS])},{rest}{time}\n"
         for at in range(0, len(text), PART_CHARS)
     ]
 
@@ -245,20 +246,21 @@ def _time(utc_ms: int, tie: int) -> str:
     return f" {nanoseconds}"
 
 
-def _head(topic: str) -> str:
+def head_of(topic: str) -> str:
+    """Return the beginning of a point: the measurement and the tag ``topic``."""
     if len(topic) > TOPIC_CHARS_MAX:
         topic = f"{topic[:TOPIC_CHARS_MAX]}~{crc32(topic.encode()):08x}"
-    return f"{MEASUREMENT},topic={_tag(topic)}"
+    return f"{MEASUREMENT},topic={escaped(topic)}"
 
 
-def _tag(text: str) -> str:
+def escaped(text: str) -> str:
     """Escape a tag's value. No escape works for a backslash or a control character, so those are percent-encoded."""
-    return text if text.isidentifier() or text.isalnum() else _SPECIAL.sub(_escaped, text)
+    return text if text.isidentifier() or text.isalnum() else _SPECIAL.sub(_escape, text)
 
 
-def _escaped(found: re.Match[str]) -> str:
+def _escape(found: re.Match[str]) -> str:
     return "\\" + found[0] if found[0] in " ,=" else f"%{ord(found[0]):02X}"
 
 
-def _string(text: str) -> str:
+def quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -6,6 +6,7 @@ from zlib import crc32
 from mypy_extensions import mypyc_attr
 
 from gateway.values.doubts import Doubt
+from gateway.values.line_writer import LineWriter
 
 Scalar: TypeAlias = bool | int | float | str | None
 
@@ -122,6 +123,10 @@ class SteppedReading:
     def advance(self, work: int = STEP_WORK) -> bool:
         """Do about so much work, and tell whether the result is complete."""
         raise NotImplementedError
+
+    def write_lines(self, writer: LineWriter) -> bool:
+        """Write all points by a plan, without making values. After False, discard the writer and use ``advance``."""
+        return False
 
 
 def joined(folder: str, name: str) -> str:

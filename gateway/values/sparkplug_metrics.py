@@ -1,7 +1,7 @@
 """Read a Sparkplug message as values, with the names that a birth defines.
 
-``UsualReader`` reads scalar metrics straight from the payload. ``read_rows`` takes what the full decoder has made of
-any other message. Both give the values that the message's decoded topics would give.
+``UsualReader`` reads scalar metrics straight from the payload, as values or as points. ``read_rows`` takes what the
+full decoder has made of any other message. Both give the values that the message's decoded topics would give.
 """
 
 from typing import Final, final
@@ -11,8 +11,11 @@ from mypy_extensions import i64
 from gateway.common.base.decoded_topics import metric_levels
 from gateway.common.base.value_options import Options
 from gateway.values import decoded
-from gateway.values.forms import series_of
+from gateway.values.field_points import number_frame, whole_frame
+from gateway.values.forms import PART_CHARS, series_of
+from gateway.values.line_writer import Frame, LineWriter
 from gateway.values.model import (
+    GOOD,
     NAME_CHARS_MAX,
     STEP_WORK,
     VALUES_MAX,
@@ -55,7 +58,9 @@ _TYPE_NAMES: Final = (
 _RANGES: Final = [0x100, 0x1_0000, 0x1_0000_0000]
 _SESSION_METRICS: Final = ["bdSeq", "Node Control/Rebirth"]  # a node's own; they are no values
 _UNIT_CHARS_MAX: Final = 64  # every value repeats its unit, so the full decoder limits longer ones
-_DEFINITION_BYTES: Final = 600  # RAM of a definition, without its texts
+_DEFINITION_BYTES: Final = 700  # RAM of a definition, without its texts
+_AT_ONCE_BYTES_MAX: Final = 65_536  # of a payload whose points are written without a pause
+_EXACT_MAX: Final = 0x20_0000_0000_0000  # a larger integer has a further field for its digits
 
 
 @final
@@ -75,7 +80,7 @@ class Layout:
 class Definition:
     """What a birth says about a metric, and the beginning of its points in line protocol.
 
-    ``topic`` and ``series`` are filled in with its first value, since a birth cannot be read in steps.
+    ``topic``, ``series`` and the frames are filled in with its first value, since a birth cannot be read in steps.
     """
 
     def __init__(self, name: str, datatype: i64, unit: str) -> None:
@@ -84,6 +89,9 @@ class Definition:
         self.unit = unit
         self.topic: str = ""
         self.series: str = ""
+        # for a good number or boolean of the birth's type and unit, in each layout
+        self.value_frame: Frame | None = None
+        self.field_frame: Frame | None = None
 
 
 _SESSION: Final = Definition("", 0, "")
@@ -151,9 +159,11 @@ class UsualReader(SteppedReading):
         super().__init__()
         self.has_failed: bool = False  # the message needs the full decoder, and the result is of no use
         self.only_name: str = ""  # if set, the other metrics are skipped
+        self._payload = payload
         self._cursor = Cursor(payload)
         self._definitions = definitions
         self._clock = Clock(arrived, synchronised, options, self.result)
+        self._uses_arrival = options.arrival_time
         self._default_timestamp: i64 = received
         try:
             self._cursor.read_header()
@@ -186,20 +196,74 @@ class UsualReader(SteppedReading):
                 raise UnusualError()
             if self.only_name and definition.name != self.only_name:
                 continue
-            if not definition.series:
-                definition.topic = self._definitions.layout.topic_of(definition.name)
-                definition.series = series_of(definition.topic, definition.name)
             timestamp: i64 = cursor.timestamp if cursor.timestamp else self._default_timestamp
             if timestamp != checked:
                 checked = timestamp
                 instant = self._clock.checked(timestamp)
-            self.result.add(_value(cursor, definition, self._clock.time_for(instant)))
+            self.result.add(_value(cursor, definition, self._definitions.layout, self._clock.time_for(instant)))
             if self.result.work >= until:
                 return False
         return True
 
+    def write_lines(self, writer: LineWriter) -> bool:
+        """The birth is the plan. A reading that has begun has made its values, which are then cheaper to write."""
+        if self.has_failed or self.result.values or len(self._payload) > _AT_ONCE_BYTES_MAX:
+            return False
+        try:
+            return self._write(Cursor(self._payload), writer)
+        except UnusualError:
+            return False
 
-def _value(cursor: Cursor, definition: Definition, time: int) -> Value:
+    def _write(self, cursor: Cursor, writer: LineWriter) -> bool:
+        checked: i64 = -1
+        time: i64 = 0
+        while cursor.next_metric():
+            definition = self._definitions.find(cursor)
+            if definition is _SESSION:
+                continue
+            if definition is None or definition is _UNUSUAL or cursor.unusual:
+                return False
+            timestamp: i64 = cursor.timestamp if cursor.timestamp else self._default_timestamp
+            if timestamp != checked:
+                checked = timestamp
+                time = self._clock.arrived if self._uses_arrival else self._clock.checked(timestamp)
+                if time <= 0:
+                    return False
+                writer.needs_clock = self._uses_arrival
+            _write_metric(cursor, definition, self._definitions.layout, time, writer)
+        return True
+
+
+def _write_metric(cursor: Cursor, definition: Definition, layout: Layout, time: i64, writer: LineWriter) -> None:
+    frame = definition.field_frame if writer.as_fields else definition.value_frame
+    is_as_born = cursor.unit is None and (cursor.datatype == 0 or cursor.datatype == definition.datatype)
+    is_usual = is_as_born and cursor.quality == GOOD
+    if frame is not None and is_usual:
+        reading = _scalar(cursor, definition.datatype)
+        if isinstance(reading, float) and reading - reading == 0:  # it is finite
+            writer.add_float(frame, reading, time)
+            return
+        if isinstance(reading, bool):
+            writer.add_text(frame, "true" if reading else "false", time)
+            return
+        if isinstance(reading, int) and abs(reading) <= _EXACT_MAX:
+            writer.add_text(frame, str(reading), time)
+            return
+    value = _value(cursor, definition, layout, time)
+    if isinstance(value.value, str) and len(value.value) > PART_CHARS:
+        raise UnusualError()
+    writer.add_text(whole_frame(value, layout.base, writer.as_fields), "", time)
+    if is_usual and value.value is not None and value.datatype in ("Double", "Boolean"):
+        if writer.as_fields:
+            definition.field_frame = number_frame(value, layout.base, True)
+        else:
+            definition.value_frame = number_frame(value, layout.base, False)
+
+
+def _value(cursor: Cursor, definition: Definition, layout: Layout, time: int) -> Value:
+    if not definition.series:
+        definition.topic = layout.topic_of(definition.name)
+        definition.series = series_of(definition.topic, definition.name)
     datatype: i64 = cursor.datatype if cursor.datatype else definition.datatype
     if datatype < _INT8 or datatype > _UUID:
         raise UnusualError()

@@ -1,0 +1,114 @@
+"""Write line protocol in the layout "fields": one point for each message and time, with a field for each value.
+
+InfluxDB refuses a field that changes its type. So only a number has the value's plain name, and everything else has a
+suffix, such as ``running:bool`` or ``speed:quality``. docs/reference/outputs.md describes the layout.
+"""
+
+from typing import Final, final
+
+from gateway.values.forms import PART_CHARS, Points, escaped, fields_of, head_of, prepare_points, quoted, text_lines
+from gateway.values.line_writer import Frame
+from gateway.values.model import GOOD, Value
+
+_SUFFIXES: Final = (":number", ":bool", ":text", ":digits", ":quality", ":unit")
+# InfluxDB's own columns, the tags, and the fields of an unreadable payload
+_RESERVED: Final = frozenset(
+    "time _time _start _stop _value _field _measurement topic gateway part payload payload_base64 error".split()
+)
+_USUAL_NOTES: Final = ",quality=192i"
+
+
+@final
+class FieldPoints(Points):
+    """``times`` gives each value its timestamp. ``source`` is the topic, or the decoded topic of a node or device."""
+
+    def __init__(self, times: Points, source: str) -> None:
+        self._times = times
+        self._source = source
+
+    def begin(self, values: list[Value]) -> None:
+        self._times.begin(values)
+
+    def lines(self, topic: str, values: list[Value]) -> bytes:
+        prepare_points(topic, values)
+        head = head_of(self._source)
+        lines: list[str] = []
+        fields: list[str] = []  # of the open point
+        open_time = ""
+        for value in values:
+            time = self._times.timestamp(value)
+            if fields and time != open_time:
+                lines.append(f"{head} {','.join(fields)}{open_time}\n")
+                fields = []
+            open_time = time
+            reading = value.value
+            if isinstance(reading, str) and len(reading) > PART_CHARS:
+                key = _key_of(value.name)
+                lines += text_lines(head, key + ":text", reading, _quality(key, value) + _unit(key, value), time)
+            else:
+                fields.append(_fields(value))
+        if fields:
+            lines.append(f"{head} {','.join(fields)}{open_time}\n")
+        return "".join(lines).encode()
+
+
+def number_frame(value: Value, source: str, as_fields: bool) -> Frame:
+    """Return the frame for the numbers, or the booleans, that are like this value. It must have its ``series``."""
+    if as_fields:
+        key = _key_of(value.name)
+        return Frame(head_of(source), _number_key(key, value) + "=", _notes(key, value))
+    field, _, rest = fields_of(value).partition("=")
+    notes = rest[rest.index(",") :]
+    # Thousands of frames share the usual texts.
+    return Frame(
+        value.series, "value=" if field == "value" else field + "=", _USUAL_NOTES if notes == _USUAL_NOTES else notes
+    )
+
+
+def whole_frame(value: Value, source: str, as_fields: bool) -> Frame:
+    """Return a frame that has the whole value, and needs no number. A text may have at most PART_CHARS."""
+    if as_fields:
+        return Frame(head_of(source), _fields(value), "")
+    reading = value.value
+    text = f"value_string={quoted(reading)}," if isinstance(reading, str) else ""
+    return Frame(value.series, text + fields_of(value), "")
+
+
+def _fields(value: Value) -> str:
+    key, reading = _key_of(value.name), value.value
+    if reading is None:
+        return _quality(key, value) + _unit(key, value)
+    if isinstance(reading, str):
+        return f"{key}:text={quoted(reading)}{_notes(key, value)}"
+    number = "true" if reading is True else "false" if reading is False else repr(reading)
+    digits = "" if value.datatype in ("Double", "Boolean") else f',{key}:digits="{number}"'
+    return f"{_number_key(key, value)}={number}{digits}{_notes(key, value)}"
+
+
+def _key_of(name: str) -> str:
+    """Escape a name as a tag is escaped. A quote would begin a text, and a suffix would pass for another field."""
+    key = escaped(name).replace('"', "%22")
+    if key.endswith(_SUFFIXES):
+        start, _, suffix = key.rpartition(":")
+        return f"{start}%3A{suffix}"
+    return key
+
+
+def _number_key(key: str, value: Value) -> str:
+    if isinstance(value.value, bool):
+        return key + ":bool"
+    return key + ":number" if key in _RESERVED else key
+
+
+def _notes(key: str, value: Value) -> str:
+    """Return the fields that follow a reading, each after a comma."""
+    quality = "" if value.quality == GOOD else "," + _quality(key, value)
+    return quality + _unit(key, value)
+
+
+def _quality(key: str, value: Value) -> str:
+    return f"{key}:quality={value.quality}i"
+
+
+def _unit(key: str, value: Value) -> str:
+    return f",{key}:unit={quoted(value.unit[:PART_CHARS])}" if value.unit else ""

@@ -1,0 +1,238 @@
+"""Make the plan of a JSON payload by watching the general reader, which stays the only definition of meaning.
+
+1. Holes are proposed for the sample's dates, and for its readings whose key has no role, such as "quality" or "id".
+2. Each hole gets a mark of its own. The reader's values then show which hole gives which reading and which time.
+3. The plan must give exactly the reader's values for the sample, and for numbers and times that mean something special
+   in some payloads. Otherwise there is no plan.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Final, final
+
+from gateway.common.base.stamp import DAY_MS, iso8601
+from gateway.common.base.value_options import Options
+from gateway.values import roles
+from gateway.values.forms import PART_CHARS, prepare_points
+from gateway.values.model import Result, Value
+from gateway.values.plans.plan import (
+    BOOLEAN,
+    NO_HOLE,
+    NUMBER,
+    SMALL_DIGITS,
+    TIME_NUMBER,
+    TIME_TEXT,
+    VALID_MS,
+    Hole,
+    Plan,
+    Slot,
+)
+from gateway.values.reader import read
+from gateway.values.times import EARLIEST_MS, Clock
+
+# A plan is learned and used without a pause, so it has limits.
+PAYLOAD_BYTES_MAX: Final = 131_072
+COMMAS_MAX: Final = 8192
+VALUES_MAX: Final = 2048
+
+_SHAPES: Final = ("JSON", "bare value")
+_FIRST_MARK: Final = 700_001
+_TRIAL_NUMBERS: Final = ["0", "1", "404", "-7", "2.5"]  # such as no error, true, a status code, a float
+_TEXT: Final = rb'(?:[^"\\]++|\\.)*+'
+_TOKEN: Final = re.compile(
+    rb'(?:"(?P<key>%b)"\s*+:\s*+)?(?:"(?P<text>%b)"|(?P<bare>-?\d{1,30}(?:\.\d++)?(?:[eE][+-]?\d++)?|true|false)|[{\[n])'
+    % (_TEXT, _TEXT)
+)
+
+
+@final
+class _Proposal:
+    """A place in the sample that may become a hole."""
+
+    def __init__(self, start: int, end: int, kind: int) -> None:
+        self.start = start
+        self.end = end
+        self.kind = kind
+
+
+def may_have_plan(payload: bytes, arrived: int, options: Options) -> bool:
+    """A marker for "no value" can be any number. Under a clock that is not set, so can a date."""
+    return len(payload) <= PAYLOAD_BYTES_MAX and arrived > EARLIEST_MS + DAY_MS and not options.no_value
+
+
+@final
+class Learner:
+    """Learns in steps, each of which reads one payload. Call ``advance`` until it returns True, and take ``plan``."""
+
+    def __init__(self, topic: str, sample: bytes, arrived: int, synchronised: bool, options: Options) -> None:
+        self.plan: Plan | None = None
+        self._draft = Plan(topic, arrived, synchronised, options)
+        self._sample = sample
+        self._steps: Iterator[None] = self._learn()
+
+    def advance(self) -> bool:
+        for _ in self._steps:
+            return False
+        return True
+
+    def _learn(self) -> Iterator[None]:
+        draft, sample = self._draft, self._sample
+        if sample.count(b",") > COMMAS_MAX:
+            return
+        result = self._read(sample, draft.arrived)
+        if not _is_simple(result):
+            return
+        yield None
+        proposals = self._propose(result.values)
+        yield None
+        if not self._assign(proposals, result.values):
+            return
+        for arrived in (draft.arrived - VALID_MS, draft.arrived + VALID_MS):
+            yield None
+            if not self._agrees(sample, arrived):
+                return
+        for trial, number in enumerate(_TRIAL_NUMBERS):
+            yield None
+            if not self._agrees(self._trial(number, trial), draft.arrived):
+                return
+        yield None
+        if not self._agrees(self._trial(str(draft.arrived // 1000), 0), draft.arrived):
+            draft.digits_max = SMALL_DIGITS  # as in a row, where a number that looks like a date is taken for one
+        self.plan = draft
+
+    def _read(self, payload: bytes, arrived: int) -> Result:
+        draft = self._draft
+        result = read(draft.topic, payload, arrived, draft.synchronised, draft.options)
+        prepare_points(draft.topic, result.values)
+        return result
+
+    def _propose(self, values: list[Value]) -> list[_Proposal]:
+        draft = self._draft
+        readings: set[object] = {value.value for value in values}
+        chosen = roles.chosen_roles(draft.options)
+        clock = Clock(draft.arrived, draft.synchronised, draft.options, Result())
+        proposals: list[_Proposal] = []
+        for token in _TOKEN.finditer(self._sample):
+            if token["text"] is not None:
+                text = token["text"].decode("latin-1")
+                if text[:1].isdigit() and text not in readings and clock.instant(text) > 0:
+                    proposals.append(_Proposal(token.start("text"), token.end("text"), TIME_TEXT))
+            elif token["bare"] is not None:
+                key = (token["key"] or b"").decode(errors="replace")
+                role = chosen.get(key) or roles.usual_role(key)
+                content = _content_of(token["bare"])
+                if content not in readings:
+                    if clock.instant(content) > 0:
+                        proposals.append(_Proposal(token.start("bare"), token.end("bare"), TIME_NUMBER))
+                elif "\\" not in key and (role is roles.NO_ROLE or role.kind in (roles.VALUE, roles.VALUES)):
+                    kind = BOOLEAN if isinstance(content, bool) else NUMBER
+                    proposals.append(_Proposal(token.start("bare"), token.end("bare"), kind))
+        return proposals
+
+    def _assign(self, proposals: list[_Proposal], values: list[Value]) -> bool:
+        """Give the draft its holes and slots. Return False if the marks change what the payload's values are."""
+        draft = self._draft
+        self._cut(proposals)
+        marked = self._read(self._marked(), draft.arrived).values
+        if [value.name for value in marked] != [value.name for value in values]:
+            return False
+        marks: set[object] = {value.value for value in marked}
+        kept: list[_Proposal] = []
+        hole_by_reading: dict[object, int] = {}
+        hole_by_time: dict[int, int] = {}
+        for index, proposal in enumerate(proposals):
+            if proposal.kind == TIME_NUMBER or proposal.kind == TIME_TEXT:
+                hole_by_time[self._time_for(index)] = len(kept)
+                kept.append(proposal)
+            elif _FIRST_MARK + index in marks:  # any other number is no reading, and must stay as it is
+                hole_by_reading[_FIRST_MARK + index] = len(kept)
+                kept.append(proposal)
+        self._cut(kept)
+        for value, mark in zip(values, marked, strict=True):
+            hole = hole_by_reading.get(mark.value, NO_HOLE)
+            if hole != NO_HOLE and value.datatype not in ("Double", "Boolean"):
+                return False
+            draft.slots.append(Slot(value, hole, hole_by_time.get(mark.time, NO_HOLE)))
+        return True
+
+    def _cut(self, proposals: list[_Proposal]) -> None:
+        self._draft.holes = []
+        at = 0
+        for proposal in proposals:
+            self._draft.holes.append(Hole(self._sample[at : proposal.start], proposal.kind))
+            at = proposal.end
+        self._draft.end = self._sample[at:]
+
+    def _time_for(self, hole: int) -> int:
+        """Return a believable time that no other hole has."""
+        return self._draft.arrived - 1000 * (hole + 1)
+
+    def _marked(self) -> bytes:
+        contents: list[str] = []
+        for index, hole in enumerate(self._draft.holes):
+            if hole.kind == NUMBER or hole.kind == BOOLEAN:
+                contents.append(str(_FIRST_MARK + index))
+            else:
+                contents.append(_spelled(self._time_for(index), hole, 0))
+        return self._filled(contents)
+
+    def _trial(self, number: str, trial: int) -> bytes:
+        """Return a payload with this number in every hole for one. Booleans and the spelling of times take turns."""
+        contents: list[str] = []
+        for index, hole in enumerate(self._draft.holes):
+            if hole.kind == NUMBER:
+                contents.append(number)
+            elif hole.kind == BOOLEAN:
+                contents.append("true" if trial % 2 else "false")
+            else:
+                contents.append(_spelled(self._time_for(index), hole, trial))
+        return self._filled(contents)
+
+    def _filled(self, contents: list[str]) -> bytes:
+        pieces = [hole.before + content.encode() for hole, content in zip(self._draft.holes, contents, strict=True)]
+        return b"".join(pieces) + self._draft.end
+
+    def _agrees(self, payload: bytes, arrived: int) -> bool:
+        draft = self._draft
+        match = draft.match(payload, arrived, draft.synchronised, draft.options)
+        if match is None:
+            return False
+        match.advance()
+        planned = match.result.values
+        prepare_points(draft.topic, planned)
+        result = self._read(payload, arrived)
+        if not _is_simple(result) or len(result.values) != len(planned):
+            return False
+        return all(_is_same(one, other) for one, other in zip(planned, result.values, strict=True))
+
+
+def _is_simple(result: Result) -> bool:
+    """Several samples of one name are not simple: their order in time decides whether one is moved."""
+    values = result.values
+    if result.error or result.rejected_times or result.shape not in _SHAPES or len(values) > VALUES_MAX:
+        return False
+    if any(isinstance(value.value, str) and len(value.value) > PART_CHARS for value in values):
+        return False
+    return len({value.name for value in values}) == len(values)
+
+
+def _is_same(one: Value, other: Value) -> bool:
+    has_same_reading = one.value == other.value and one.datatype == other.datatype and one.fields == other.fields
+    return (
+        has_same_reading and one.name == other.name and (one.time, one.from_device) == (other.time, other.from_device)
+    )
+
+
+def _content_of(bare: bytes) -> object:
+    try:
+        return json.loads(bare)
+    except ValueError:  # such as 007
+        return ""
+
+
+def _spelled(utc_ms: int, hole: Hole, trial: int) -> str:
+    """Spell a time in ms, in seconds, or in seconds with a fraction. A text is a date, or else in ms."""
+    if hole.kind == TIME_TEXT:
+        return str(utc_ms) if trial % 2 else iso8601(utc_ms)
+    return [str(utc_ms), str(utc_ms // 1000), f"{utc_ms // 1000}.5"][trial % 3]

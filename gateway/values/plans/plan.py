@@ -1,0 +1,296 @@
+"""Match a payload against the plan of one shape, and make its values or its points.
+
+A plan is a payload with holes where its numbers, booleans and times were. Every other byte must be equal. Whatever
+does not match exactly is a miss, and goes to the general reader.
+"""
+
+from typing import Final, final
+
+from librt.strings import read_i64_le
+from mypy_extensions import i64, mypyc_attr
+
+from gateway.common.base.value_options import Options
+from gateway.values.field_points import number_frame, whole_frame
+from gateway.values.line_writer import Frame, LineWriter
+from gateway.values.model import STEP_WORK, Scalar, SteppedReading, Value
+from gateway.values.times import Clock
+
+# the kinds of holes
+NUMBER: Final = 0
+BOOLEAN: Final = 1
+TIME_NUMBER: Final = 2
+TIME_TEXT: Final = 3  # without its quotes
+
+NO_HOLE: Final = -1
+VALID_MS: Final = 43_200_000  # around the arrival of a plan's sample, since the reader judges dates by the arrival
+EXACT_DIGITS: Final = 15  # a float holds so many
+SMALL_DIGITS: Final = 9  # a number of so many is neither a date nor an OPC UA status code
+_TIME_DIGITS: Final = 20
+_MISS: Final = -1  # in place of a position
+
+_QUOTE: Final = 0x22
+_PLUS: Final = 0x2B
+_MINUS: Final = 0x2D
+_POINT: Final = 0x2E
+_ZERO: Final = 0x30
+_NINE: Final = 0x39
+_UPPER_E: Final = 0x45
+_BACKSLASH: Final = 0x5C
+_LOWER_E: Final = 0x65
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Hole:
+    def __init__(self, before: bytes, kind: i64) -> None:
+        self.before = before  # the fixed bytes since the previous hole
+        self.kind = kind
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Slot:
+    """One value of a shape. Without a ``hole``, its reading is fixed. Without a ``time_hole``, it has no own time."""
+
+    def __init__(self, sample: Value, hole: i64, time_hole: i64) -> None:
+        self.hole = hole
+        self.time_hole = time_hole
+        self._name = sample.name
+        self._series = sample.series
+        self._reading: Scalar = sample.value
+        self._datatype = sample.datatype
+        self._quality = sample.quality
+        self._unit = sample.unit
+        self._value_frame: Frame | None = None
+        self._field_frame: Frame | None = None
+
+    def value(self, number: str, time: int) -> Value:
+        """Return the value with this text in its hole. Without a text, it has the sample's reading."""
+        value = Value(self._name, _parsed(number) if number else self._reading, time, self._quality, self._unit)
+        value.datatype = self._datatype
+        value.series = self._series
+        return value
+
+    def text_size(self) -> int:
+        """Return the number of characters that it holds, apart from a text that is fixed in the payload."""
+        return len(self._series) + len(self._unit)
+
+    def frame(self, topic: str, as_fields: bool) -> Frame:
+        frame = self._field_frame if as_fields else self._value_frame
+        if frame is not None:
+            return frame
+        sample = self.value("", 0)
+        if self.hole == NO_HOLE:
+            frame = whole_frame(sample, topic, as_fields)
+        else:
+            frame = number_frame(sample, topic, as_fields)
+        if as_fields:
+            self._field_frame = frame
+        else:
+            self._value_frame = frame
+        return frame
+
+
+@final
+class Plan:
+    """It holds only for messages that are read like its sample: on that topic, with those options and that clock."""
+
+    def __init__(self, topic: str, arrived: int, synchronised: bool, options: Options) -> None:
+        self.topic = topic
+        self.arrived = arrived
+        self.synchronised = synchronised
+        self.options = options
+        self.holes: list[Hole] = []
+        self.end: bytes = b""  # the fixed bytes after the last hole
+        self.slots: list[Slot] = []
+        self.digits_max: i64 = EXACT_DIGITS  # before a number's point
+
+    def match(self, payload: bytes, arrived: int, synchronised: bool, options: Options) -> "Match | None":
+        if synchronised != self.synchronised or abs(arrived - self.arrived) > VALID_MS:
+            return None
+        if options is not self.options and options != self.options:
+            return None
+        if not payload.endswith(self.end):
+            return None
+        match = Match(self, arrived)
+        return match if match.fill(payload) else None
+
+
+@final
+class Match(SteppedReading):
+    """The reading of a payload by a plan. It makes its values only if it is advanced."""
+
+    def __init__(self, plan: Plan, arrived: int) -> None:
+        super().__init__()
+        self._plan = plan
+        self._arrived = arrived
+        self._texts: list[str] = []  # for each hole; a number is spelled as ``repr`` would
+        self._times: dict[int, int] = {}  # UTC ms, by hole
+
+    def advance(self, work: int = STEP_WORK) -> bool:
+        values = self.result.values
+        if values:
+            return True
+        for slot in self._plan.slots:
+            number = "" if slot.hole == NO_HOLE else self._texts[slot.hole]
+            value = slot.value(number, 0 if slot.time_hole == NO_HOLE else self._times[slot.time_hole])
+            value.time = value.time or self._arrived
+            if number:
+                frame = slot.frame(self._plan.topic, False)
+                value.fields = f"{frame.before}{number}{frame.after}"
+            values.append(value)
+        self.result.work += 1 + len(values)
+        return True
+
+    def write_lines(self, writer: LineWriter) -> bool:
+        time_hole: i64 = NO_HOLE
+        time: i64 = self._arrived
+        for slot in self._plan.slots:
+            if slot.time_hole != time_hole:
+                time_hole = slot.time_hole
+                time = self._arrived if time_hole == NO_HOLE else self._times[time_hole]
+            if time_hole == NO_HOLE:
+                writer.needs_clock = True
+            number = "" if slot.hole == NO_HOLE else self._texts[slot.hole]
+            writer.add_text(slot.frame(self._plan.topic, writer.as_fields), number, time)
+        return True
+
+    def fill(self, payload: bytes) -> bool:
+        """Take the contents of the holes, and tell whether the payload matches. It must have the plan's end."""
+        plan, texts = self._plan, self._texts
+        text = payload.decode("latin-1")  # so that positions stay the same
+        clock = Clock(self._arrived, plan.synchronised, plan.options, self.result)
+        time_text = ""  # the last time hole's, since the tags of a message often share their time
+        time_kind: i64 = NUMBER
+        time = 0
+        at: i64 = 0
+        for hole in plan.holes:
+            if not _has(payload, at, hole.before):
+                return False
+            at += len(hole.before)
+            if hole.kind == NUMBER:
+                at = _take_number(payload, text, at, plan.digits_max, texts)
+            elif hole.kind == BOOLEAN:
+                at = _take_boolean(payload, at, texts)
+            elif hole.kind == TIME_NUMBER:
+                at = _take_number(payload, text, at, _TIME_DIGITS, texts)
+            else:
+                at = _take_text(payload, text, at, texts)
+            if at == _MISS:
+                return False
+            if hole.kind == TIME_NUMBER or hole.kind == TIME_TEXT:
+                if hole.kind != time_kind or texts[-1] != time_text:
+                    time_text = texts[-1]
+                    time_kind = hole.kind
+                    time = clock.instant(time_text if hole.kind == TIME_TEXT else _parsed(time_text))
+                if time <= 0:
+                    return False
+                self._times[len(texts) - 1] = time
+        return at + len(plan.end) == len(payload)
+
+
+def _parsed(number: str) -> bool | int | float:
+    if "." in number:
+        return float(number)
+    if number == "true" or number == "false":
+        return number == "true"
+    return float(number) if "e" in number else int(number)
+
+
+def _has(payload: bytes, at: i64, fixed: bytes) -> bool:
+    """Compiled, this is faster than ``startswith`` with a position, which is no primitive of mypyc."""
+    size: i64 = len(fixed)
+    if at + size > len(payload):
+        return False
+    index: i64 = 0
+    while index + 8 <= size:
+        if read_i64_le(payload, at + index) != read_i64_le(fixed, index):
+            return False
+        index += 8
+    while index < size:
+        if payload[at + index] != fixed[index]:
+            return False
+        index += 1
+    return True
+
+
+# Each of these appends the content of a hole to ``texts``, and returns the position after it, or _MISS.
+
+
+def _take_boolean(payload: bytes, at: i64, texts: list[str]) -> i64:
+    if _has(payload, at, b"true"):
+        texts.append("true")
+        return at + 4
+    if _has(payload, at, b"false"):
+        texts.append("false")
+        return at + 5
+    return _MISS
+
+
+def _take_text(payload: bytes, text: str, start: i64, texts: list[str]) -> i64:
+    """Take printable ASCII without escapes, up to a quote."""
+    at = start
+    while at < len(payload):
+        byte: i64 = payload[at]
+        if byte == _QUOTE:
+            texts.append(text[start:at])
+            return at
+        if byte < 0x20 or byte > 0x7E or byte == _BACKSLASH:
+            break
+        at += 1
+    return _MISS
+
+
+def _take_number(payload: bytes, text: str, start: i64, digits_max: i64, texts: list[str]) -> i64:
+    """Take a JSON number. Its digits are copied if ``repr`` would spell it so, apart from zeros at the end."""
+    first: i64 = start + 1 if _byte_at(payload, start) == _MINUS else start
+    point = _after_digits(payload, first)
+    is_below_one = _byte_at(payload, first) == _ZERO
+    if point == first or point - first > (1 if is_below_one else digits_max):
+        return _MISS
+    end = point
+    if _byte_at(payload, point) == _POINT:
+        end = _after_digits(payload, point + 1)
+        if end == point + 1:
+            return _MISS
+    follower = _byte_at(payload, end)
+    if follower == _LOWER_E or follower == _UPPER_E:
+        return _MISS if digits_max < EXACT_DIGITS else _take_with_exponent(payload, text, start, end, texts)
+    if end == point:
+        texts.append("0" if is_below_one else text[start:end])  # the integer -0 has no sign
+        return end
+    kept = end
+    while kept > point + 2 and _byte_at(payload, kept - 1) == _ZERO:
+        kept -= 1
+    if kept - first - 1 > EXACT_DIGITS or (is_below_one and _has(payload, point, b".0000")):
+        texts.append(repr(float(text[start:end])))
+    else:
+        texts.append(text[start:kept])
+    return end
+
+
+def _take_with_exponent(payload: bytes, text: str, start: i64, letter: i64, texts: list[str]) -> i64:
+    sign = _byte_at(payload, letter + 1)
+    first: i64 = letter + 2 if sign == _PLUS or sign == _MINUS else letter + 1
+    end = _after_digits(payload, first)
+    if not 1 <= end - first <= 2:  # a longer exponent could give infinity
+        return _MISS
+    texts.append(repr(float(text[start:end])))
+    return end
+
+
+def _after_digits(payload: bytes, at: i64) -> i64:
+    byte = _byte_at(payload, at)
+    while _ZERO <= byte <= _NINE:
+        at += 1
+        byte = _byte_at(payload, at)
+    return at
+
+
+def _byte_at(payload: bytes, at: i64) -> i64:
+    """Return 0 beyond the end."""
+    size: i64 = len(payload)
+    if at >= size:
+        return 0
+    byte: i64 = payload[at]
+    return byte
