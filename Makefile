@@ -1,5 +1,5 @@
-.PHONY: help run compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
-SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
+.PHONY: help run compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill manual docs lock clean
+SOURCES := $(shell find gateway sparkplug firmware_profiles systemd docs tools/manual -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
 # More workers than cores, because many tests wait.
@@ -8,6 +8,7 @@ PER_CORE = 1.5
 SUITE = $(PYTEST) -n $(JOBS) --cpu-times=build/cpu-$@.tsv --ignore tests/image
 # Files start in directory order, so the short unit tests come last.
 COMPILED = FOREBAY_EXPECT=compiled $(SUITE) --dist loadfile --no-loadscope-reorder
+MANUAL = .venv/bin/properdocs build --strict --config-file tools/manual/properdocs.yml
 
 help:  ## show this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 21
@@ -87,11 +88,12 @@ sweep-settings: .venv/.dev compile  ## give every setting and card key its plaus
 sweep-store: .venv/.dev compile  ## cut the power, fail each disk call and destroy each block of a store in turn, and count what is delivered
 	FOREBAY_CUTS=50 FOREBAY_FAILS=200 FOREBAY_WINDOWS=100 FOREBAY_BLOCKS=all FOREBAY_EXPECT=compiled $(PYTEST) -n $(JOBS) tests/campaigns/crash
 
-lint: .venv/.dev  ## ruff, mypy --strict, import-linter
+lint: .venv/.dev  ## ruff, mypy --strict, import-linter, and the links of the manual
 	.venv/bin/ruff format --check .
 	.venv/bin/ruff check .
 	.venv/bin/mypy
 	.venv/bin/lint-imports
+	$(MANUAL) --site-dir "$(CURDIR)/build/manual-checked"
 
 format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
@@ -112,7 +114,11 @@ drill: .venv/.dev compile  ## compare forebay report with what receivers got in 
 	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/drill year)
 	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/drill outage)
 
-docs: .venv/.peers .venv/.installed  ## regenerate the pages of settings, problems and metrics, and the screenshots
+manual: .venv/.dev  ## build the manual's site into build/manual; a broken link fails
+	$(MANUAL)
+
+docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settings, problems and metrics, and the screenshots
+	PYTHONPATH=. .venv/bin/python -m gateway.cli.command_reference > docs/reference/commands.md
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.monitor.problem_reference > docs/reference/problems.md
 	PYTHONPATH=. .venv/bin/python -m tests.unit.gateway.web.metrics_page > docs/reference/metrics.md

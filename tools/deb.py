@@ -29,10 +29,12 @@ PARTS: Final = (
     "sparkplug",
     "firmware_profiles",
     "systemd",
+    "docs",
     "pyproject.toml",
     "README.md",
     "LICENSE",
     "tools/build_hook.py",
+    "tools/manual",
 )
 LIBRARIES: Final = """The Python libraries in /opt/forebay have their own licences, in their .dist-info folders.
 Among them, asyncua is under the LGPL-3.0-or-later, and psycopg under the LGPL-3.0-only:

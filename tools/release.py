@@ -1,4 +1,4 @@
-"""Build and publish a release. The make targets call this; docs/how-to/release.md describes them.
+"""Build and publish a release. The make targets call this; docs/advanced/release.md describes them.
 
 plan      check the tag, and print the parts as the workflow's job lists
 part      build one part into dist/parts
@@ -82,7 +82,7 @@ def _keys_from_environment() -> Iterator[None]:
     with tempfile.TemporaryDirectory() as folder:
         for name, file in KEY_VARIABLES.items():
             if not values[name]:
-                raise BuildError(f"{name} is empty: expected the content of {file}; see docs/how-to/release.md")
+                raise BuildError(f"{name} is empty: expected the content of {file}; see docs/advanced/release.md")
             Path(folder, file).write_text(values[name].strip() + "\n")
         os.environ[FOLDER_VARIABLE] = folder
         yield

@@ -1,4 +1,4 @@
-# docs/how-to/release.md describes the setup. Started by hand on a branch, this builds everything and publishes nothing.
+# docs/advanced/release.md describes the setup. Started by hand on a branch, this builds everything and publishes nothing.
 name: Release
 
 on:
@@ -153,6 +153,25 @@ jobs:
           REGISTRY_USER: ${{ github.actor }}
           REGISTRY_PASSWORD: ${{ github.token }}
 
+  manual:
+    name: Publish the manual on GitHub Pages
+    needs: publish
+    runs-on: ubuntu-24.04
+    environment: github-pages
+    permissions:
+      pages: write # to deploy the site
+      id-token: write # to prove where it comes from
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: python
+          path: dist
+      - run: unzip -q dist/*-manual.zip -d site
+      - uses: actions/upload-pages-artifact@7b1f4a764d45c48632c6b24a0339c27f5614fb0b # v4.0.0
+        with:
+          path: site
+      - uses: actions/deploy-pages@d6db90164ac5ed86f2b6aed7e0febac5b3c0c03e # v4.0.5
+
   pypi:
     name: Publish to PyPI
     needs: publish
@@ -166,5 +185,5 @@ jobs:
           pattern: "{python,wheel-*}"
           path: dist
           merge-multiple: true
-      - run: rm dist/revision
+      - run: rm dist/revision dist/*-manual.zip
       - uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2

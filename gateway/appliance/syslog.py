@@ -1,4 +1,4 @@
-"""Send the log and the audit log to a syslog server over TLS (docs/how-to/syslog.md).
+"""Send the log and the audit log to a syslog server over TLS (docs/advanced/syslog.md).
 
 ``forebay-syslog.service`` runs this module as the gateway's user. It writes a configuration for an rsyslog of its own,
 and becomes that rsyslog, which only reads the journal and the audit files. So a dead server holds up nothing else.

@@ -39,7 +39,7 @@ _FILES: Final = (
 def lines() -> Iterator[str]:
     root = get_command(app)
     yield f'.TH FOREBAY 1 "{_date()}" "Forebay {__version__}" "User Commands"'
-    yield from (".SH NAME", rf"forebay \- {_text(_help(root).splitlines()[0]).rstrip('.')}")
+    yield from (".SH NAME", rf"forebay \- {_text(help_text(root).splitlines()[0]).rstrip('.')}")
     yield from (".SH SYNOPSIS", ".B forebay", r"[\fIOPTIONS\fR] \fICOMMAND\fR [\fIARGUMENTS\fR]")
     yield ".SH DESCRIPTION"
     yield from (*_paragraphs(START_HERE), ".sp")
@@ -71,13 +71,15 @@ def _commands(group: Any, words: list[str]) -> Iterator[str]:
         if isinstance(command, TyperGroup):
             yield from _commands(command, [*words, name])
             continue
-        arguments = "".join(f" {_argument(param)}" for param in command.params if param.param_type_name == "argument")
+        arguments = "".join(
+            f" {argument_usage(param)}" for param in command.params if param.param_type_name == "argument"
+        )
         yield f'.SS "{_text(" ".join([*words, name]) + arguments)}"'
-        yield from _paragraphs(_help(command))
+        yield from _paragraphs(help_text(command))
         yield from _parameters(command)
 
 
-def _argument(argument: Any) -> str:
+def argument_usage(argument: Any) -> str:
     name = argument.metavar or argument.name.upper()
     return (name if argument.required else f"[{name}]") + ("" if argument.nargs == 1 else "...")
 
@@ -92,10 +94,10 @@ def _parameters(command: Any) -> Iterator[str]:
             continue
         names = ", ".join(rf"\fB{_text(name)}\fR" for name in [*param.opts, *param.secondary_opts])
         value = "" if param.is_flag else rf" \fI{_text(param.metavar or param.opts[0].lstrip('-').upper())}\fR"
-        yield from (".TP", names + value, *_paragraphs(_described(param)))
+        yield from (".TP", names + value, *_paragraphs(option_help(param)))
 
 
-def _described(option: Any) -> str:
+def option_help(option: Any) -> str:
     text = option.help or ""
     shown = option.show_default is not False and not option.is_flag
     if shown and option.default not in (None, "", (), []) and not callable(option.default):
@@ -103,7 +105,7 @@ def _described(option: Any) -> str:
     return text.strip() or "See above."
 
 
-def _help(command: Any) -> str:
+def help_text(command: Any) -> str:
     return textwrap.dedent(command.help or "").strip()
 
 

@@ -90,7 +90,7 @@ _MAPPING = """
 ## Keys of a mapping
 
 Each `[[mapping]]` table accepts these keys, which a reload applies.
-[The guide](../how-to/map-to-sparkplug.md) explains their use.
+[The guide](../advanced/map-to-sparkplug.md) explains their use.
 
 | Key | Default | Allowed | Description |
 |---|---|---|---|

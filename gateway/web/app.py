@@ -10,6 +10,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from gateway.web import manual
 from gateway.web.api import Api
 from gateway.web.edit import Editing
 from gateway.web.forms.routes import form_routes
@@ -32,7 +33,7 @@ HEADERS: Final = {
     "cross-origin-resource-policy": "same-origin",
     "permissions-policy": "camera=(), geolocation=(), microphone=()",
 }
-STATIC: Final = "/static/"
+STATIC: Final = ("/static/", f"{manual.PATH}/")
 
 
 def application(state: PageState) -> ASGIApp:
@@ -83,6 +84,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),
         Route("/logout", guard.wrap(pages.logout, open=True), methods=["POST"]),
         Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
+        manual.mount(),
     ]
     return Headers(Starlette(routes=routes, middleware=[Middleware(SameOriginOnly, state.access.log)]))
 

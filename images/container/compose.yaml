@@ -1,4 +1,4 @@
-# Forebay with PostgreSQL and a Grafana dashboard of the values. docs/how-to/container.md has the steps.
+# Forebay with PostgreSQL and a Grafana dashboard of the values. docs/install/container.md has the steps.
 # It expects the files .env, admin-password, database-password and reader-password beside it.
 x-logging: &logging
   driver: json-file

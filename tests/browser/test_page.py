@@ -268,7 +268,7 @@ def test_axe_finds_no_serious_accessibility_violation(
         require(missing=script)
     pages = visit(browser, width, login, color_scheme=scheme, bypass_csp=True)
     page = next(pages)
-    for path in [*paths, "/session/end?id=historian-away"]:
+    for path in [*paths, "/session/end?id=historian-away", "/manual/fix/troubleshoot.html"]:
         page.goto(stand.address + path)
         serious(page, script, path)
     page.goto(f"{stand.address}/settings")

@@ -1,4 +1,4 @@
-"""Follow docs/how-to/plant-network.md on the unmodified x86-64 image, with three ports, VLANs and a dead clock battery.
+"""Follow docs/install/network.md on the unmodified x86-64 image, with three ports, VLANs and a dead clock battery.
 
 The tests are steps: each continues where the previous one ended.
 """

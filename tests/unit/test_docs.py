@@ -1,5 +1,6 @@
 """Check that the links, paths, commands and Python names in the manual exist."""
 
+import functools
 import importlib
 import re
 from pathlib import Path
@@ -7,7 +8,10 @@ from pathlib import Path
 import pytest
 from typer.main import get_command
 
+from gateway.cli import command_reference
 from gateway.cli.main import app
+from gateway.common.problems.catalogue import PROBLEMS
+from gateway.web import manual
 from tests.support.process.harness import REPO
 
 DOCS = REPO / "docs"
@@ -25,6 +29,7 @@ def links(page: Path) -> list[tuple[Path, str]]:
     return [((page.parent / path).resolve() if path else page, anchor) for path, anchor in found]
 
 
+@functools.cache
 def anchors(page: Path) -> set[str]:
     headings = re.findall(r"(?m)^#+ (.+)", prose(page))
     return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
@@ -56,6 +61,17 @@ def test_commands_and_options_mentioned_in_the_docs_exist() -> None:
                 assert command is not None, (page, line)
             options = {option for parameter in command.params for option in parameter.opts + parameter.secondary_opts}
             assert {word for word in words if word.startswith("--")} <= options, (page, line)
+
+
+def test_the_page_of_commands_is_current() -> None:
+    assert (DOCS / "reference/commands.md").read_text() == command_reference.page(), "run make docs"
+
+
+def test_each_link_of_the_web_ui_has_a_target() -> None:
+    for address in [*map(manual.for_page, manual.SECTIONS), *map(manual.for_problem, PROBLEMS)]:
+        page, _, anchor = address.removeprefix("/manual/").partition("#")
+        headings = anchors((DOCS / page).with_suffix(".md"))
+        assert not anchor or anchor in headings, address
 
 
 def test_the_index_links_every_page() -> None:

@@ -7,13 +7,15 @@ import sys
 import tempfile
 from pathlib import Path
 from typing import Final
+from zipfile import ZipFile
 
 from gateway.appliance.image.plan import ARCHITECTURES, BuildError
 from tools.releasing import bills, repository
 from tools.releasing.commands import run
-from tools.releasing.contents import ROOT, Part, missing_in
+from tools.releasing.contents import MANUAL, PURE_WHEEL, ROOT, Part, missing_in
 
 REVISION: Final = "revision"  # the file that says from which sources a part was built
+_SITE: Final = "gateway/web/site/"
 
 
 def build_part(part: Part, parts_folder: Path, images: Path, compiled_wheel: Path | None) -> None:
@@ -26,6 +28,7 @@ def build_part(part: Part, parts_folder: Path, images: Path, compiled_wheel: Pat
         case "python":
             pure = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "0"}
             run(sys.executable, "-m", "hatchling", "build", "--directory", folder, env=pure)
+            copy_manual(folder / PURE_WHEEL, folder / MANUAL)
         case "wheel" if compiled_wheel is not None:
             _repair_wheel(compiled_wheel.absolute(), folder)
         case "wheel":
@@ -46,8 +49,20 @@ def build_part(part: Part, parts_folder: Path, images: Path, compiled_wheel: Pat
     if missing := missing_in(folder, part.files):
         raise BuildError(f"the part {part.name} lacks {', '.join(missing)}")
     if part.kind in ("python", "wheel"):
-        run(sys.executable, "-m", "twine", "check", "--strict", *sorted(folder.iterdir()))
+        run(sys.executable, "-m", "twine", "check", "--strict", *sorted(set(folder.iterdir()) - {folder / MANUAL}))
     (folder / REVISION).write_text(revision)
+
+
+def copy_manual(wheel: Path, archive: Path) -> None:
+    """Write an archive of the wheel's manual, for the web and for readers without a gateway. Raises BuildError."""
+    with ZipFile(wheel) as source, ZipFile(archive, "w") as target:
+        if f"{_SITE}index.html" not in source.namelist():
+            raise BuildError(f"{wheel.name} lacks the manual")
+        for entry in source.infolist():
+            if entry.filename.startswith(_SITE):
+                content = source.read(entry)
+                entry.filename = entry.filename.removeprefix(_SITE)
+                target.writestr(entry, content)
 
 
 def _copy(file: Path, folder: Path) -> Path:

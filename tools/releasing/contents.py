@@ -14,6 +14,8 @@ from gateway.appliance.image.plan import ARCHITECTURES, boards
 ROOT: Final = Path(__file__).resolve().parents[2]
 STEM: Final = f"forebay-{__version__}"
 PYTHONS: Final = ("cp311", "cp312", "cp313", "cp314")
+PURE_WHEEL: Final = f"{STEM}-py3-none-any.whl"
+MANUAL: Final = f"{STEM}-manual.zip"  # the site in the wheel
 BILL: Final = ".cdx.json"
 _IMAGE_ENDINGS: Final = (".img.xz", ".img.zst", ".img.bmap", ".manifest.json", ".manifest.sig", ".raucb", BILL)
 
@@ -42,7 +44,7 @@ class Part(NamedTuple):
 
 
 def parts() -> list[Part]:
-    found = [Part("python", (f"{STEM}.tar.gz", f"{STEM}-py3-none-any.whl"))]
+    found = [Part("python", (f"{STEM}.tar.gz", PURE_WHEEL, MANUAL))]
     for architecture, machine in ARCHITECTURES.items():
         for python in PYTHONS:
             wheel = f"{STEM}-{python}-{python}-manylinux*_{machine}.whl"

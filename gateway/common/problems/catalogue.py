@@ -680,7 +680,7 @@ COLLECTOR_OFFLINE: Final = Problem(
     message="{subject} is offline, so its messages wait on the gateway",
     step="start that program, or restore its connection",
     ends="when it connects",
-    begins="a [collector](../how-to/add-collector.md) or a Sparkplug primary host is offline; before "
+    begins="a [collector](../deliver/collector.md) or a Sparkplug primary host is offline; before "
     "the alarm, the health counts that only while messages wait",
     alarm_message="{subject} has been offline for at least {lasted}, so its messages wait on the gateway",
     recovery="{subject} is no longer offline",
@@ -1105,7 +1105,7 @@ NODE_QOS_LOWERED: Final = Problem(
     message="the Sparkplug node {subject} no longer publishes at QoS 1, so it can lose data when its link fails",
     step="set QoS 1 on the device, or run `forebay sparkplug upgrade {arg}`. To accept QoS 0, run "
     "`forebay sparkplug upgrade --withdraw {arg}`",
-    begins="a node that published its data at QoS 1 is back at QoS 0, and an [upgrade](../how-to/upgrade-qos.md) is "
+    begins="a node that published its data at QoS 1 is back at QoS 0, and an [upgrade](../connect/upgrade-qos.md) is "
     "not agreed or has no effect",
     ends="when its data arrives at QoS 1, or the upgrade is withdrawn",
     recovery="the QoS of the Sparkplug node {subject} is no longer a problem",
@@ -1554,7 +1554,7 @@ SETTINGS_NOT_APPLIED: Final = Problem(
     message="{cause}",
     step="correct the setting with `forebay config set KEY=VALUE`; `forebay config dismiss` accepts an undone change",
     ends="when the setting is corrected",
-    begins="a change was [undone at a start](../how-to/troubleshoot.md#the-broker-cannot-start), or a listener "
+    begins="a change was [undone at a start](../fix/troubleshoot.md#the-broker-cannot-start), or a listener "
     "or certificate is not in use",
     recovery="the settings are in effect again",
     link=Link("Open Settings", "/settings", "Correct the setting."),
@@ -1576,7 +1576,7 @@ NO_VOLUME: Final = Problem(
     message="{cause}",
     step="start the container with --volume NAME:/data",
     ends="by that step",
-    begins="a [container's](../how-to/container.md) data is not on a named volume or a folder of the host",
+    begins="a [container's](../install/container.md) data is not on a named volume or a folder of the host",
     diagnosis=Diagnosis("queues, users and settings are stored there", severity=WARNING),
 )
 LOW_MEMORY: Final = Problem(
@@ -1616,7 +1616,7 @@ SYSLOG_FAILS: Final = Problem(
     message="nothing reaches the syslog server: {cause}",
     step="check the server and the syslog.* settings",
     ends="when it takes an entry, or is removed from the settings",
-    begins="the [syslog server](../how-to/syslog.md) cannot be reached, or its sender cannot start; the health "
+    begins="the [syslog server](../advanced/syslog.md) cannot be reached, or its sender cannot start; the health "
     "waits for the alarm",
     recovery="the syslog server no longer fails",
     link=_setting("syslog.server", "Check the server and the syslog settings."),
@@ -1627,7 +1627,7 @@ PAIR_UNPROTECTED: Final = Problem(
     message="the pair is unprotected: {cause}",
     step="wait if a copy is running, or else check the other box and its cables: `forebay pair status`",
     ends="when either box could take over with everything that was acknowledged",
-    begins="the other box of a [standby pair](../how-to/pair.md) is absent, has failed, or has no complete copy yet",
+    begins="the other box of a [standby pair](../advanced/pair.md) is absent, has failed, or has no complete copy yet",
     recovery="the pair is protected again",
     link=Link(
         "Show the pair", "/diagnostics", "Wait if a copy is running, or else check the other box and its cables."
@@ -1640,7 +1640,7 @@ PAIR_SPLIT: Final = Problem(
     message="the pair is split: {cause}",
     step="keep both boxes connected, erase neither, and make room if that is lacking: `forebay pair status`",
     ends="when the active box has queued the other's messages",
-    begins="both boxes of a [standby pair](../how-to/pair.md) have served apart, and the standby has messages that "
+    begins="both boxes of a [standby pair](../advanced/pair.md) have served apart, and the standby has messages that "
     "the active box lacks",
     recovery="the pair no longer reports a split",
     link=Link(

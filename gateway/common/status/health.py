@@ -1,4 +1,4 @@
-"""The health verdict, which ``gateway.manage.doctor.health`` derives. See docs/how-to/monitor.md."""
+"""The health verdict, which ``gateway.manage.doctor.health`` derives. See docs/go-live/alarms.md."""
 
 from typing import Any, Final, NotRequired, TypedDict
 

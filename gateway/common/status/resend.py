@@ -1,4 +1,4 @@
-"""The progress and result of a resend. Times are in UTC ms; see docs/how-to/resend.md."""
+"""The progress and result of a resend. Times are in UTC ms; see docs/fix/resend.md."""
 
 from typing import NotRequired, TypedDict
 

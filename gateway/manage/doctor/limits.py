@@ -120,7 +120,7 @@ def _flash(case: Case) -> Iterator[Finding]:
             "store_on_btrfs",
             WARNING,
             "the data folder is on btrfs, which multiplies small writes",
-            "a small commit writes over 20 times as much as on ext4, which wears flash (docs/how-to/size-storage.md)",
+            "a small commit writes over 20 times as much as on ext4, which wears flash (docs/install/disk-size.md)",
             "data_dir, or the container's volume, on ext4 or XFS",
             GATEWAY,
             HERE,
@@ -145,7 +145,7 @@ def _flash(case: Case) -> Iterator[Finding]:
             WARNING,
             f"the storage will wear out in {span(years * 365 * 86400)} at this rate",
             f"{_size(gateway.flash_day_bytes)} a day are written to it; bursts and longer commits write less "
-            "(docs/how-to/size-storage.md)",
+            "(docs/install/disk-size.md)",
             faults.RETAINED_REMEDY
             if store_status and faults.is_retained_traffic(store_status.get("pacing"))
             else "a higher store.paced_interval_ms, or storage with more endurance",

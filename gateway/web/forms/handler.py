@@ -64,6 +64,7 @@ class FormPages:
                 visitor,
                 form.title.format(name=job.name),
                 here,
+                help_for=form.path,
                 form=form,
                 view=view,
                 warnings=warnings,

@@ -9,6 +9,7 @@ from gateway.common.problems.problem import Link
 from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason
 from gateway.manage import headline
 from gateway.manage.first_steps import lacks_destination
+from gateway.web import manual
 from gateway.web.render import Values
 from gateway.web.views.rows import BAD, GOOD, WARN
 from gateway.web.views.times import localized
@@ -64,6 +65,7 @@ def reason_of(reason: Reason, is_admin: bool) -> Values:
         "text": sentence(text, reason["problem"]),
         "cause": localized(cause),
         "step": step_of(link, reason["fields"]) or reason["next_step"],
+        "manual": manual.for_problem(reason["problem"]),
         "label": link.label,
         "href": href_of(link.href, reason["subject"], reason["fields"]) if is_admin or not link.needs_admin else "",
     }

@@ -16,7 +16,7 @@ from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import REPO, Broker
 from tests.support.process.waiting import TIMEOUT_S, until
 
-PAGE = REPO / "docs/tutorial/first-consumer.md"
+PAGE = REPO / "docs/advanced/first-consumer.md"
 EXAMPLES = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 

@@ -87,10 +87,11 @@ def test_sdist_contains_the_files_that_make_needs(unpacked: Path) -> None:
 @pytest.mark.needs("mosquitto_sub", "git")
 def test_install_from_a_git_url_needs_no_compiler_and_works(unpacked: Path, tmp_path: Path) -> None:
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid")
-    sources = (".", ":!tests", ":!docs")  # a wheel has nothing of these two, which are most of the files
+    sources = (".", ":!tests")  # a wheel has no tests, which are most of the files
     for words in (("init", "-q"), ("config", "core.compression", "0"), ("add", *sources), ("commit", "-qm", "Sources")):
         run(*git, *words, cwd=unpacked)
     four_commands(tmp_path, f"git+file://{unpacked}", "interpreted", CC="/nonexistent/cc")
+    assert list(tmp_path.glob("venv/lib/*/site-packages/gateway/web/site/index.html")), "the manual is installed"
 
 
 @pytest.mark.needs("mosquitto_sub", "gcc")

@@ -26,7 +26,7 @@ esac
 
 
 def test_store_and_forward_tutorial_works_as_written(tmp_path: Path) -> None:
-    page = (REPO / "docs/tutorial/store-and-forward.md").read_text()
+    page = (REPO / "docs/advanced/store-and-forward.md").read_text()
     script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL))
     assert "kill -9 $BROKER" in script
     wrapper = tmp_path / ".venv" / "bin" / "forebay"

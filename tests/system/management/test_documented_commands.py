@@ -42,7 +42,7 @@ def follow_tutorial(forebay: Forebay, gateway: Managed) -> None:
     }
     collectors, out = [], ""
     try:
-        for line in commands_of("tutorial/first-gateway.md"):
+        for line in commands_of("install/first-gateway.md"):
             words = shlex.split(re.sub("|".join(map(re.escape, own)), lambda found: own[found[0]], line))
             if "collect" in words:  # it stays running, with the password that the step before has printed
                 password = re.findall(r"(?i)password\W+(\w{24})\b", out)[0]
@@ -68,7 +68,7 @@ def follow_commissioning_list(forebay: Forebay, gateway: Managed) -> None:
             while not stop.wait(0.05):
                 wire.publish_done("line4/temperature", b"21.5")
 
-    lines = commands_of("how-to/commission.md")
+    lines = commands_of("go-live/checklist.md")
     assert {line.split()[0] for line in lines} >= {"time", "user", "size", "doctor", "status", "report"}
     device = threading.Thread(target=publish)
     device.start()

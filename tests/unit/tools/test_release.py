@@ -74,7 +74,7 @@ def test_complete_release_passes_the_documented_check(parts):
     assert json.loads((out / contents.SOURCES).read_text()) == [["glibc=2.41"], ["asyncua==2.2", "psycopg-c==3.3"]]
     publishing.require_complete(out)
 
-    page = (ROOT / "docs/how-to/choose.md").read_text()
+    page = (ROOT / "docs/install/choose.md").read_text()
     verify = " && ".join(row for row in page.splitlines() if row.startswith(("    openssl", "    sha256sum")))
     assert "SHA256SUMS.sig" in verify and subprocess.run(verify, shell=True, cwd=out).returncode == 0
     for name in (f"{STEM}-rpi.raucb", "SHA256SUMS"):

@@ -1,4 +1,4 @@
-"""The settings of an external log engine for APPLICATION clients (docs/how-to/use-nats-or-kafka.md)."""
+"""The settings of an external log engine for APPLICATION clients (docs/advanced/nats-or-kafka.md)."""
 
 import re
 from pathlib import Path

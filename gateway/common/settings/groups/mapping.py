@@ -1,4 +1,4 @@
-"""The mappings of plain topics to Sparkplug edge nodes (docs/how-to/map-to-sparkplug.md)."""
+"""The mappings of plain topics to Sparkplug edge nodes (docs/advanced/map-to-sparkplug.md)."""
 
 import dataclasses
 import re

@@ -1,4 +1,4 @@
-"""The settings of remote syslog (docs/how-to/syslog.md)."""
+"""The settings of remote syslog (docs/advanced/syslog.md)."""
 
 import re
 from pathlib import Path

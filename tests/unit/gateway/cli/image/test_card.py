@@ -78,7 +78,7 @@ def test_config_check_explains_an_erased_password(forebay: Forebay, card: Path) 
 
 
 def test_card_file_in_the_documentation_is_valid(card: Path) -> None:
-    page = (SHIPPED.parents[2] / "docs/how-to/plant-network.md").read_text()
+    page = (SHIPPED.parents[2] / "docs/install/network.md").read_text()
     card.write_text(page.partition("```toml")[2].partition("```")[0].replace("at least 8 characters", "my own secret"))
     assert problems(card) == warnings(card) == []
 

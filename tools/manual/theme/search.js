@@ -1,0 +1,68 @@
+// Searches the manual's SECTIONS in the browser, with lunr.
+"use strict";
+
+const RESULTS_MAX = 20;
+const EXCERPT_CHARS = 220;
+const GUIDE_BOOST = 2.5; // the user's guide answers an everyday question better than the reference does
+const OUTSIDE_THE_GUIDE = /^(reference|design|advanced)\/|^(contributing|index|change\/upgrade-notes)\./;
+
+// The index has an entry for each whole page, and then one for each of its sections.
+const pageTitles = new Map(SECTIONS.filter((one) => !one.location.includes("#")).map((one) => [one.location, one.title]));
+const sections = SECTIONS.filter((one) => one.location.includes("#"));
+const pageTitle = (section) => pageTitles.get(section.location.split("#")[0]);
+
+function buildIndex() {
+  lunr.tokenizer.separator = /[\s\-/.,:;()"]+/;
+  return lunr(function () {
+    this.field("title", { boost: 4 });
+    this.field("page");
+    this.field("text");
+    sections.forEach((section, id) => {
+      const boost = OUTSIDE_THE_GUIDE.test(section.location) ? 1 : GUIDE_BOOST;
+      this.add({ id, title: section.title, page: pageTitle(section), text: section.text }, { boost });
+    });
+  });
+}
+
+// Returns the words of a question as the index has them. Unlike lunr's own syntax, this accepts any text.
+function stemsOf(question) {
+  return lunr.tokenizer(question).map(lunr.trimmer).filter(lunr.stopWordFilter).map(lunr.stemmer).map(String).filter(Boolean);
+}
+
+function excerpt(text, stems) {
+  const places = stems.map((stem) => text.toLowerCase().indexOf(stem)).filter((place) => place >= 0);
+  const sentence = places.length ? text.lastIndexOf(". ", Math.min(...places)) : -1;
+  const rest = text.slice(sentence < 0 ? 0 : sentence + 2);
+  return rest.length > EXCERPT_CHARS ? `${rest.slice(0, EXCERPT_CHARS)} ...` : rest;
+}
+
+// The index holds HTML entities. A parsed document runs no script, and loads nothing.
+const plain = (html) => new DOMParser().parseFromString(html.replaceAll("<", "&lt;"), "text/html").body.textContent;
+
+function resultItem(section, stems) {
+  const [item, link, text] = ["li", "a", "p"].map((tag) => document.createElement(tag));
+  const page = pageTitle(section);
+  link.href = section.location;
+  link.textContent = plain(page === section.title ? page : `${page} > ${section.title}`);
+  text.textContent = plain(excerpt(section.text, stems));
+  item.append(link, text);
+  return item;
+}
+
+function search(question) {
+  const index = buildIndex();
+  const stems = stemsOf(question);
+  const found = stems.length ? index.query((query) => query.term(stems, { usePipeline: false })) : [];
+  const items = found.slice(0, RESULTS_MAX).map((match) => resultItem(sections[match.ref], stems));
+  document.getElementById("results").replaceChildren(...items);
+  document.getElementById("outcome").textContent = items.length
+    ? `These sections match "${question}" best:`
+    : `No section matches "${question}". Try other words, or the contents.`;
+}
+
+const asked = new URLSearchParams(location.search).get("q") ?? "";
+document.querySelector("input[name=q]").value = asked;
+if (asked) {
+  document.getElementById("outcome").textContent = "Searching ...";
+  setTimeout(search, 0, asked);
+}
