@@ -91,6 +91,7 @@ class Cursor:
         self._top_bit: bool = False  # the last number has a 64th bit, which an i64 cannot hold
         self.payload_timestamp: i64 = 0
         self.metrics: i64 = 0
+        self.has_body: bool = False  # ``next_metric`` has passed another field, such as a compressed payload
         # the present metric
         self.unusual: bool = False  # it has a field that only the full decoder reads
         self.alias: i64 = ABSENT
@@ -134,7 +135,11 @@ class Cursor:
                 self._next_metric = self._end
                 self._read_metric()
                 return True
-            self._skip(tag & 7)
+            if tag == _PAYLOAD_TIMESTAMP:
+                self.payload_timestamp = self._varint()
+            else:
+                self._skip(tag & 7)
+                self.has_body = self.has_body or tag != _PAYLOAD_SEQ
         return False
 
     def has_name(self) -> bool:

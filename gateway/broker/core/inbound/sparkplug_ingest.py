@@ -61,7 +61,7 @@ def ingest(
         route = with_origin(core, route)
     is_data = source.kind == NDATA or source.kind == DDATA
     if classification == LIVE and is_data and (len(route.durable_targets) > 0 or session.is_added_source):
-        core.converter.check_live_data(source, message.payload, now)
+        core.converter.check_live_data(source, message, now)
     offset = core.log.next_offset
     if classification == REPEATED:
         commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability

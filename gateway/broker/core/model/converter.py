@@ -77,8 +77,8 @@ class Converter:
 
     # Sparkplug metrics, which the core does not read itself
 
-    def check_live_data(self, source: Source, payload: bytes, now: i64) -> None:
-        """Note in ``Nodes.undefined`` the metrics that the node's current births lack."""
+    def check_live_data(self, source: Source, message: Message, now: i64) -> None:
+        """Note in ``Nodes.undefined`` the metrics that the node's current births lack, and set ``is_timely``."""
 
     def check_late_data(self, source: Source, payload: bytes) -> None:
         """Make ``Nodes.origin`` unsure if the data has an alias that its presumed birth lacks."""

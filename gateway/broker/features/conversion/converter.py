@@ -68,8 +68,8 @@ class ValueConverter(Converter):
     def first_part(self, session: Session, connection: Connection, delivery: Delivery, lines: Delivery) -> Delivery:
         return point_limit.first_part(session, connection, delivery, lines)
 
-    def check_live_data(self, source: Source, payload: bytes, now: i64) -> None:
-        undefined_metrics.check_live_data(self._core, source, payload, now)
+    def check_live_data(self, source: Source, message: Message, now: i64) -> None:
+        undefined_metrics.check_live_data(self._core, source, message, now)
 
     def check_late_data(self, source: Source, payload: bytes) -> None:
         continuity.check_aliases(self._core, source, payload)

@@ -5,6 +5,8 @@ Such values cannot be named, and only a rebirth ends that. A destination that is
 The ingest calls ``check_live_data`` for each live data message that is stored. The node service collects
 ``core.nodes.undefined`` once a second, and asks once for each label. The full decoder reports the same metrics again at
 delivery, so the labels here must equal its own, or the node is asked twice. Compressed payloads are left to it.
+
+The same walk sees the metrics' times, so the history need not read the message again if they are near its arrival.
 """
 
 from typing import Final
@@ -12,6 +14,8 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.history_record import NEAR_MS
+from gateway.broker.core.model.message import NO_TIME, Message
 from gateway.broker.core.model.sparkplug_nodes import Birth, Source
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.values.sparkplug_wire import ABSENT, Cursor, UnusualError
@@ -21,8 +25,8 @@ REREAD_MS: Final = 10_000  # a birth that the cache has no room for is read at m
 _SESSION_METRICS: Final = ("bdSeq", "Node Control/Rebirth")  # they need no definition
 
 
-def check_live_data(core: Core, source: Source, payload: bytes, now: i64) -> None:
-    """Check an NDATA or DDATA message, before it takes the next log offset."""
+def check_live_data(core: Core, source: Source, message: Message, now: i64) -> None:
+    """Check an NDATA or DDATA message, before it takes the next log offset, and set its ``is_timely``."""
     birth_source = source.node.birth_sources.get(source.device)
     if birth_source is None or len(birth_source.births) == 0:
         _note(core, source, "")
@@ -34,14 +38,18 @@ def check_live_data(core: Core, source: Source, payload: bytes, now: i64) -> Non
             birth.may_reread_at = now + REREAD_MS
             defined = metric_keys(core, birth)
         if defined is not None and len(defined) > 0:  # a compressed birth shows no metrics
-            _check_metrics(core, source, payload, defined)
+            arrived: i64 = now + core.arrivals.offset_ms if message.clock_state == NO_TIME else message.arrived_utc
+            message.is_timely = _check_metrics(core, source, message.payload, defined, arrived)
     except UnusualError:
         return  # the readers report a payload that cannot be decoded
 
 
-def _check_metrics(core: Core, source: Source, payload: bytes, defined: set[int]) -> None:
+def _check_metrics(core: Core, source: Source, payload: bytes, defined: set[int], arrived: i64) -> bool:
+    """Note the undefined metrics, and tell whether all times are near the arrival."""
     metric = Cursor(payload)
+    is_timely = True
     while metric.next_metric():
+        is_timely = is_timely and _is_near(metric.timestamp, arrived)
         if metric.alias != ABSENT and metric.alias in defined:
             continue
         if metric.has_name():
@@ -52,6 +60,12 @@ def _check_metrics(core: Core, source: Source, payload: bytes, defined: set[int]
                 _note(core, source, "metric " + repr(name)[:80])
         elif metric.alias != ABSENT:
             _note(core, source, f"alias {metric.alias}")
+    return is_timely and _is_near(metric.payload_timestamp, arrived) and not metric.has_body
+
+
+def _is_near(timestamp: i64, arrived: i64) -> bool:
+    """0 stands for no timestamp."""
+    return timestamp == 0 or arrived - NEAR_MS <= timestamp <= arrived + NEAR_MS
 
 
 def _note(core: Core, source: Source, metric_label: str) -> None:

@@ -2,9 +2,13 @@
 
 import pytest
 
+from gateway.broker.core.model.history_record import NEAR_MS
+from gateway.broker.core.model.message import Message
+from gateway.broker.core.sparkplug.ingest import for_collectors
+from gateway.broker.core.sparkplug.order import LIVE
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.conversion.state import conversion_of
-from gateway.broker.features.conversion.undefined_metrics import LABELS_MAX, REREAD_MS
+from gateway.broker.features.conversion.undefined_metrics import LABELS_MAX, REREAD_MS, check_live_data
 from gateway.broker.services.decoded.decoder import Shape
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.common.settings.table import Settings
@@ -139,3 +143,23 @@ def test_only_the_latest_birth_defines_the_metrics():
     plant.born()
     plant.send(metric("Described"), metric(alias=0))
     assert list(core_of(plant.broker).nodes.undefined) == [("g/e", "/alias 0")]
+
+
+@pytest.mark.parametrize(
+    ("payload_age_ms", "metric_age_ms", "body", "is_timely"),
+    [
+        (NEAR_MS, None, b"", True),
+        (0, -NEAR_MS, b"", True),
+        (NEAR_MS + 1, None, b"", False),
+        (0, NEAR_MS + 1, b"", False),
+        (0, 0, chunk(5, b"compressed"), False),
+    ],
+)
+def test_the_same_walk_tells_the_history_whether_all_times_are_near(payload_age_ms, metric_age_ms, body, is_timely):
+    outage = Outage()
+    core, now = core_of(outage.broker), outage.broker.now
+    utc = now + core.arrivals.offset_ms
+    dated = FLOW if metric_age_ms is None else FLOW + number(3, utc - metric_age_ms)
+    message = Message(b"spBv1.0/g/NDATA/e", payload(dated, FLOW, time=utc - payload_age_ms) + body, 0, False, b"", 0)
+    check_live_data(core, core.nodes.source_of("spBv1.0/g/NDATA/e"), message, now)
+    assert for_collectors(core, message, LIVE, now).is_timely == is_timely
