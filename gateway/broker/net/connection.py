@@ -12,7 +12,7 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.connection import AWAITED, BUFFERED
 from gateway.broker.core.model.session import Connection
@@ -188,6 +188,15 @@ class Turn:
                 connection.close_if_flushed()
 
 
+class TlsSocket(NamedTuple):
+    """What lies below a TLS connection: the transport of its socket, and a function that decrypts records read from
+    that socket and passes their content to ``data_received``.
+    """
+
+    transport: asyncio.Transport
+    feed: Callable[[bytes], None]
+
+
 @final
 class MqttProtocol:
     """A duck-typed asyncio.Protocol.
@@ -200,7 +209,8 @@ class MqttProtocol:
         self.peer = peer
         self.anonymous = anonymous
         self.realm: int = 0  # of its listener
-        self.descriptor: int = -1  # of a socket without TLS or WebSocket, which can be read directly
+        self.descriptor: int = -1  # of an open socket without WebSocket, which can be read directly
+        self._tls: TlsSocket | None = None
         self._may_batch: bool = True
         self._streak: int = 0  # buffered messages in a row
         self._read_at: int = 0
@@ -227,7 +237,18 @@ class MqttProtocol:
             self._client = turn.router.port(UplinkPort).dial(self, self.peer, login, turn.now())
         turn.touch()
 
+    def attach_tls(self, descriptor: int, tls: TlsSocket) -> None:
+        self.descriptor, self._tls = descriptor, tls
+
+    def release_socket(self) -> None:
+        """Stop reading the socket directly. TLS calls this, since it closes the socket before ``connection_lost``."""
+        self._batch(False)
+        self.descriptor, self._tls, self._streak = -1, None, 0
+
     def data_received(self, data: bytes) -> None:
+        if self._batched >= 0:  # decrypted from a batched read
+            self._received(data, may_inline=False)
+            return
         self.turn.catch_up()
         # An uplink gets its first bytes while its service is still attaching it.
         self._received(data, may_inline=self._login is None)
@@ -274,14 +295,20 @@ class MqttProtocol:
         batched, transport = self.turn.batched, self._transport
         if batched is None or transport is None or wanted == (self._batched >= 0):
             return
+        tls = self._tls
         if not wanted:
             batched.remove(self._batched)
             self._batched, self._streak = -1, 0
+            if tls is not None and not tls.transport.is_closing():
+                tls.transport.resume_reading()
             self._pause(self._paused)
         elif not transport.is_closing():
             batched.add(self.descriptor, self._read_batched)
             self._batched = self.descriptor
-            transport.pause_reading()
+            if tls is None:
+                transport.pause_reading()
+            else:
+                tls.transport.pause_reading()  # pausing the TLS transport would stop the decryption too
 
     def _read_batched(self, ended: bool) -> None:
         """Read once. An ``ended`` connection is read to its end and closed now, or its successor would seem to take
@@ -299,7 +326,10 @@ class MqttProtocol:
                 self._end()
                 self.abort()
                 return
-            self._received(data, may_inline=False)
+            if self._tls is None:
+                self._received(data, may_inline=False)
+            else:
+                self._tls.feed(data)
             if not ended:
                 return
 
@@ -419,6 +449,8 @@ class MqttProtocol:
 
     def abort(self) -> None:
         """Close at once; unsent bytes are thrown away."""
+        if self._batched >= 0:
+            self.turn.catch_up()  # TLS decrypts nothing after the abort
         transport = self._transport
         if transport is not None:
             transport.abort()
@@ -433,8 +465,7 @@ class MqttProtocol:
 
     def replace_transport(self, transport: asyncio.Transport) -> asyncio.Transport | None:
         """Swap the transport; return the old one, or None if the connection has ended."""
-        self._batch(False)
-        self.descriptor, self._streak = -1, 0
+        self.release_socket()
         before = self._transport
         if before is not None:
             self._transport = transport

@@ -1,8 +1,9 @@
-"""Run TLS on an accepted socket, so that a failed write ends only the writing.
+"""Run TLS on an accepted socket, so that the gateway can also read that socket itself.
 
-A client that publishes, disconnects and closes while the gateway sends to it resets the connection. The event loop
-then closes the socket with the client's last records unread. Only the loop's own TLS protocol can decrypt them, so it
-is extended here. The path of ordinary reads and writes stays as it is.
+The gateway does that for batched reads, and after a failed write: a client that publishes, disconnects and closes
+while the gateway sends to it resets the connection, and the event loop would close the socket with the client's last
+records unread. Only the loop's own TLS protocol can decrypt such records, so it is extended here. The path of ordinary
+reads and writes stays as it is.
 """
 
 import asyncio
@@ -12,24 +13,30 @@ import socket
 import ssl
 from typing import Any
 
+from gateway.broker.net.connection import MqttProtocol, TlsSocket
 from gateway.broker.net.unread import unread_input
 
 
 async def accept_tls(
-    sock: socket.socket, protocol: asyncio.Protocol, context: ssl.SSLContext, timeout_s: float
-) -> None:
-    """Complete the server's handshake, and connect ``protocol``. Raises OSError or TimeoutError."""
+    sock: socket.socket, protocol: asyncio.Protocol | MqttProtocol, context: ssl.SSLContext, timeout_s: float
+) -> asyncio.Transport:
+    """Complete the server's handshake, connect ``protocol``, and return the transport of the socket.
+
+    Raises OSError or TimeoutError.
+    """
     loop = asyncio.get_running_loop()
     handshake: asyncio.Future[None] = loop.create_future()
-    tls_class = _reading_after_reset(_tls_class_of(loop))
+    tls_class = _with_direct_reads(_tls_class_of(loop))
     tls = tls_class(loop, protocol, context, handshake, server_side=True, ssl_handshake_timeout=timeout_s)
     tls.descriptor, tls.handshake = sock.fileno(), handshake
+    tls.mqtt = protocol if isinstance(protocol, MqttProtocol) else None  # None with WebSocket
     transport, _ = await loop.connect_accepted_socket(lambda: tls, sock)
     try:
         await handshake
     except BaseException:
         transport.close()
         raise
+    return transport
 
 
 def _tls_class_of(loop: asyncio.AbstractEventLoop) -> type:
@@ -42,18 +49,25 @@ def _tls_class_of(loop: asyncio.AbstractEventLoop) -> type:
 
 
 @functools.cache
-def _reading_after_reset(tls_class: Any) -> Any:
-    class ReadingAfterReset(tls_class):  # type: ignore[misc]
-        __slots__ = ("descriptor", "handshake")
+def _with_direct_reads(tls_class: Any) -> Any:
+    class WithDirectReads(tls_class):  # type: ignore[misc]
+        __slots__ = ("descriptor", "handshake", "mqtt")
+
+        def connection_made(self, transport: asyncio.Transport) -> None:
+            if self.mqtt is not None:
+                self.mqtt.attach_tls(self.descriptor, TlsSocket(transport, functools.partial(_feed, self)))
+            super().connection_made(transport)
 
         def connection_lost(self, error: Exception | None) -> None:
             try:
+                if self.mqtt is not None:
+                    self.mqtt.release_socket()
                 if isinstance(error, ConnectionError) and self.handshake.done():
                     _feed(self, unread_input(self.descriptor))
             finally:
                 super().connection_lost(error)
 
-    return ReadingAfterReset
+    return WithDirectReads
 
 
 def _feed(tls: asyncio.BufferedProtocol, records: bytes) -> None:

@@ -298,7 +298,7 @@ class Core:
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
         self.scheduled_writes: list[Connection] = []  # connections that the driver must write or close
-        self.buffering: list[Connection] = []  # APPLICATION connections with messages that wait for more
+        self.buffering: list[Connection] = []  # connections with messages that wait for more
         self.waited_ms: i64 = 0  # how long the present packet may have waited in its socket
         self.buffering_until: i64 = 0  # none of them is due before; 0 = the list is empty
         self.flush: FlushCache | None = None  # set while writes are coalesced

@@ -156,6 +156,7 @@ class Flush:
     def __init__(self) -> None:
         self.path: i64 = DIRECT
         self.coalesces: bool = False  # a PUBLISH may wait for a later write
+        self.buffers_qos0: bool = False  # an upgraded QoS 0 message may wait until its ``flush_by``
         self.publishes_per_write: i64 = 0  # PUBLISHes coalesced per write, 0 = write in every loop iteration
         self.waiting: i64 = 0  # unflushed PUBLISHes
         self.until: i64 = 0  # when the first of them is due; 0 = not in ``Core.buffering``

@@ -115,7 +115,7 @@ class Message(PendingAck):
         self.deferred_until: i64 = 0  # deadline of its deferred write
         self.commit_due_at: i64 = 0  # its commit may wait until then; 0 = it is urgent
         self.is_awaited: bool = False  # commits are shared, but its publisher seems to wait for the PUBACK
-        self.flush_by: i64 = 0  # an APPLICATION client may get it as late as this; 0 = at once
+        self.flush_by: i64 = 0  # a persistent session may get it as late as this; 0 = at once
         self.awaits_commit: bool = False  # must not be sent before its commit
         self.has_unsaved_ties: bool = False  # a crash before its commit would give its ties to other readings
         self.cannot_refuse: bool = False  # it has no publisher, as with a will or a delayed message

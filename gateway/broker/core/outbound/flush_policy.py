@@ -1,8 +1,9 @@
 """Choose a client's outbound path, and decide when its output is flushed.
 
 The direct (non-persistent) and DEVICE paths may coalesce PUBLISHes across loop iterations (write_coalescer.py). The
-APPLICATION path batches PUBLISH and PUBREL within one iteration, and briefly buffers upgraded QoS 0 messages, for
-which no publisher waits. An output gets live messages in larger batches, since it stores each batch at once.
+APPLICATION path batches PUBLISH and PUBREL within one iteration. A persistent session that does not coalesce
+briefly buffers upgraded QoS 0 messages, for which no publisher waits; commands are not buffered. An output gets live
+messages in larger batches, since it stores each batch at once.
 
 ``choose`` runs at CONNECT. ``send.write`` calls ``coalesce`` after it has put a PUBLISH into the connection's buffer.
 Every path from there must either call ``core.schedule_write``, or list the connection for ``tick`` or
@@ -25,7 +26,7 @@ from gateway.common.base.limits import Limits
 from gateway.common.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
-BUFFER_MS: Final = 20  # the longest wait on the APPLICATION path
+BUFFER_MS: Final = 20  # the longest wait of an upgraded QoS 0 message
 OUTPUT_MS: Final = 100  # the longest wait for an output
 OUTPUT_BYTES_MAX: Final = 16_384  # a larger message is a batch of its own, and may be sent in several parts
 
@@ -62,7 +63,8 @@ def set_path(core: Core, connection: Connection, path: i64) -> None:
         at_once = limits.write_and_flush if direct else limits.device_write_and_flush
         if not at_once and count > 1:
             connection.flush.publishes_per_write = count
-    connection.flush.coalesces = connection.flush.publishes_per_write != 0 or connection.flush.path == APPLICATION
+    connection.flush.buffers_qos0 = path != DIRECT and connection.flush.publishes_per_write == 0
+    connection.flush.coalesces = connection.flush.publishes_per_write != 0 or connection.flush.buffers_qos0
 
 
 def reload(core: Core) -> None:
@@ -85,7 +87,7 @@ def coalesce(core: Core, connection: Connection, delivery: Delivery, now: i64) -
             buffer(core, connection, until)
         else:
             add_to_batch(core, connection)
-    elif connection.flush.path == APPLICATION:
+    elif connection.flush.buffers_qos0:
         if delivery.message.commit_due_at and not delivery.message.owes_puback:  # no publisher waits for it
             connection.flush.last_was_qos0 = True
         elif connection.flush.last_was_qos0:
@@ -134,14 +136,14 @@ def only_buffers(core: Core, route: Route) -> bool:
             return False
         connection = session.connection
         if connection is not None:
-            if connection.flush.path != APPLICATION or connection.window < 2 * limits.app_buffered_msg_count:
+            if not connection.flush.buffers_qos0 or connection.window < 2 * limits.app_buffered_msg_count:
                 return False
             found = True
     return found and longest_wait(limits.qos0_delay_ms) > 0
 
 
 def buffer(core: Core, connection: Connection, until: i64) -> None:
-    """Let an APPLICATION client's PUBLISH wait for more, unless there are enough."""
+    """Let a PUBLISH wait for more, unless there are enough."""
     limits = core.limits
     connection.flush.waiting += 1
     enough: i64 = BATCH_MAX if connection.flush.is_output else limits.app_buffered_msg_count
@@ -158,7 +160,7 @@ def buffer(core: Core, connection: Connection, until: i64) -> None:
 
 
 def flush_buffering(core: Core, due: i64, now: i64) -> i64:
-    """Flush all APPLICATION connections once one is due; return the next wake-up time, at most ``due``."""
+    """Flush all buffering connections once one is due; return the next wake-up time, at most ``due``."""
     first: i64 = 0
     for connection in core.buffering:
         if connection.flush.waiting and (not first or connection.flush.until < first):

@@ -26,7 +26,8 @@ class OutboundSettings:
         "mqtt.persistent-session.device.persisted-messages.write-and-flush",
         Boolean(),
         "device_write_and_flush",
-        "Persistent DEVICE sessions: flush each message immediately; false = coalesce writes.",
+        "Persistent DEVICE sessions: flush each message immediately, apart from upgraded QoS 0; false = coalesce "
+        "writes.",
         "MQTT_PERSISTENT_MSG_WRITE_AND_FLUSH",
     )
     mqtt_persistent_session_device_persisted_messages_buffered_msg_count: int = core_setting(
@@ -54,14 +55,15 @@ class OutboundSettings:
         "mqtt.persistent-session.app.persisted-messages.write-and-flush",
         Boolean(),
         "app_write_and_flush",
-        "APPLICATION sessions: flush each message immediately; false = buffer upgraded QoS 0 for up to 20 ms.",
+        "Persistent sessions: flush upgraded QoS 0, such as Sparkplug data, immediately; false = buffer it for up to "
+        "20 ms. Commands never wait.",
         "MQTT_APP_MSG_WRITE_AND_FLUSH",
     )
     mqtt_persistent_session_app_persisted_messages_buffered_msg_count: int = core_setting(
         "mqtt.persistent-session.app.persisted-messages.buffered-msg-count",
         Integer(0, 2**31 - 1),
         "app_buffered_msg_count",
-        "APPLICATION sessions: messages to buffer per flush.",
+        "Persistent sessions: upgraded QoS 0 messages to buffer per flush.",
         "MQTT_APP_BUFFERED_MSG_COUNT",
     )
     mqtt_buffered_delivery_session_cache_max_size: int = core_setting(

@@ -1,7 +1,8 @@
-"""Batched reads, with real sockets on both event loops. The test fires the timer of the batches itself."""
+"""Batched reads, with real sockets on both event loops, with and without TLS. The test fires their timer itself."""
 
 import asyncio
 import socket
+import ssl
 import struct
 from contextlib import ExitStack
 from types import SimpleNamespace
@@ -12,7 +13,10 @@ import uvloop
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.net.batched_reads import BatchedReads
 from gateway.broker.net.connection import BATCH_AFTER, BATCH_BYTES, BATCH_GAP_MS, MqttProtocol, Turn
+from gateway.broker.net.tls import server_context
+from gateway.broker.net.tls_accept import accept_tls
 from gateway.common.settings.table import Sources, load
+from tests.support.certificates import Party
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.broker.net.stepped_loop import PING, PONG, Loop
 
@@ -22,12 +26,11 @@ DATA = "spBv1.0/g/NDATA/n"
 
 
 class BatchingLoop(Loop):
-    """An APPLICATION collector on a fake transport, and a node whose reads are batched."""
+    """A persistent subscriber on a fake transport, and a node whose reads are batched."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, stack: ExitStack) -> None:
-        sets = ("client_type=app=application", "mqtt.max_inflight=1000")
-        super().__init__(load(Sources(sets=sets), {}).limits())
-        self.loop, self.stack, self.timer = loop, stack, None
+    def __init__(self, loop: asyncio.AbstractEventLoop, stack: ExitStack, tls: ssl.SSLContext | None) -> None:
+        super().__init__(load(Sources(sets=("mqtt.max_inflight=1000",)), {}).limits())
+        self.loop, self.stack, self.tls, self.timer = loop, stack, tls, None
         self.turn = Turn(self.router, lambda: self.now, loop.call_soon, self.after, self.on_fault)
         manual = SimpleNamespace(add_reader=loop.add_reader, remove_reader=loop.remove_reader, call_later=self.later)
         with pytest.MonkeyPatch.context() as patch:
@@ -58,14 +61,25 @@ class BatchingLoop(Loop):
             far = server.accept()[0]
         near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection = MqttProtocol(self.turn, "peer:1", True)
-        connection.descriptor = far.fileno()
-        transport, _ = self.loop.run_until_complete(self.loop.connect_accepted_socket(lambda: connection, far))
+        if self.tls is None:
+            connection.descriptor = far.fileno()
+            transport, _ = self.loop.run_until_complete(self.loop.connect_accepted_socket(lambda: connection, far))
+        else:
+            near, transport = self.loop.run_until_complete(self.secure(near, far, connection))
         self.stack.callback(self.run)
         self.stack.callback(transport.abort)
         near.sendall(mqtt.connect(client_id, will=will))
         self.run()
         assert near.recv(4)[0] == 0x20
         return near, connection, transport
+
+    async def secure(self, near: socket.socket, far: socket.socket, connection: MqttProtocol):
+        """Return the client's TLS socket, and the transport of the gateway's socket."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        handshake = asyncio.to_thread(context.wrap_socket, near)
+        secured, transport = await asyncio.gather(handshake, accept_tls(far, connection, self.tls, 30))
+        return self.stack.enter_context(secured), transport
 
     def warm_up(self) -> None:
         for _ in range(BATCH_AFTER + 2):
@@ -93,12 +107,21 @@ class BatchingLoop(Loop):
         return payload in b"".join(self.collected.writes)
 
 
+@pytest.fixture(scope="module", params=["plain", "tls"])
+def tls(request, tmp_path_factory):
+    if request.param == "plain":
+        return None
+    identity = tmp_path_factory.mktemp("tls") / "server.pem"
+    identity.write_bytes(Party("gateway", ca=False).with_key())
+    return server_context(identity, identity)
+
+
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
-def plant(request):
+def plant(request, tls):
     with ExitStack() as stack:
         loop = request.param()
         stack.callback(loop.close)
-        made = BatchingLoop(loop, stack)
+        made = BatchingLoop(loop, stack, tls)
         assert made.timer is not None and not made.transport.is_reading()
         yield made
 
@@ -151,6 +174,7 @@ def test_waiting_data_survives_the_end_of_its_connection(plant: BatchingLoop, en
     plant.publish(b"last")
     if end == "takeover":
         plant.dial("node")
+        plant.node.close()  # TLS waits for that
     elif end == "abort":
         plant.connection.abort()
     else:

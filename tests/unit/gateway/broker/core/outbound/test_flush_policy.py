@@ -553,9 +553,11 @@ def test_a_flush_by_count_restarts_the_wait() -> None:
 
 
 @pytest.mark.parametrize(("topic", "qos"), [("spBv1.0/g/NCMD/n", 0), ("spBv1.0/g/NCMD/n", 1), ("plain", 1), (DATA, 1)])
-def test_a_command_or_a_waiting_publisher_flushes_at_once(topic: str, qos: int) -> None:
-    _, app, node = buffering()
+@pytest.mark.parametrize("client_type", ["app=application", "app=device"])
+def test_a_command_or_a_waiting_publisher_flushes_at_once(topic: str, qos: int, client_type: str) -> None:
+    _, app, node = buffering(client_type=client_type)
     node.publish(DATA, b"1", 0)
+    assert app.take() == []
     node.publish(topic, b"2", qos)
     assert app.take() == [b"1", b"2"]
 
