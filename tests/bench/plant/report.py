@@ -68,7 +68,7 @@ def _versus(row: str, key: str, other: str, bound: float | None) -> Target:
 
 TARGETS: Final = (
     _limit("spb", "written", 100, FOREBAY, PI),
-    _limit("spb-declared", "written", 100, FOREBAY),
+    _limit("spb-declared", "written", 350, FOREBAY),  # its history stores each message once, as spb-away does
     _limit("spb-slow", "day_gb", 0.5, PI),
     _limit("qos0-batch", "day_gb", earned_per_s(board(PI)) * 86_400 / 1e9, PI),  # the wear allowance
     _prediction("qos0-batch"),
@@ -81,8 +81,8 @@ TARGETS: Final = (
     _limit("retained-100", "day_gb", 1, INTERVAL),
     Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
     _versus("json", "cpu_us", MOSQUITTO, 1.15),
-    _versus("spb", "cpu_us", MOSQUITTO, None),
-    _versus("spb-declared", "cpu_us", MOSQUITTO, 1.0),
+    _versus("spb", "cpu_us", MOSQUITTO, 1.25),
+    _versus("spb-declared", "cpu_us", MOSQUITTO, 1.45),
     _versus("away-1", "rate", NATS, None),
     _versus("away-50", "rate", NATS, 13),
     Target("idle: RSS, MB", lambda f: f["idle"], None),

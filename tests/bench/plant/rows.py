@@ -47,12 +47,11 @@ _SPARKPLUG: Final = Shape(50, 500, sparkplug=True)
 _ALL: Final = (FOREBAY, PI, MOSQUITTO, NATS)
 _BESIDE: Final = (FOREBAY, MOSQUITTO)
 _BATCHING: Final = Shape(10, 100, declared=True, batch_s=10)
-_WITHOUT_HISTORY: Final = _SPARKPLUG._replace(declared=True, history=False)  # tests/bench/history.py measures its cost
 # Its journal is flushed only every five minutes, so a short run would miss what the history writes.
 _QOS0_BATCHING: Final = _BATCHING._replace(topics=20, qos0=True, history=False)
 ROWS: Final = (
     Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 5),
-    Row("spb-declared", _WITHOUT_HISTORY, _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 5),
+    Row("spb-declared", _SPARKPLUG._replace(declared=True), _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 5),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
     # These start once a new store has made its first dictionaries. spb-batch fills the journal twice.
