@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 import socket
-import ssl
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
@@ -16,7 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypedDict, TypeVar, cast, final
 
 from gateway.broker.net.control_client import is_not_started
-from gateway.broker.net.tls import TlsError, client_context
 from gateway.cli.common.terminal import bar, print_error, shown
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError, UsageError
 from gateway.common.util.hostname import is_host
@@ -111,7 +109,10 @@ class Remote:
         return cast(R, self._result(response.status, body))
 
     def _connect(self, timeout_s: float) -> "HTTPConnection":
-        import http.client
+        import http.client  # a local command needs none of these
+        import ssl
+
+        from gateway.broker.net.tls import TlsError, client_context
 
         try:
             context = client_context(self.ca, None, None)

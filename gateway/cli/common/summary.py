@@ -1,7 +1,6 @@
 """A table with one row per gateway."""
 
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Final, Generic, NotRequired, TypedDict, TypeVar
 
 import typer
@@ -38,6 +37,8 @@ def ask_all(members: Sequence[Member], ask: Callable[[Member], T]) -> dict[str, 
     """Return each gateway's outcome by name. They are asked in parallel, so that timeouts do not add up."""
     if len(members) == 1:
         return {members[0].name: outcome(lambda: ask(members[0]))}
+    from concurrent.futures import ThreadPoolExecutor  # a command for one gateway does not need it
+
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         return dict(pool.map(lambda member: (member.name, outcome(lambda: ask(member))), members))
 

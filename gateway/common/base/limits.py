@@ -23,6 +23,7 @@ PUSH_BACK: Final = 2  # apply backpressure to the publisher
 # shared subscription strategies
 ROUND_ROBIN: Final = 0
 LEAST_INFLIGHT: Final = 1
+WINDOW_MAX: Final = 20_000  # the most messages to which a collector's inflight window grows
 HASH_TOPIC: Final = 2
 STICKY: Final = 3
 

@@ -11,7 +11,6 @@ from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import combinations
-from statistics import median_low
 from typing import Final, final
 
 from gateway.common.status.store import OFFLINE_RECEIVER, VOLUME, WearForecastStatus
@@ -160,7 +159,7 @@ class WearForecast:
     def _sizes(self, hours: list[_Hour], ended: list[_Hour]) -> list[int]:
         """Return the bytes of each hour. One of an ``ended`` outage counts at most as an ordinary hour."""
         ordinary = [hour.written for hour in list(self._hours)[:-1] if hour not in ended]
-        ordinary_bytes = median_low(ordinary) if ordinary else 0
+        ordinary_bytes = sorted(ordinary)[(len(ordinary) - 1) // 2] if ordinary else 0  # the median
         return [min(hour.written, ordinary_bytes) if hour in ended else hour.written for hour in hours]
 
     def _of_ended_outages(self, now: int) -> list[_Hour]:

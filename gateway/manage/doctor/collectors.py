@@ -9,8 +9,8 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.broker.core.client.window import WINDOW_MAX
 from gateway.common.base.destinations import OUTPUT_PREFIX, describe, output_name, uplink_name
+from gateway.common.base.limits import WINDOW_MAX
 from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
 from gateway.common.problems import catalogue

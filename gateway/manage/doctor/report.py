@@ -2,15 +2,11 @@
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 from gateway.broker.server.snapshot import Ask, Gateway, Node, Snapshot
-from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.settings.groups.collector import OPTIONAL_KEYS, CollectorRule, Collectors
 from gateway.common.status.diagnostics import Client, Route, Session
-from gateway.manage.commission.profiles import Profile, load
-from gateway.manage.commission.protection import protection_of
 from gateway.manage.destination_names import label_among
 from gateway.manage.doctor import doubts, inputs, outputs, progress
 from gateway.manage.doctor.doctor import examine
@@ -24,8 +20,9 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
     if ask.errors_only:
         nodes = tuple(map(_unrated_node, facts["nodes"]))
     else:
-        profiles = _profiles(facts.get("profiles")) if facts["nodes"] else []
-        nodes = tuple(_node(NodeFacts.from_dict(row), facts["host_id"], profiles) for row in facts["nodes"])
+        from gateway.manage.doctor.rated_nodes import rated_nodes  # the health does not need the profiles
+
+        nodes = rated_nodes(facts["nodes"], facts["host_id"], facts.get("profiles"))
     snapshot = Snapshot(
         gateway=Gateway(**gateway),
         clients={row["client_id"]: Client(**row) for row in facts["clients"]},
@@ -74,26 +71,8 @@ def _collector(row: Sequence[object], options: Mapping[str, object]) -> Collecto
     return Collectors().row(fixed | {name: options[name] for name in OPTIONAL_KEYS if name in options}, "")
 
 
-def _profiles(folder: str | None) -> list[Profile]:
-    """Load the built-in profiles, and the custom ones if their folder is on this machine."""
-    return list(load(None if folder is None else Path(folder))[0].values())
-
-
 def _unrated_node(row: Mapping[str, Any]) -> Node:
     """No error depends on a node's delivery guarantee."""
     return Node(
         node=row["node"], client_id=row["client_id"], data_qos=None, step="", answer="", next_step="", is_measured=False
     )
-
-
-def _node(facts: NodeFacts, host_id: str, profiles: Sequence[Profile] = ()) -> Node:
-    found = protection_of(profiles, facts, host_id)
-    return {
-        "node": facts.node,
-        "client_id": facts.client_id,
-        "data_qos": facts.data_qos(),
-        "step": found.level.step.value,
-        "answer": found.answer,
-        "next_step": str(found.next_step),
-        "is_measured": found.level.source == "probe",
-    }

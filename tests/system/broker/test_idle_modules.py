@@ -1,5 +1,9 @@
-"""An idle broker's memory is mostly imported code, so it must not load what its settings do not use."""
+"""An idle broker's memory, and a command's CPU time, are mostly imported code. So neither may load what it does not
+use.
+"""
 
+import subprocess
+import sys
 from pathlib import Path
 
 from gateway.broker.net.control_client import ask
@@ -29,3 +33,13 @@ def test_an_idle_broker_loads_no_unused_module(tmp_path: Path) -> None:
     loaded = set(listing.read_text().split())
     assert "gateway.broker.services.alarms.service" in loaded
     assert loaded & UNUSED == set()
+
+
+def test_status_loads_nothing_that_only_a_broker_or_a_remote_command_needs(tmp_path) -> None:
+    with Broker(tmp_path / "data") as broker:
+        line = [sys.executable, "-P", "-X", "importtime", "-m", "gateway", "status", "--data-dir", broker.data_dir]
+        done = subprocess.run(line, env=broker.environment(), capture_output=True, text=True, check=True)
+    loaded = {row.rpartition("|")[2].strip() for row in done.stderr.splitlines()}
+    assert "gateway.cli.common.rollout" in loaded
+    unneeded = {"gateway.broker.core.model.broker_state", "gateway.manage.commission.profiles", "asyncio", "ssl"}
+    assert loaded & unneeded == set()

@@ -16,7 +16,7 @@ from gateway.broker.core.client.declared_queue import DeclaredQueue
 from gateway.broker.core.client.engine_reader import EngineReader
 from gateway.broker.core.client.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED, engine_of
 from gateway.broker.core.client.redelivery import Redelivery
-from gateway.broker.core.client.window import WINDOW_MAX, GrowingWindow
+from gateway.broker.core.client.window import GrowingWindow
 from gateway.broker.core.inbound.admission import drops_loop
 from gateway.broker.core.log import prior_messages, retention
 from gateway.broker.core.model.backlog import Backlog, Delivery, placeholder
@@ -32,7 +32,7 @@ from gateway.broker.core.sparkplug.birth_repeats import missing_births
 from gateway.broker.core.sparkplug.primary_host import choose_host, identify_host, on_candidate_connected
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
-from gateway.common.base.limits import NEVER, UNSET, Collector, Limits, queue_limits_of
+from gateway.common.base.limits import NEVER, UNSET, WINDOW_MAX, Collector, Limits, queue_limits_of
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp, is_sparkplug
 from gateway.common.base.topics import SHARE, Subscription

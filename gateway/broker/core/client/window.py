@@ -18,7 +18,6 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound.drain_stats import has_backlog
 
-WINDOW_MAX: Final = 20_000
 MESSAGE_BYTES: Final = 1024  # assumed RAM of an inflight message; send.py narrows the window for larger ones
 PAUSE_MS: Final = 50  # without an acknowledgement, which ends a batch
 SILENCE_MS: Final = 1000  # without an acknowledgement, after which the collector may be waiting for more

@@ -14,7 +14,7 @@ from gateway.broker.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ende
 from gateway.broker.features.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.records import Key, Step
-from gateway.broker.services.report.state import Destination, OpenGap, Taken, pack
+from gateway.broker.services.report.state import RESUBSCRIBE_MS, Destination, OpenGap, Taken, pack
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import DEAD_LETTERS, SERVICE, SPARKPLUG_HOST, kind_of
 from gateway.common.base.store_batch import ORPHAN_PREFIX
@@ -27,7 +27,6 @@ RESTRICTIONS_MAX: Final = 32  # likewise
 TAKEN_MAX: Final = 256  # likewise
 FORMER_MAX: Final = 32  # subscriptions that have ended; older ones no longer prove that a source was collected
 REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its user, its settings and its session
-RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 CAUGHT_UP_MS: Final = 10_000  # for which a reader of an engine must have no backlog
 
 

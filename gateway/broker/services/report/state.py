@@ -37,6 +37,7 @@ SAVE_MS: Final = 65_000  # between two clock stamps, at most
 # Each of these drops is stored with its record, so a higher counter shows that records are missing.
 CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_reasons.DISCARDED, drop_reasons.DAMAGED)
 
+RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
 DOWNTIME: Final = (INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN)
 

@@ -10,8 +10,7 @@ from operator import add
 from gateway.broker.core.model.traffic import wider
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.coverage import Coverage, FilterIndex, as_declared, index_of
-from gateway.broker.services.report.destinations import RESUBSCRIBE_MS
-from gateway.broker.services.report.state import NEVER, Destination, Taken, stored_destinations
+from gateway.broker.services.report.state import NEVER, RESUBSCRIBE_MS, Destination, Taken, stored_destinations
 from gateway.broker.services.report.traffic import Row, Run
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import sources_of

@@ -13,16 +13,18 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 from zlib import crc32
 
-from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.records import DETAILS, Records, Step
 from gateway.broker.store.admin import stale
 from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.db.journal import ENDING as JOURNAL
 from gateway.common.util.files import copy_owner, sync_folder
+
+if TYPE_CHECKING:  # commands read the witness too, and need nothing of the broker's core
+    from gateway.broker.features.outcome_port import OutcomePort
 
 FILE: Final = "forebay.witness"
 MARK_KEY: Final = PREFIX + "mark"
@@ -113,7 +115,7 @@ class Marks:
     ``now`` is in monotonic ms, and ``utc`` in UTC ms.
     """
 
-    def __init__(self, port: OutcomePort, mark: Mark, write: Callable[[Witness], None]) -> None:
+    def __init__(self, port: "OutcomePort", mark: Mark, write: Callable[[Witness], None]) -> None:
         self.mark = mark
         self.write = write
         self._port = port
