@@ -16,8 +16,8 @@ GUESSES: Final = {
     "version": "forebay --version prints the version",
     **dict.fromkeys(
         ("destination", "destinations"),
-        "a destination is an output (a database), a collector (such as a historian) or an uplink (another broker): "
-        "see forebay output, forebay collector and forebay uplink; forebay report lists all of them",
+        "forebay output adds a database, forebay collector a program such as a historian, and forebay uplink another "
+        "broker; forebay report lists all destinations",
     ),
     **dict.fromkeys(
         ("device", "devices"),
@@ -27,9 +27,9 @@ GUESSES: Final = {
     **dict.fromkeys(("plc", "opcua", "modbus", "s7", "enip"), "forebay input add reads a PLC"),
     **dict.fromkeys(("database", "db", "influxdb", "postgres"), "forebay output add writes to a database"),
     **dict.fromkeys(("gap", "gaps"), "forebay report lists the gaps, and forebay resend fills them"),
-    "historian": "forebay collector add declares a historian, and forebay output add writes to a database",
+    "historian": "forebay collector add connects a historian, and forebay output add writes to a database",
     "bridge": "forebay uplink add forwards to another broker",
-    "backlog": "forebay sessions list shows the backlog of each queue, and forebay queue its messages",
+    "backlog": "forebay sessions list shows the length of each queue, and forebay queue its messages",
     "decoded": "forebay config set decoded.enabled=true publishes Sparkplug as JSON",
     **dict.fromkeys(("live", "watch"), "forebay sub shows messages as they arrive, and the web UI has Live values"),
 }

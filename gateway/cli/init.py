@@ -165,7 +165,7 @@ def _summary(setup: SetUp, config: Path | None) -> str:
         f"          forebay config set http.listen_tls=0.0.0.0:8443{option}",
         f"          forebay user add admin --role admin{option}",
         "",
-        f"Add a collector: forebay collector add telegraf historian --topic '#' --values{option}",
+        f"Add a destination: forebay collector add telegraf historian --topic '#' --values{option}",
         start,
     ]
     return "\n".join(lines)

@@ -99,7 +99,7 @@ def _summary(settings: Settings, taken: list[str]) -> str:
     ]
     if not admins(settings):
         lines.append(
-            f"  {_command(settings, 'user add admin --role admin')}    # the login for adding users and collectors"
+            f"  {_command(settings, 'user add admin --role admin')}    # the login for adding users and destinations"
         )
     return "\n".join([*lines, "Ctrl-C stops the gateway.", ""])
 

@@ -81,7 +81,7 @@ def _quota(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
         file = gateway.data_dir / DATABASE
         used, about = file.stat().st_size if file.exists() else 0, "up to"
     if quota < used:
-        yield f"store.max_bytes = {size(quota)} deletes {about} {size(used - quota)} of the {size(used)} in the store"
+        yield f"store.max_bytes = {size(quota)} deletes {about} {size(used - quota)} of the {size(used)} on the disk"
 
 
 def _backlogs(gateway: Gateway, is_lowered: Callable[[Owner], bool]) -> Iterator[Backlog]:

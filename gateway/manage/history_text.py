@@ -13,7 +13,7 @@ DAY_S: Final = 86_400
 OMITS_LATE: Final = "values of this period that arrived later or earlier are left out"
 _STATES: Final = {
     OFF: "off: delivered messages cannot be resent (application_log.history)",
-    UNUSED: "none: no declared collector, uplink or host has a queue in this store",
+    UNUSED: "none: no destination has a queue on this gateway",
     RETAINED_LOG: "application_log.keep_bytes retains the log instead",
 }
 

@@ -82,5 +82,5 @@ def not_ready(report: Report) -> list[str]:
     if store["error"]:
         why.append(f"disk writes are failing: {store['error']}")
     if store["full"]:
-        why.append("the disk quota is reached: publishers are paused")
+        why.append("the disk limit is reached: publishers are paused")
     return why

@@ -176,7 +176,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.csv")
         wait_for(page.get_by_label("Tags", exact=True).input_value, "the file is not loaded")
         engineer.submit("Read the values", {"Name": "oven", "Address": plc.address}, "-1234")
-        engineer.submit("Add the input", {}, "Input oven is added")
+        engineer.submit("Add the source", {}, "Source oven is added")
         with oven() as wire:
             wire.subscribe("inputs/#", qos=1)
             (metric,) = json.loads(wire.take(1, WAIT_S)[0]["payload"])["metrics"]

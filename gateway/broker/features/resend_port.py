@@ -356,7 +356,7 @@ class ResendPort:
             trim_retained_log(core, now)
             if core.open_commit.freed_bytes:
                 core.open_commit.schedule(now)
-            return "the store is nearly full"
+            return "the disk limit is nearly reached"
         session = target.session
         if session is not None and _is_nearly_full(core, session, size):
             return "the destination's queue is nearly at its limit"

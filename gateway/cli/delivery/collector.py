@@ -31,7 +31,7 @@ app = typer.Typer(help="Add destinations that fetch their values, such as Igniti
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
 _VALUES_HELP = "Deliver named, dated values, read from JSON, line protocol, bare values or Sparkplug."
 Host = Annotated[
-    str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
+    str, typer.Option("--host", help="Address at which the program reaches this gateway (default: the login's).")
 ]
 Port = Annotated[
     int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
@@ -44,7 +44,9 @@ Tls = Annotated[
 ]
 DrainRate = Annotated[
     int | None,
-    typer.Option(min=DRAIN_RATE.minimum, max=DRAIN_RATE.maximum, help="Backlog messages per second; 0 = unlimited."),
+    typer.Option(
+        min=DRAIN_RATE.minimum, max=DRAIN_RATE.maximum, help="Messages per second while it catches up; 0 = unlimited."
+    ),
 ]
 
 
@@ -56,11 +58,11 @@ def add(
     keys: Keys,
     stamp: TimestampOptions,
     cli: Invocation,
-    product: Annotated[Product, typer.Argument(help="Collector software.")],
-    name: Annotated[str, typer.Argument(help="Collector name, used as the user name and default client id.")],
+    product: Annotated[Product, typer.Argument(help="The program that fetches the values.")],
+    name: Annotated[str, typer.Argument(help="Name of the destination, used as the user name and default client id.")],
     topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
     client_id: Annotated[
-        str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the collector generates it.")
+        str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the program generates it.")
     ] = "",
     host: Host = "",
     port: Port = None,
@@ -80,14 +82,14 @@ def add(
         typer.Option(
             min=MAX_INFLIGHT.minimum,
             max=MAX_INFLIGHT.maximum,
-            help="Maximum unacknowledged messages for this collector.",
+            help="Maximum unacknowledged messages for this destination.",
         ),
     ] = None,
     drain_rate: DrainRate = None,
     outage: OutageOption = "8h",
     values: Given | None = None,
 ) -> None:
-    """Start queueing for a collector, and print its configuration. Its password is shown once."""
+    """Start queueing for a program, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
     times = stamp.settings()
     undated = product == "telegraf" and values is None and not (times or payload) and not all(map(is_sparkplug, topics))
@@ -129,7 +131,7 @@ def add(
     if cli.printed_json(added):
         return
     changed = "".join(f", {key} = {json.dumps(value)}" for key, value in added.get("changed", {}).items())
-    typer.echo(f"# {added['file']}: collector {name} added{changed}")
+    typer.echo(f"# {added['file']}: destination {name} added{changed}")
     since = "now on" if added.get("running", True) else "the gateway's next start"
     typer.echo(f"# Its messages are queued from {since}. The password is shown only once.\n")
     for line in added["set"]:
@@ -157,7 +159,7 @@ def set_collector(
     no_timestamp: Annotated[bool, typer.Option("--no-timestamp", help="Send no arrival time.")] = False,
     values: Given | None = None,
 ) -> None:
-    """Change a collector's declaration. Its queue and password stay."""
+    """Change a destination. Its queue and password stay."""
     place = stamp.settings().get("timestamp")
     if place and no_timestamp:
         raise UsageError("--no-timestamp: expected no other timestamp option")
@@ -182,12 +184,12 @@ def set_collector(
 def show(
     cli: Invocation, name: str, host: Host = "", port: Port = None, tls: Tls = None, payload: Payload = "json"
 ) -> None:
-    """Print a collector's configuration again, without its password."""
+    """Print a program's configuration again, without its password."""
     shown = cli.call(collectors.show, name, host, port, tls, payload)
     shown["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in shown["set"]]
     if cli.printed_json(shown):
         return
-    typer.echo(f"# collector {name}: {', '.join(f'{key} = {json.dumps(key in shown)}' for key in DELIVERY_KEYS)}")
+    typer.echo(f"# destination {name}: {', '.join(f'{key} = {json.dumps(key in shown)}' for key in DELIVERY_KEYS)}")
     typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
     for line in shown["set"]:
         typer.echo(line)
@@ -207,20 +209,20 @@ def _ca_command(config: Path | None, data_dir: str | None) -> str:
 
 @command(app)
 def remove(cli: Invocation, name: str) -> None:
-    """Remove a collector's user and settings. Use forebay sessions remove to delete its session."""
+    """Remove a destination's user and settings. Use forebay sessions remove to delete its queue."""
     cli.say(f"{name}: removed", **cli.call(collectors.remove, name))
     with contextlib.suppress(NoBrokerError):
         for row in cli.call(sessions.list_):
             if row["persistent"] and row.get("user") == name:
                 id = shlex.quote(row["client_id"])
-                print_error(f"session {id} stays, and counts against health and the report")
+                print_error(f"the queue {id} stays, and counts against health and the report")
                 print_error(for_target(f"if nobody needs it: forebay sessions ignore {id}"))
                 print_error(for_target(f"then, to delete it and its queue: forebay sessions remove {id}"))
 
 
 @command(app, "list")
 def list_collectors(cli: Invocation) -> None:
-    """List the collectors that the settings declare."""
+    """List the programs that were added as destinations."""
     found = cli.call(collectors.list_)
     if cli.printed_json(found):
         return

@@ -26,7 +26,7 @@ app = typer.Typer(help="Add databases as destinations: InfluxDB and PostgreSQL."
 
 _OPTIONS: Final = key_options(FIELDS)
 _TOPIC_HELP: Final = "Topic filter whose values it stores; may be repeated."
-NameArgument = Annotated[str, typer.Argument(help="Name of the output.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Name of the destination.", show_default=False)]
 UrlOption = Annotated[str | None, typer.Option("--url", metavar="URL", help="Another address.", show_default=False)]
 TokenFileOption = Annotated[
     Path | None,
@@ -95,7 +95,7 @@ def set_output(
     tags: TagOption = None,
     values: Given | None = None,
 ) -> None:
-    """Change an output. Its queue stays, and goes to the new address. '' restores a default."""
+    """Change a destination. Its queue stays, and goes to the new address. '' restores a default."""
     given = without_empty({"url": url, "topics": topics or None}) | options
     if tags:
         given["tags"] = [tag for tag in tags if tag] or None
@@ -112,13 +112,13 @@ def set_output(
 
 @command(app)
 def pause(cli: Invocation, name: NameArgument) -> None:
-    """Disconnect an output from its database, as for a restore. Its messages are queued."""
+    """Disconnect from a database, as for a restore. Its messages are queued."""
     cli.say(f"{shown(name)}: paused; its messages are queued until it is resumed", **cli.call(outputs.pause, name))
 
 
 @command(app)
 def resume(cli: Invocation, name: NameArgument) -> None:
-    """End an output's pause. It writes again what the database has lost."""
+    """End a pause. The gateway writes again what the database has lost."""
     cli.say(f"{shown(name)}: resumed", **cli.call(outputs.resume, name))
 
 
@@ -128,7 +128,7 @@ def remove(
     name: NameArgument,
     discard: Annotated[bool, typer.Option("--discard", help="Also if messages are not stored yet.")] = False,
 ) -> None:
-    """Remove an output and its queue. The rows in the database stay."""
+    """Remove a destination and its queue. The rows in the database stay."""
     removed = cli.call(outputs.remove, name, discard)
     lost = f", with {removed['discarded']} messages that were not stored" if removed["discarded"] else ""
     cli.say(f"{shown(name)}: removed{lost}", **removed)
@@ -136,12 +136,12 @@ def remove(
 
 @command(app, "list")
 def list_outputs(cli: Invocation) -> None:
-    """List the outputs, with their states."""
+    """List the databases, with their states."""
     found = cli.call(outputs.list_)
     if cli.printed_json(found):
         return
     if not found:
-        typer.echo(for_target("There is no output; forebay output add writes to a database."))
+        typer.echo(for_target("There is no database; forebay output add adds one."))
         return
     lines = [[row["name"], row["url"], ", ".join(row["topics"]), row["queued"] or 0, _state(row)] for row in found]
     stdout().print(table(("name", "address", "topics", "queued", "state"), lines, right=("queued",)))
@@ -156,13 +156,13 @@ def show(
         bool, typer.Option("--move-sql", help="Print only the SQL that copies a single table into partitions.")
     ] = False,
 ) -> None:
-    """Show an output's state and settings."""
+    """Show a database's state and settings."""
     found = cli.call(outputs.show, name)
     if cli.printed_json(found):
         return
     if sql or move_sql:
         if (script := found.get("move_sql") if move_sql else found["sql"]) is None:
-            raise UsageError(f"{'--move-sql' if move_sql else '--sql'}: {name} is no PostgreSQL output")
+            raise UsageError(f"{'--move-sql' if move_sql else '--sql'}: {name} is no PostgreSQL database")
         typer.echo(script, nl=False)
         return
     rows: list[tuple[str, object]] = [("state", _state(found))]

@@ -78,7 +78,7 @@ ClientArgument = Annotated[
     str,
     typer.Argument(
         metavar="CLIENT",
-        help="Client id, collector name, or $share/GROUP/FILTER.",
+        help="Client id, name of a destination, or $share/GROUP/FILTER.",
         show_default=False,
         autocompletion=completion.sessions,
     ),
@@ -176,7 +176,7 @@ def _messages_in_csv(file: Path) -> int:
 
 @command(app)
 def drop(cli: Invocation, client_id: ClientArgument, positions: PositionsOption = None, yes: YesOption = False) -> None:
-    """Delete an offline session's queued messages. Keeps the session and its subscriptions.
+    """Delete the queued messages of an offline client. Its subscriptions stay.
 
     With --position, delete only those messages, even inflight ones or those of a connected client.
     """
@@ -203,7 +203,7 @@ def requeue(
     ],
     positions: PositionsOption = None,
 ) -> None:
-    """Move dead letters back to the end of their uplink's or engine's queue."""
+    """Resend refused messages: move them back to the end of their queue."""
     moved = cli.call(queues.requeue, client_id, positions or None)
     cli.say(f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
 

@@ -29,7 +29,9 @@ _POLL_S: Final = 1.0
 @command()
 def resend(
     cli: Invocation,
-    destination: Annotated[str, typer.Argument(help="An output, collector, uplink, Sparkplug host or session.")] = "",
+    destination: Annotated[
+        str, typer.Argument(help="The name of a destination, or the client id of a subscriber.")
+    ] = "",
     since: Annotated[
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ] = "",
@@ -162,7 +164,7 @@ def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
     if unlogged := found.get("unlogged"):
         lines.append(
             f"possibly not in the history: {unlogged} messages that were sent at QoS 0 in these hours; "
-            "the history keeps such messages for a collector with queue_qos0"
+            "the history keeps such messages for a destination with queue_qos0"
         )
     if fills := found.get("fills"):
         lines.append(f"{fills} of the report's gaps will close when the destination has acknowledged the copies")

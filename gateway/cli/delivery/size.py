@@ -60,18 +60,18 @@ def size_command(
     ] = None,
     topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,
     burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
-    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Collectors that receive every message.")] = 1,
+    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Destinations that receive every message.")] = 1,
     connections: Annotated[int, typer.Option("--connections", min=1, help="Concurrent connections.")] = 20,
     outage: OutageOption = "8h",
     away: Annotated[
-        float, typer.Option("--away", min=0, max=365, help="Days per year that collectors are offline.")
+        float, typer.Option("--away", min=0, max=365, help="Days per year that destinations are offline.")
     ] = 5.0,
     batching: Annotated[
         bool | None,
         typer.Option(
             "--batching/--no-batching",
-            help="The collectors acknowledge in batches, later than half a second "
-            "(default: if the settings declare Telegraf or Redpanda Connect).",
+            help="The destinations acknowledge in batches, later than half a second "
+            "(default: if the settings have Telegraf or Redpanda Connect).",
             show_default=False,
         ),
     ] = None,
@@ -79,7 +79,7 @@ def size_command(
         bool, typer.Option("--sparkplug", help="The messages are Sparkplug at QoS 0, whose commits are batched.")
     ] = False,
     qos0: Annotated[
-        bool, typer.Option("--qos0", help="The messages are plain QoS 0, queued for a declared collector or uplink.")
+        bool, typer.Option("--qos0", help="The messages are plain QoS 0, queued for a destination.")
     ] = False,
     retained: Annotated[bool, typer.Option("--retained", help="The messages are retained.")] = False,
     waiting: Annotated[
@@ -111,7 +111,7 @@ def size_command(
         ),
     ] = None,
     drain: Annotated[
-        float, typer.Option("--drain", min=1, help="Messages per second that a collector can receive.")
+        float, typer.Option("--drain", min=1, help="Messages per second that a destination can receive.")
     ] = 5000.0,
     board: Annotated[
         str,
@@ -153,7 +153,7 @@ def size_command(
         try:
             late = [collector for collector in gateway.call(collectors.list_) if collector["product"] in BATCHING]
         except (AuthError, RefusedError) as error:  # an estimate needs no access to the users
-            late, notes["batching"] = [], f"not assumed, since the collectors cannot be listed: {error}"
+            late, notes["batching"] = [], f"not assumed, since the destinations cannot be listed: {error}"
         if batching := bool(late):
             notes["batching"] = "assumed for " + ", ".join(
                 f"{collector['name']} ({collector['product']})" for collector in late
@@ -312,7 +312,7 @@ def _wear_warning(load: Load, sized: Sized) -> str:
     if life_without_history != life:
         warning += f" ({life_without_history} with the history off)"
     if is_always_written(load):
-        warning += ", because every message is written even while the collectors are online"
+        warning += ", because every message is written even while the destinations are online"
     return f"{warning}. Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."
 
 
@@ -333,21 +333,19 @@ def _warnings(load: Load, board: Board, sized: Sized, accepted_years: int) -> li
             else "With a full queue, less room is left for backups and updates, and a salvage takes longer."
         )
         found.append(
-            f"The quota of {shown_size(sized.quota)} exceeds the appliance default of "
+            f"The disk limit of {shown_size(sized.quota)} exceeds the appliance default of "
             f"{shown_size(sized.default_quota)} and leaves {shown_size(left)} free. {cost} "
             "Use a larger disk or plan for a shorter outage."
         )
     if sized.drain_s is None:
-        found.append("The backlog never drains: the collector is not faster than the publishers (--drain).")
+        found.append("The queue never drains: the destination is not faster than the sources (--drain).")
     return found
 
 
 def _lines(
     load: Load, board: Board, sized: Sized, notes: Mapping[str, str], warnings: list[str]
 ) -> list[tuple[str, str]]:
-    drain = (
-        "never: the collector is slower than the publishers" if sized.drain_s is None else span(sized.drain_s * 1000)
-    )
+    drain = "never: the destination is slower than the sources" if sized.drain_s is None else span(sized.drain_s * 1000)
     kind = "Sparkplug messages" if load.sparkplug else "messages"
     yes = "yes, but read the warnings" if warnings else "yes"
     room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
@@ -358,13 +356,13 @@ def _lines(
     return [
         (
             "load",
-            f"{units.figure(load.rate, 4)} {kind}/s of {load.payload:.0f} bytes for {load.collectors} collector(s)",
+            f"{units.figure(load.rate, 4)} {kind}/s of {load.payload:.0f} bytes for {load.collectors} destination(s)",
         ),
         *notes.items(),
         ("outage", f"{span(load.outage_s * 1000)}: {sized.messages} messages"),
         ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
-        ("appliance quota", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
+        ("appliance disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
         ("RAM", shown_size(round(sized.ram))),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s"),
@@ -372,10 +370,10 @@ def _lines(
         ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
         ("writes, online", f"{shown_size(round(sized.written_s_online))}/s"),
         ("flash endurance", f"{shown_size(board.endurance_bytes)}, write amplification {board.amplification:g}x"),
-        ("  collectors online", worn(sized.flash_year_online)),
-        ("  collectors offline", worn(sized.flash_year_away)),
+        ("  destinations online", worn(sized.flash_year_online)),
+        ("  destinations offline", worn(sized.flash_year_away)),
         (f"  offline {load.away_days:g} days", worn(sized.flash_year)),
-        ("history", f"reaches back {span(sized.history_s * 1000)} in the appliance quota"),
+        ("history", f"reaches back {span(sized.history_s * 1000)} in the appliance disk limit"),
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),

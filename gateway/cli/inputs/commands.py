@@ -31,8 +31,8 @@ app = typer.Typer(help="Read PLCs over OPC UA, Modbus, S7 and EtherNet/IP.", no_
 
 VALUES_SHOWN: Final = 10  # after a change
 _QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
-NameArgument = Annotated[str, typer.Argument(help="Name of the input.", show_default=False)]
-PlcArgument = Annotated[str, typer.Argument(help="Name of an input, or the address of a PLC.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
+PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.", show_default=False)]
 
 
 @command(app)
@@ -70,7 +70,7 @@ def set_input(
     ] = None,
     password_file: PasswordFileOption = None,
 ) -> None:
-    """Change an input. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
+    """Change a source. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
     with _keys(cli, ({"address": address} if address else {}) | options, password_file, keep=True) as keys:
         new = _given_tags(cli, name, tag_options, keys)
         if new or remove_tag:
@@ -87,18 +87,18 @@ def set_input(
 
 @command(app)
 def remove(cli: Invocation, name: NameArgument) -> None:
-    """Stop reading a PLC. What the input has published stays queued."""
+    """Stop reading a PLC. What was read stays queued."""
     cli.say(f"{shown(name)}: removed", **cli.call(inputs.remove, name))
 
 
 @command(app, "list")
 def list_inputs(cli: Invocation) -> None:
-    """List the inputs, with their states."""
+    """List the PLCs, with their states."""
     found = cli.call(inputs.list_)
     if cli.printed_json(found):
         return
     if not found:
-        typer.echo(for_target("There is no input; forebay input add reads a PLC."))
+        typer.echo(for_target("There is no PLC; forebay input add adds one."))
         return
     lines = [[row["name"], row["address"], row["topic"], row["tags"], _state(row)] for row in found]
     stdout().print(table(("name", "address", "topic", "tags", "state"), lines, right=("tags",)))
@@ -114,7 +114,7 @@ def show(
     name: NameArgument,
     tags: Annotated[bool, typer.Option("--tags", help="Print only its tags, as CSV.")] = False,
 ) -> None:
-    """Show an input's state and settings, and how much downtime its OPC UA server covers."""
+    """Show a PLC's state and settings, and how much downtime its OPC UA server covers."""
     found = cli.call(inputs.show, name)
     if cli.printed_json(found):
         return

@@ -6,7 +6,7 @@ from gateway.common.status.inputs import Delivery, PollFigures, shortfall_text
 
 
 def delivery_rows(delivery: Delivery) -> Iterator[tuple[str, str]]:
-    yield "good values", f"{delivery['good']} of {delivery['ordered']} ordered since the input started"
+    yield "good values", f"{delivery['good']} of {delivery['ordered']} ordered since the reading started"
     if shortfall := delivery["shortfall"]:
         yield "shortfall", shortfall_text(shortfall)
         yield "remedy", shortfall["remedy"]
@@ -33,5 +33,5 @@ def poll_text(poll: PollFigures) -> str:
     if poll["exceeds_interval"]:
         text += " That is longer than the interval, so polls would be missed."
     if poll["achieved_interval_ms"] is not None:
-        text += f" The running input achieves an interval of {poll['achieved_interval_ms']} ms."
+        text += f" The running source achieves an interval of {poll['achieved_interval_ms']} ms."
     return text

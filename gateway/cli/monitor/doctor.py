@@ -18,6 +18,7 @@ from gateway.manage.operations import broker, health
 
 CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
 BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
+ROLES: Final = {"publisher": "source", "collector": "destination"}  # the JSON keeps its words
 _SPAN: Final = Duration(1)
 
 OutageOption = Annotated[
@@ -44,7 +45,7 @@ def doctor(
         str, typer.Option("--keep-alive", metavar="TIME", help="Warn about a keep alive longer than this.")
     ] = "2m",
 ) -> None:
-    """Check that each flow is buffered from publisher to collector, and suggest fixes.
+    """Explain the health, check whether an outage would lose values, and suggest fixes.
 
     Exit code 0: no problems, or only notes. 1: warnings. 4: errors, such as message loss during the outage.
     """
@@ -82,12 +83,12 @@ def _print_health(cli: Invocation, report: Report) -> None:
 def _print(report: Report) -> None:
     console = stdout()
     if report.flows:
-        headings = ("publisher", "topics", "collector", "QoS", "buffered", "because")
+        headings = ("source", "topics", "destination", "QoS", "safe", "because")
         console.print(table(headings, (_flow(flow, report) for flow in report.flows)))
     elif report.topics_seen:
-        console.print("No flows: messages were published, but no collector is subscribed to them.")
+        console.print("No flows: messages were published, but no destination takes them.")
     else:
-        console.print("No flows: no publisher has been seen since the broker started.")
+        console.print("No flows: no source has been seen since the broker started.")
     for name, left_out in (("flows", report.flows_left_out), ("topics", report.topics_left_out)):
         if left_out:
             console.print(f"{left_out} more {name} are not shown.")
@@ -96,7 +97,7 @@ def _print(report: Report) -> None:
         console.print(f"{finding.severity}: {shown(finding.what)} [{finding.code}]")
         console.print(f"  why: {shown(finding.why)}")
         console.print(f"  fix: {shown(for_target(finding.setting))}")
-        console.print(f"  on:  {finding.where}, {shown(finding.machine)}")
+        console.print(f"  on:  {ROLES.get(finding.where, finding.where)}, {shown(finding.machine)}")
     counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report.counts().items())
     console.print()
     console.print(f"For an outage of {span(report.outage_s * 1000)}: {counts}.")

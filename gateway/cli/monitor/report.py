@@ -160,7 +160,7 @@ def _print(found: Report, source: str) -> None:
         typer.echo(f"There was no destination{subject} in this period.")
     if found.get("source_messages") == 0:
         typer.echo(f"No message of {shown(source)} is recorded in this period.")
-    headings = [name.replace("_", "-") for name in _TOTALS]
+    headings = ["refused" if name == "dead_lettered" else name for name in _TOTALS]
     worst_last = sorted(
         found["destinations"], key=lambda row: (not row.get("ignored"), -VERDICTS.index(row["verdict"]))
     )
@@ -193,7 +193,7 @@ def _print(found: Report, source: str) -> None:
     if any(gap.get("open") for gap in found["gaps"]):
         typer.echo("To close a gap, follow its step in `forebay status`, which fills or accepts it.")
     if any(row.get("ignored") for row in found["destinations"]):
-        typer.echo("An ignored session does not count: it subscribes only at QoS 0, or `sessions ignore` names it.")
+        typer.echo("An ignored subscriber does not count: it subscribes only at QoS 0, or `sessions ignore` names it.")
     if found["merged_before"] is not None:
         typer.echo(f"Records before {_time(found['merged_before'])} were merged to save room: their ranges are wider.")
     if not found["totals_exact"]:
@@ -258,7 +258,9 @@ def _span(row: UncollectedRow) -> list[object]:
 
 
 def _gap(gap: GapRow, labels: Mapping[str, str]) -> list[object]:
-    cause = gap["cause"] + (" (dead letters)" if gap["dead_lettered"] else "") + (" (merged)" if gap["merged"] else "")
+    cause = (
+        gap["cause"] + (" (refused and kept)" if gap["dead_lettered"] else "") + (" (merged)" if gap["merged"] else "")
+    )
     cause += " (acknowledged)" if gap.get("acknowledged") else ""
     messages = "unknown" if gap["messages"] is None else gap["messages"]
     period = [_time(gap["from"]), _time(gap["to"] + 999)]

@@ -121,9 +121,9 @@ def _print_declared(found: sources.SourceList, suggest: bool) -> None:
         headings = ("name", "topic or node", "silence", "state", "in 24 h", "last seen")
         stdout().print(table(headings, lines, right=("in 24 h",)))
     elif not suggest:
-        typer.echo(for_target("No source is declared; forebay source list --suggest finds them in the traffic."))
+        typer.echo(for_target("No source is expected; forebay source list --suggest finds them in the traffic."))
     if suggest:
-        typer.echo("Suggested:" if found["suggestions"] else "No undeclared source has sent in the last 24 hours.")
+        typer.echo("Suggested:" if found["suggestions"] else "No further source has sent in the last 24 hours.")
     for suggestion in found["suggestions"]:
         subject = ["--topic", suggestion["topic"]] if suggestion["topic"] else ["--node", suggestion["node"] or ""]
         line = shlex.join([suggestion["name"], *subject, "--silence", _silence(suggestion)])
@@ -156,7 +156,7 @@ def rename(cli: Invocation, name: NameArgument, to: Annotated[str, typer.Argumen
 
 @command(app)
 def retire(cli: Invocation, name: NameArgument, yes: YesOption = False) -> None:
-    """Remove a machine with its login, sessions, retained messages and births. Its stored values stay."""
+    """Remove a machine with its login, connections, retained messages and births. Its stored values stay."""
     if not yes:
         planned = cli.call(source_changes.retire, name, dry_run=True)
         confirm(f"Retire {planned['name']} ({'; '.join(source_changes.retired_parts(planned)) or 'only listed'})?")

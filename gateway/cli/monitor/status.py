@@ -126,7 +126,7 @@ def _summary(answer: Status) -> Summary:
 def _earlier_problems(answer: Status) -> list[str]:
     """List what the status shows of a gateway whose release gives no health verdict."""
     problems = faults(answer) + [row["text"] for row in answer.get("settings_faults", ())]
-    problems += [f"uplink {row['name']}: {row['state']}" for row in answer["uplinks"] if row["state"] not in UPLINK_UP]
+    problems += [f"broker {row['name']}: {row['state']}" for row in answer["uplinks"] if row["state"] not in UPLINK_UP]
     pending = answer.get("restart_pending")
     return problems + ([f"restart needed for {', '.join(pending)}"] if pending else [])
 
@@ -143,7 +143,7 @@ _COLUMNS: Final[dict[str, Callable[[Summary], str]]] = {
     "clients": lambda row: str(row["connections"]),
     "queued": lambda row: str(row["queued"]),
     "oldest": lambda row: span(row["oldest_ms"]),
-    "store": lambda row: f"{100 * row['used_bytes'] / (row['max_bytes'] or 1):.0f} %",
+    "disk": lambda row: f"{100 * row['used_bytes'] / (row['max_bytes'] or 1):.0f} %",
     "dropped": lambda row: str(row["dropped"]),
     "state": _state,
 }
@@ -165,7 +165,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         ("listeners", ", ".join(answer["listeners"])),
         ("connections", str(answer["connections"])),
         (
-            "sessions",
+            "clients",
             f"{sessions['total']} ({sessions['connected']} connected, {sessions['persistent']} persistent)",
         ),
         ("queued", _queued(answer["queue"], answer["inflight"])),
@@ -175,7 +175,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         ("retained", f"{answer['retained']}, including $SYS topics"),
         ("delayed", _delayed(answer["delayed"])),
         (
-            "store",
+            "disk",
             f"{size(store['used_bytes'])} of {size(store['max_bytes'])}{fill}, {size(store['free_bytes'])} left",
         ),
         *_buffer(room_for_outage(answer)),
@@ -184,11 +184,11 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
             "commits",
             f"{store['commits']}, p50 {store['commit_ms_p50']:.1f} ms, p99 {store['commit_ms_p99']:.1f} ms",
         ),
-        ("disk", _wear(answer["wear"])),
-        ("store error", store["error"] or "none"),
-        *((f"input {row['name']}", input_text(row)) for row in answer.get("inputs", ())),
-        *((f"output {row['name']}", output_text(row)) for row in answer.get("outputs", ())),
-        *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
+        ("disk wear", _wear(answer["wear"])),
+        ("disk error", store["error"] or "none"),
+        *((f"source {row['name']}", input_text(row)) for row in answer.get("inputs", ())),
+        *((f"destination {row['name']}", output_text(row)) for row in answer.get("outputs", ())),
+        *((f"destination {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *_sparkplug_qos(answer.get("sparkplug_qos")),
         *map(_replay, answer.get("replays", ())),
         *([("decoded topics", _decoded(decoded))] if decoded else ()),
@@ -233,7 +233,8 @@ def _health(answer: Status, splits_causes: bool = False) -> list[tuple[str, str]
 
 def safe_mode_summary(found: SafeModeStatus) -> str:
     which = "the last good settings" if found["last_good"] else "the current settings"
-    return f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {span(found['ends_in_s'] * 1000)}"
+    left = span(found["ends_in_s"] * 1000)
+    return f"after {found['crashes']} crashes, with {which}, delivery to other brokers paused; ends in {left}"
 
 
 def _wear(wear: WearStatus) -> str:
@@ -275,20 +276,22 @@ def _replay(row: ReplayRow) -> tuple[str, str]:
     if left_s := row.get("seconds_left"):
         parts.append(f"{span(1000 * left_s)} left")
     if row["dead_letters"]:
-        parts.append(f"{row['dead_letters']} dead letters")
+        parts.append(f"{row['dead_letters']} refused messages")
     name = describe(replay_id(row["uplink"] or ""), row["primary_host"] or "").label
     return name, ", ".join(filter(None, (*parts, row["error"], row.get("ignored_state"))))
 
 
 def _decoded(row: DecodedStatus) -> str:
-    counts = f"{row['published']} published, {row['queued']} queued, {row['dead_letters']} dead letters"
+    counts = f"{row['published']} published, {row['queued']} queued, {row['dead_letters']} refused messages"
     return ", ".join(filter(None, (f"{row['state']} below {row['prefix']}/", counts, row["error"])))
 
 
 def mapping_summary(row: MappingStatus) -> str:
     counts = f"{row['nodes_online']} nodes online, {row['mapped']} mapped, {row['queued']} queued"
     lost = f"{row['dropped']} dropped" if row["dropped"] else ""
-    return ", ".join(filter(None, (row["state"], counts, f"{row['dead_letters']} dead letters", lost, row["error"])))
+    return ", ".join(
+        filter(None, (row["state"], counts, f"{row['dead_letters']} refused messages", lost, row["error"]))
+    )
 
 
 def _engine(row: ExternalEngine) -> list[tuple[str, str]]:

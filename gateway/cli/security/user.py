@@ -56,12 +56,12 @@ def add(
 
 @command(app)
 def remove(cli: Invocation, name: NameArgument) -> None:
-    """Remove a user and close its connections. Its sessions keep their queues but receive no new messages."""
+    """Remove a user and close its connections. Its queues stay, but receive no new messages."""
     result = cli.call(users.remove, name)
     sessions = result["sessions"]
     cli.say(f"{name}: removed", **result)
     for client_id in sessions or ():
-        print_error(f"session {client_id} keeps its queue but receives no new messages")
+        print_error(f"the queue of {client_id} stays, but receives no new messages")
     if sessions:
         print_error(for_target("use forebay sessions reassign CLIENT_ID USER, or forebay sessions remove CLIENT_ID"))
 

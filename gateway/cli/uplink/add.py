@@ -34,7 +34,7 @@ def add(
     keys: Keys,
     stamp: TimestampOptions,
     cli: Invocation,
-    name: Annotated[str, typer.Argument(help="Name of the uplink.", show_default=False)],
+    name: Annotated[str, typer.Argument(help="Name of the destination.", show_default=False)],
     addresses: Annotated[
         list[str],
         typer.Argument(
@@ -59,11 +59,12 @@ def add(
     qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
     password_file: PasswordFileOption = None,
     sets: Annotated[
-        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Set another uplink key; may be repeated.")
+        list[str] | None,
+        typer.Option("--set", metavar="KEY=VALUE", help="Set another key of its [[uplink]] row; may be repeated."),
     ] = None,
     values: Given | None = None,
 ) -> None:
-    """Add an uplink to the settings file and apply it to the running broker."""
+    """Add another MQTT broker as a destination."""
     others = without_empty(keys) | stamp.settings() | _others(sets or [])
     if values:
         if "timestamp" in others:
@@ -99,7 +100,7 @@ def add(
 @command()
 @with_options(key_options(_CHANGEABLE, changes=True))
 def set_uplink(keys: Keys, cli: Invocation, name: str) -> None:
-    """Change whether an uplink queues QoS 0 messages, or forwards the retain flag. Its queue stays."""
+    """Change whether QoS 0 messages are queued for a broker, or whether it gets the retain flag. Its queue stays."""
     if not keys:
         raise UsageError("nothing to change: expected --queue-qos0, --no-queue-qos0, --retain or --no-retain")
     queue_qos0 = keys.pop("queue_qos0", None)  # the operation has an argument for it

@@ -29,7 +29,7 @@ app.command("admit")(admit)
 _POLL_S = 0.5  # between two lines of progress
 
 NameArgument = Annotated[
-    str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
+    str, typer.Argument(help="Name of the destination.", show_default=False, autocompletion=completion.uplinks)
 ]
 
 
@@ -38,7 +38,7 @@ def check_uplink(
     name: Annotated[
         str,
         typer.Argument(
-            help="Name of the uplink in the settings.", show_default=False, autocompletion=completion.uplinks
+            help="Name of the destination in the settings.", show_default=False, autocompletion=completion.uplinks
         ),
     ],
     topics: Annotated[
@@ -52,9 +52,9 @@ def check_uplink(
     sets: SetOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Test every address of an uplink, whether or not it is running. Exit code 1 if any fails.
+    """Test every address of a broker, whether or not the gateway is running. Exit code 1 if any fails.
 
-    Connects as the uplink does, with its will, heartbeat, status message and subscriptions.
+    Connects as the gateway does, with its will, heartbeat, status message and subscriptions.
     """
     results = gateway_at(config, data_dir, sets).call(uplinks.test, name, topics or None)
     if as_json:
@@ -90,7 +90,7 @@ app.command("replay")(replay)
 
 @command(app, "list")
 def list_uplinks(cli: Invocation) -> None:
-    """List the running broker's uplinks with state, address, backlog and rate."""
+    """List the other brokers, with their states, addresses, queues and rates."""
     rows = cli.call(uplinks.list_)
     if cli.printed_json(rows):
         return
@@ -131,7 +131,7 @@ def remove(
     name: NameArgument,
     discard: Annotated[bool, typer.Option("--discard", help="Also delete messages that are still queued.")] = False,
 ) -> None:
-    """Remove an uplink from the settings file, or an orphaned backlog. Refused while it has queued messages."""
+    """Remove a broker from the settings file, or an orphaned queue. Refused while it has queued messages."""
     removed = cli.call(uplinks.remove, name, discard)
     lost = f", {removed['discarded']} messages discarded" if removed["discarded"] else ""
     cli.say(f"{name}: removed{lost}", **removed)
@@ -141,23 +141,23 @@ def remove(
 def rename(
     cli: Invocation,
     name: NameArgument,
-    to: Annotated[str, typer.Argument(help="New name of the uplink.", show_default=False)],
+    to: Annotated[str, typer.Argument(help="New name of the destination.", show_default=False)],
 ) -> None:
-    """Rename an uplink and keep its queue, or move an orphaned backlog to an existing uplink."""
+    """Rename a destination and keep its queue, or move an orphaned queue to an existing one."""
     renamed = cli.call(uplinks.rename, name, to)
     cli.say(f"{name}: renamed to {to}, with {renamed['moved']} queued messages", **renamed)
 
 
 @command(app)
 def pause(cli: Invocation, name: NameArgument) -> None:
-    """Disconnect an uplink until it is resumed, even across restarts. Outgoing messages are queued."""
+    """Disconnect from a broker until it is resumed, even across restarts. Outgoing messages are queued."""
     cli.call(uplinks.pause, name)
     cli.say(f"{name}: paused", name=name, paused=True)
 
 
 @command(app)
 def resume(cli: Invocation, name: NameArgument) -> None:
-    """Reconnect a paused uplink."""
+    """Reconnect to a paused broker."""
     cli.call(uplinks.resume, name)
     cli.say(f"{name}: resumed", name=name, paused=False)
 
@@ -168,7 +168,7 @@ def drain(
     name: NameArgument,
     timeout: Annotated[float, typer.Option(help="Timeout in seconds; 0 = none.")] = 0,
 ) -> None:
-    """Wait until the uplink's queue is empty. Exit code 1 on timeout."""
+    """Wait until the destination's queue is empty. Exit code 1 on timeout."""
     console = Console(stderr=True, highlight=False, markup=False, emoji=False)
     end = time.monotonic() + timeout
     with console.status("") as line:

@@ -19,7 +19,7 @@ from gateway.manage.operations import queues, sessions, uplinks
 from gateway.mqtt.reasons import reason_name
 
 NameArgument = Annotated[
-    str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
+    str, typer.Argument(help="Name of the destination.", show_default=False, autocompletion=completion.uplinks)
 ]
 
 
@@ -29,7 +29,7 @@ def list_dead_letters(
     name: NameArgument,
     count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 100,
 ) -> None:
-    """List an uplink's oldest dead letters, with the reason for each."""
+    """List the oldest messages that a broker has refused, with the reason for each."""
     gateway = cli.gateway
     rows = [
         row | {"reason": reason_of(row)}
@@ -44,10 +44,10 @@ def list_dead_letters(
 
 @command()
 def replay(cli: Invocation, name: NameArgument, positions: PositionsOption = None) -> None:
-    """Move an uplink's dead letters back to its queue. Local subscribers do not get them a second time."""
+    """Resend the messages that a broker has refused. Local subscribers do not get them a second time."""
     gateway = cli.gateway
     moved = sum(gateway.call(queues.requeue, queue, positions or None) for queue in _queues(gateway, name))
-    cli.say(f"{shown(name)}: {moved} dead letters queued again", name=name, requeued=moved)
+    cli.say(f"{shown(name)}: {moved} refused messages queued again", name=name, requeued=moved)
 
 
 def _queues(gateway: Target, name: str) -> list[str]:

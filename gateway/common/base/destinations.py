@@ -37,14 +37,14 @@ class _Reserved(NamedTuple):
 
 
 _RESERVED: Final = (  # the first match counts
-    _Reserved(UPLINK_PREFIX, UPLINK, "uplink "),
-    _Reserved(REPLAY_PREFIX, SPARKPLUG_HOST, "Sparkplug host behind uplink "),
+    _Reserved(UPLINK_PREFIX, UPLINK, "broker "),
+    _Reserved(REPLAY_PREFIX, SPARKPLUG_HOST, "Sparkplug host behind broker "),
     _Reserved(HOST_STREAM_ID, SPARKPLUG_HOST, "Sparkplug host"),
     _Reserved(DECODED_ID, SERVICE, "decoded topics"),
     _Reserved(MAPPING_ID, SERVICE, "mappings"),
     _Reserved(STREAM_PREFIX, SERVICE, "service "),
     _Reserved(ENGINE_ID, ENGINE, "storage engine"),
-    _Reserved(DEAD_PREFIX, DEAD_LETTERS, "dead letters of "),
+    _Reserved(DEAD_PREFIX, DEAD_LETTERS, "refused messages of "),
     _Reserved("$share/", GROUP, "$share/"),
 )
 

@@ -52,12 +52,12 @@ def _explained(text: str) -> Link:
 
 
 _WHILE_AWAY: Final = (COLLECTOR_AWAY, GATEWAY_KILLED)
-_SHORT_OUTAGE: Final = "the collector is offline for less than {lasts}"
-_SHORT_OUTAGES: Final = "the collectors are offline for less than {lasts}"
+_SHORT_OUTAGE: Final = "the destination is offline for less than {lasts}"
+_SHORT_OUTAGES: Final = "the destinations are offline for less than {lasts}"
 _SETTING_CHANGED: Final = "when the setting is changed"
 _CLIENT_CORRECTED: Final = "when the client connects with the corrected setting"
 _USE_QOS1: Final = (
-    "let it publish at QoS 1, or queue QoS 0 for each collector: `forebay collector set NAME --queue-qos0`"
+    "let it publish at QoS 1, or queue QoS 0 for each destination: `forebay collector set NAME --queue-qos0`"
 )
 _LENGTHEN_SESSION: Final = "in the client, set a session expiry interval that is longer than the longest outage"
 _SET_ANY_CLOCK: Final = (
@@ -105,26 +105,26 @@ GAP_RESENDABLE: Final = _gap(
 GAP_UNDECLARED: Final = _gap(
     name="gap_undeclared",
     level=FAILING,
-    step="if nobody needs that session: `forebay sessions ignore {arg}`; otherwise read the gaps in "
+    step="if nobody needs that subscriber: `forebay sessions ignore {arg}`; otherwise read the gaps in "
     "`forebay report`, and resend the messages or " + _ACKNOWLEDGE,
     begins="the same, for a session that was not added as a destination",
     ends="when the session is ignored, or as any other gap",
     link=Link(
         "Show the gaps",
         "/report#gaps",
-        "If Destinations lists that subscriber and nobody needs it, end its session. Then acknowledge the gap.",
+        "If Destinations lists that subscriber and nobody needs it, delete its queue. Then acknowledge the gap.",
     ),
 )
 GAP_UNDECLARED_UNCERTAIN: Final = _gap(
     name="gap_undeclared_uncertain",
-    step="if nobody needs that session: `forebay sessions ignore {arg}`; otherwise read the gaps in "
+    step="if nobody needs that subscriber: `forebay sessions ignore {arg}`; otherwise read the gaps in "
     "`forebay report`, and " + _ACKNOWLEDGE,
     begins="an open gap of such a session has an unknown size",
     ends="when the session is ignored, or as any other gap",
     link=Link(
         "Show the gaps",
         "/report#gaps",
-        "If Destinations lists that subscriber and nobody needs it, end its session. Then acknowledge the gap.",
+        "If Destinations lists that subscriber and nobody needs it, delete its queue. Then acknowledge the gap.",
     ),
 )
 GAP_UNCERTAIN: Final = _gap(
@@ -395,8 +395,8 @@ NOTHING_COLLECTED: Final = Problem(
     level=FAILING,
     delay_s=OFFLINE_AFTER,
     message="messages arrive, such as those of {example}, but no destination takes any of them",
-    step="find the topics that arrive with `forebay source list --suggest`; add them to an output, an uplink or a "
-    "collector (`forebay collector list`), or add one for them, as with "
+    step="find the topics that arrive with `forebay source list --suggest`; add them to a "
+    "destination, or add one for them, as with "
     "`forebay collector add PRODUCT NAME --topic FILTER`",
     ends="when a destination takes the messages, or after 15 minutes without a message",
     begins="no [destination](report.md#destinations) takes any message of the last 15 minutes, nor the "
@@ -636,7 +636,7 @@ GATEWAY_UNTRUSTED: Final = _surveyed(
     name="gateway_untrusted",
     message="the times of the line gateway {subject} are not trusted (timestamp.trusted_users)",
     step="{fix}",
-    general_step="run `forebay uplink admit NAME --topic FILTER`, and let that uplink use this login and MQTT 5",
+    general_step="run `forebay uplink admit NAME --topic FILTER`, and let that gateway use this login and MQTT 5",
     begins="another gateway's uplink sends to a destination that gets this gateway's arrival times",
     ends="when it is [admitted](values.md#chains-of-gateways), or disconnects",
     link=Link("Admit it", "/uplinks/admit", "Admit the user of that gateway, which must use MQTT 5.", needs_admin=True),
@@ -651,7 +651,7 @@ DUPLICATE_CLIENT_ID: Final = _surveyed(
     begins="two clients use one client id, and keep disconnecting each other",
     ends="15 minutes after the last takeover",
     diagnosis=Diagnosis(
-        "they share one session and disconnect each other (session takeover, {count} times so far)",
+        "they keep disconnecting each other ({count} times so far), and share one queue",
         where=PUBLISHER,
         loses=(ALWAYS,),
     ),
@@ -791,7 +791,7 @@ COLLECTOR_SKIPS: Final = Problem(
     name="collector_skips",
     delay_s=60,
     message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
-    step="read the collector's log, since its database may reject these values",
+    step="read that program's log, since its database may reject these values",
     ends="when it acknowledges them, or they become dead letters",
     begins="the gateway has closed a collector's connection to [send skipped messages again]"
     "(collectors.md#skipped-messages)",
@@ -825,7 +825,7 @@ _behind: Final = functools.partial(
 COLLECTOR_BEHIND: Final = _behind(
     name="collector_behind",
     message="the destination {subject} falls further and further behind, with {queued} messages queued: {cause}",
-    step="check the load of the collector and its database, its drain rate and its max_inflight",
+    step="check the load of that program and its database, its drain rate and its max_inflight",
     begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
 )
 COLLECTOR_WINDOW_FULL: Final = _behind(
@@ -894,7 +894,7 @@ SUBSCRIPTION_MISSING: Final = _surveyed(
     begins="a collector is not subscribed to all its topics",
     ends="when it subscribes to them",
     diagnosis=Diagnosis(
-        "the settings declare these topics for it, but only subscribed topics are queued",
+        "the settings list these topics for it, but only subscribed topics are queued",
         where=COLLECTOR,
         loses=(ALWAYS,),
     ),
@@ -917,7 +917,7 @@ SUBSCRIPTION_QOS0: Final = _surveyed(
     name="subscription_qos0",
     message="{subject} subscribes to {topics} at QoS 0",
     step="{fix}",
-    general_step="in the collector, set the QoS of its subscriptions to 1",
+    general_step="in that program, set the QoS of its subscriptions to 1",
     begins="a collector subscribes at QoS 0, so nothing is queued for it",
     ends="when it subscribes at QoS 1",
     diagnosis=Diagnosis(
@@ -929,13 +929,13 @@ SUBSCRIPTION_QOS0: Final = _surveyed(
 COLLECTOR_MISSING: Final = _surveyed(
     name="collector_missing",
     level=FAILING,
-    message="the destination {subject} has no session",
+    message="the destination {subject} has never connected, so nothing is queued for it",
     step="connect it as {client_id}",
     general_step="connect it with the settings that `forebay collector show NAME` prints",
     begins="a collector has no session",
     ends="when it connects",
     diagnosis=Diagnosis(
-        "messages are not queued for a collector until it has connected and subscribed once",
+        "messages are not queued for it until it has connected and subscribed once",
         where=COLLECTOR,
         loses=(ALWAYS,),
     ),
@@ -944,11 +944,11 @@ COLLECTOR_WRONG_USER: Final = _surveyed(
     name="collector_wrong_user",
     message="{subject} does not log in as the user {user}",
     step="the user name {user} and its password",
-    general_step="in the collector, enter its user name and password",
+    general_step="in that program, enter its user name and password",
     begins="a collector does not log in as its user",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
-        "the declaration applies only to that user, so QoS 0 is not queued and the session is not kept",
+        "its settings apply only to that user, so QoS 0 is not queued and its queue is not kept",
         where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
@@ -973,7 +973,7 @@ COLLECTOR_CLEAN_SESSION: Final = _surveyed(
     name="collector_clean_session",
     message="{subject} connects with {flag}",
     step="{fix}",
-    general_step="in the collector, turn clean session off, or persistent session on",
+    general_step="in that program, turn clean session off, or persistent session on",
     begins="a collector's session ends with its connection",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -984,11 +984,11 @@ COLLECTOR_CLEAN_START: Final = _surveyed(
     name="collector_clean_start",
     message="{subject} connects with clean start = 1",
     step="clean start = 0",
-    general_step="in the collector, turn clean start off",
+    general_step="in that program, turn clean start off",
     begins="a collector discards its queue with a clean start",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
-        "its session is discarded on reconnect, regardless of its expiry, unless it is a collector with keep_queue",
+        "its queue is deleted whenever it reconnects, unless it was added with keep_queue",
         where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
@@ -1001,7 +1001,7 @@ COLLECTOR_NO_EXPIRY: Final = _surveyed(
     begins="an MQTT 5 collector sets no session expiry interval",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
-        "without one, an MQTT 5.0 session ends on disconnect, even with clean start = 0; if the collector "
+        "without one, its queue is deleted when it disconnects, even with clean start = 0; if the program "
         "cannot set it, use min_session_expiry on the gateway",
         where=COLLECTOR,
         loses=_WHILE_AWAY,
@@ -1011,11 +1011,11 @@ COLLECTOR_RANDOM_ID: Final = _surveyed(
     name="collector_random_id",
     message="the client id {subject} changes at every start",
     step="{fix}",
-    general_step="give it a fixed client id, and delete its old sessions with `forebay sessions remove CLIENT_ID`",
+    general_step="give it a fixed client id, and delete its old queues with `forebay sessions remove CLIENT_ID`",
     begins="a collector's client id changes at every start",
     ends="when it has a fixed client id, and its old sessions are removed",
     diagnosis=Diagnosis(
-        "the client id identifies the session, so a new id abandons the old queue",
+        "a queue belongs to a client id, so a new id abandons the old queue",
         where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
@@ -1025,7 +1025,7 @@ COLLECTOR_MAX_PACKET: Final = _surveyed(
     level=FAILING,
     message="{subject} accepts packets of at most {limit} bytes, {publisher} sends {size}",
     step="maximum packet size = {needed} or more",
-    general_step="in the collector, raise the maximum packet size, or remove that limit",
+    general_step="in that program, raise the maximum packet size, or remove that limit",
     begins="messages are larger than a collector accepts",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -1048,20 +1048,18 @@ GROUP_NOT_PERSISTENT: Final = _surveyed(
 SESSION_USER_REMOVED: Final = _surveyed(
     name="session_user_removed",
     level=FAILING,
-    message="the session {subject} receives no new messages: its user {user} was removed",
+    message="the queue of {subject} receives no new messages: its user {user} was removed",
     step="`forebay sessions reassign {arg} USER`, or delete it and its queue: `forebay sessions remove {arg}`",
     begins="a session receives no new messages, because its user was removed",
     ends="when the session is reassigned, removed or ignored",
-    link=_destinations("Add its account again, or end the session with its queue."),
-    diagnosis=Diagnosis(
-        "the session keeps its queue, but a removed user has no permission to read any topic", loses=(ALWAYS,)
-    ),
+    link=_destinations("Add its account again, or delete its queue."),
+    diagnosis=Diagnosis("the queue stays, but a removed user has no permission to read any topic", loses=(ALWAYS,)),
 )
 DRAIN_SLOW: Final = _surveyed(
     name="drain_slow",
     message="{subject} cannot catch up after an outage",
     step="{setting}, well above {per_s}",
-    general_step="raise the collector's `drain_rate` or the uplink's `max_rate` well above the rate of the traffic",
+    general_step="raise the destination's `drain_rate` or `max_rate` well above the rate of the traffic",
     begins="a queue drains more slowly than its messages arrive",
     ends=_SETTING_CHANGED,
     diagnosis=Diagnosis(
@@ -1084,11 +1082,11 @@ SPARKPLUG_HOST_UNBUFFERED: Final = _surveyed(
 REPLAY_ERROR: Final = _surveyed(
     name="replay_error",
     message="primary host {subject} does not get all Sparkplug data: {cause}",
-    step="its subscriptions and ACL rules, or declare only the topics that it needs for the collector {subject}",
-    general_step="correct its subscriptions and ACL rules, or give its collector only the topics that it needs",
+    step="its subscriptions and ACL rules, or give the destination {subject} only the topics that it needs",
+    general_step="correct its subscriptions and ACL rules, or give that destination only the topics that it needs",
     begins="the primary host does not get all Sparkplug data",
     ends="when it can read every node",
-    diagnosis=Diagnosis("the data of nodes that are declared for it waits on disk; that of others may be lost"),
+    diagnosis=Diagnosis("the data of nodes that are among its topics waits on disk; that of others may be lost"),
 )
 REPLAY_STALLED: Final = Problem(
     name="replay_stalled",
@@ -1116,10 +1114,10 @@ NODE_QOS_LOWERED: Final = Problem(
 
 # Limits that an outage would reach
 
-_EXPIRES: Final = "its session expires {lasts} after disconnect, before an outage of {outage} is over"
+_EXPIRES: Final = "its queue is deleted {lasts} after it disconnects, before an outage of {outage} is over"
 SESSION_EXPIRY: Final = _surveyed(
     name="session_expiry",
-    message="sessions of 3.1.1 clients such as {subject} end too soon",
+    message="the queues of MQTT 3.1.1 clients such as {subject} expire too soon",
     step='mqtt.session_expiry_interval = "{wanted}"',
     general_step="run `forebay config set mqtt.session_expiry_interval=DURATION`, with more than the longest outage "
     "needs",
@@ -1141,7 +1139,7 @@ SESSION_EXPIRY_CAPPED: Final = _surveyed(
 )
 COLLECTOR_EXPIRY: Final = _surveyed(
     name="collector_expiry",
-    message="the session of {subject} lasts {lasts}",
+    message="the queue of {subject} is kept for only {lasts}",
     step="{setting} = {outage_s} (s) or more",
     general_step=_LENGTHEN_SESSION,
     begins="a collector's session would expire during an outage",
@@ -1169,7 +1167,7 @@ RETENTION_AGE: Final = _surveyed(
     name="retention_age",
     message="unread messages of {subject} are deleted after {lasts}",
     step='max_age = "{wanted}" {place}',
-    general_step="raise `max_age` of the uplink, of the `[[client_type]]` row or under `[application_log]`",
+    general_step="raise `max_age` of the destination, of the `[[client_type]]` row or under `[application_log]`",
     begins="a queue's age limit would drop messages during an outage",
     ends=_SETTING_CHANGED,
     diagnosis=_QUEUE_LIMIT,
@@ -1178,7 +1176,7 @@ RETENTION_BYTES: Final = _surveyed(
     name="retention_bytes",
     message="the queue of {subject} is limited to {limit}",
     step='max_bytes = "{wanted}" {place}',
-    general_step="raise `max_bytes` of the uplink, of the `[[client_type]]` row or under `[application_log]`",
+    general_step="raise `max_bytes` of the destination, of the `[[client_type]]` row or under `[application_log]`",
     begins="a queue's size limit would drop messages during an outage",
     ends=_SETTING_CHANGED,
     diagnosis=_QUEUE_LIMIT,
@@ -1210,8 +1208,8 @@ DISK_BUDGET: Final = _surveyed(
     ends="when the setting is changed, or the rate falls",
     link=_setting("store.max_bytes"),
     diagnosis=Diagnosis(
-        "{per_s} messages/s of {size:.0f} bytes fill the remaining quota in {lasts}; then publishers are "
-        "paused or the oldest messages are evicted (store.when_full). This rate includes bursts since the "
+        "{per_s} messages/s of {size:.0f} bytes reach the disk limit in {lasts}; then publishers are "
+        "paused or the oldest messages are deleted (store.when_full). This rate includes bursts since the "
         "destination last connected or left, whereas the status uses only the recent traffic",
         loses=(AWAY_TOO_LONG,),
         only_while=_SHORT_OUTAGES,
@@ -1225,7 +1223,7 @@ DISK_FREE: Final = _surveyed(
     begins="the disk would be full before an outage is over",
     ends="when there is enough room, or the rate falls",
     diagnosis=Diagnosis(
-        "{per_s} messages/s of {size:.0f} bytes fill them in {lasts}, before the quota is reached",
+        "{per_s} messages/s of {size:.0f} bytes fill them in {lasts}, before the disk limit is reached",
         loses=(AWAY_TOO_LONG,),
         only_while=_SHORT_OUTAGES,
     ),
@@ -1261,9 +1259,10 @@ UPLINK_PAUSED: Final = Problem(
 )
 UPLINK_TAKEN_OVER: Final = Problem(
     name="uplink_taken_over",
-    message="the destination {subject} keeps losing its session {client_id}: {cause}",
+    message="the destination {subject} keeps being disconnected as {client_id}: {cause}",
     step="client_id here, and in gateways with a copy of these settings or this data folder",
-    general_step="give the uplink a `client_id` of its own, also on gateways with a copy of these settings or this "
+    general_step="give the destination a `client_id` of its own, also on gateways with a copy of these settings "
+    "or this "
     "data folder",
     ends="after 90 s without that",
     begins="another client [uses an uplink's client id](uplinks.md#remote-sessions), or its connections keep "
@@ -1277,7 +1276,7 @@ UPLINK_ORPHANED: Final = Problem(
     alarm_name="queue_orphaned",
     message="nothing sends the queue of the former destination {subject}: {cause}",
     step="`forebay uplink list` shows how to move or drop it",
-    general_step="move the backlog with `forebay uplink rename OLD NEW`, or drop it with `forebay uplink remove OLD "
+    general_step="move the queue with `forebay uplink rename OLD NEW`, or drop it with `forebay uplink remove OLD "
     "--discard`",
     ends="when the backlog is moved or dropped",
     begins="an uplink was renamed or deleted in the settings file while it had a backlog",
@@ -1289,19 +1288,21 @@ _PERMISSIONS: Final = "the user's publish and subscribe permissions on the remot
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
     level=FAILING,
-    message="the broker {subject} accepts none of the gateway's messages",
-    step=_PERMISSIONS + ", its quotas, and the uplink's remote_prefix, qos and preset",
-    general_step="check the user's permissions and quotas there, and the uplink's `remote_prefix`, `qos` and `preset`",
+    message="the broker {subject} accepts no messages, so they wait on the gateway: {cause}",
+    step="{fix}",
+    general_step="check the user's permissions and limits there, and the destination's `remote_prefix`, `qos` "
+    "and `preset`",
     begins="the remote broker accepts no message from an uplink",
     ends="when it accepts one",
-    diagnosis=Diagnosis("{cause}", where=COLLECTOR),
+    link=_destination("{fix}. Forebay then catches up by itself."),
+    diagnosis=Diagnosis("nothing is lost while the queue has room", where=COLLECTOR),
 )
 UPLINK_DENIED: Final = _surveyed(
     name="uplink_denied",
     level=FAILING,
     message="the broker {subject} denied the gateway a subscription to {topic}",
     step=_PERMISSIONS,
-    general_step="on that broker, let the uplink's user subscribe to the topic",
+    general_step="on that broker, let the gateway's user subscribe to the topic",
     begins="the remote broker denies an uplink a subscription",
     ends="when it grants the subscription",
     diagnosis=Diagnosis("SUBACK returned 0x{code:02X}: no messages are received on this topic", where=COLLECTOR),
@@ -1455,9 +1456,7 @@ SAFE_MODE: Final = _surveyed(
     begins="the gateway is in [safe mode](service.md#safe-mode) after repeated crashes",
     ends="by that step",
     link=Link("Open System", "/system", "Review the last change, then leave safe mode.", True),
-    diagnosis=Diagnosis(
-        "uplinks are paused and their messages queued until it ends; see the log for the cause of the crashes"
-    ),
+    diagnosis=Diagnosis("messages for other brokers wait until it ends; see the log for the cause of the crashes"),
 )
 RENEW_CERTIFICATE: Final = (
     "replace {file}: `forebay cert upload FILE`, or `forebay cert renew NAME` if this gateway has issued it; "
@@ -1584,7 +1583,7 @@ LOW_MEMORY: Final = Problem(
     delay_s=SETTLE_S,
     message="{cause}",
     step="start the container with --memory 256m",
-    general_step="start the container with a `--memory` that [fits its inputs and outputs](container.md#memory)",
+    general_step="start the container with a `--memory` that [fits its PLCs and databases](container.md#memory)",
     ends="by that step",
     begins="a [container's](container.md#memory) memory limit is below 192 MiB",
     diagnosis=Diagnosis("the kernel kills the web UI or the broker"),

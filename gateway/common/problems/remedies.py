@@ -9,9 +9,11 @@ UNTRUSTED: Final = "give Forebay the certificate of the server's CA, and check t
 WRONG_LOGIN: Final = "enter the right user and password, or the right token"
 LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
 DISK_FULL: Final = "make room on the server's disk"
+AT_LIMIT: Final = "make room on the server's disk, or raise its limits"
 NO_DATABASE: Final = "create the database, or correct its name"
 RESTORING: Final = "wait until the restore has ended"
 UNREACHABLE: Final = "start the server, or check its address and the network"
+REJECTS: Final = "check the login's rights on that broker, and this destination's topic prefix, QoS and preset"
 UNKNOWN: Final = "check the server, its network and the login"
 
 _BY_WORDS: Final = (  # the first match counts
@@ -32,6 +34,13 @@ _FOR_CLIENTS: Final = {
 
 def remedy_for(cause: str) -> str:
     return next((remedy for remedy, words in _BY_WORDS if re.search(words, cause.lower())), UNKNOWN)
+
+
+def remedy_for_rejection(cause: str) -> str:
+    """Return the step for a broker that has accepted the login, but not the messages. Its reasons are MQTT's."""
+    if "not authorized" in cause.lower():
+        return LACKS_RIGHT
+    return AT_LIMIT if "quota exceeded" in cause.lower() else REJECTS
 
 
 def remedy_for_client(code: str) -> str:

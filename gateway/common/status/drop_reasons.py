@@ -35,25 +35,25 @@ DROP_REASONS: Final = {
     EXPIRED: DropReason("message expiry reached", fix="mqtt.message_expiry_interval"),
     QOS0_OFFLINE: DropReason("QoS 0, and the client was offline", best_effort=True, alarm=False),
     TOO_LARGE: DropReason("larger than the client's maximum packet size"),
-    SESSION_END: DropReason("their session ended", alarm=False),
+    SESSION_END: DropReason("their queue was removed, as by a clean session", alarm=False),
     DISK: DropReason("the disk failed", fix="store.max_bytes"),
     EVICTED: DropReason("deleted because the disk limit was reached", fix="store.max_bytes"),
-    SHARED_QOS2: DropReason("QoS 2 in flight to a group member whose session ended"),
-    CONGESTED: DropReason("QoS 0, and the connection's output buffer was full", best_effort=True, alarm=False),
+    SHARED_QOS2: DropReason("QoS 2 in flight to a group member that has left"),
+    CONGESTED: DropReason("QoS 0, and the receiver was too slow", best_effort=True, alarm=False),
     ACL: DropReason("denied by an ACL", alarm=False),
     DISCARDED: DropReason("deleted by an operator", alarm=False),
     DAMAGED: DropReason("stored in a damaged part of the log", fix="the disk"),
     REFUSED: DropReason(
-        "rejected by a subscriber, an uplink's remote broker, an engine, or a Sparkplug replay, decoder or mapping; "
+        "rejected by a subscriber, another broker, an engine, or a Sparkplug replay, decoder or mapping; "
         "or too large as values",
         fix="the log, permissions and size limit of the receiver that rejected them",
     ),
-    NO_RULE: DropReason("no longer matched by an uplink rule", fix="the rules of the uplink"),
-    LOOP: DropReason("routing loop, or too many hops", alarm=False, fix="the rules of the uplink"),
+    NO_RULE: DropReason("no longer matched by a rule of the destination", fix="the rules of that destination"),
+    LOOP: DropReason("routing loop, or too many hops", alarm=False, fix="the rules of that destination"),
     DELAYED: DropReason("a malformed $delayed/ topic, or too many delayed messages", fix="delayed.max_messages"),
     RETENTION: DropReason(
         "its queue exceeded its own size or age limit",
-        fix="max_bytes and max_age of the uplink, or else application_log.max_bytes and max_age",
+        fix="max_bytes and max_age of that destination, or else application_log.max_bytes and max_age",
     ),
     BACKPRESSURE: DropReason(
         "discarded unacknowledged while the publisher was paused", alarm=False, fix="store.max_bytes"

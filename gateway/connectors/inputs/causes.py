@@ -15,13 +15,13 @@ class Cause(NamedTuple):
 TIMEOUTS: Final = Cause(
     "timeouts",
     "requests get no answer, and each holds up the polls",
-    "check the wiring or the network; set the input's timeout just above the slowest answer, "
+    "check the wiring or the network; set the source's timeout just above the slowest answer, "
     "or give a slow Modbus device a request_pause",
 )
 LATE_ANSWERS: Final = Cause(
     "late_answers",
     "answers arrive after the timeout",
-    "lengthen the input's timeout",
+    "lengthen the source's timeout",
 )
 DAMAGED_FRAMES: Final = Cause(
     "damaged_frames",
@@ -36,7 +36,7 @@ RECONNECTS: Final = Cause(
 SLOW_GATEWAY: Final = Cause(
     "slow_gateway",
     "the gateway takes too long to store each poll",
-    "lengthen the input's interval, or check the gateway's disk and load",
+    "lengthen the source's interval, or check the gateway's disk and load",
 )
 SECOND_MASTER: Final = Cause(
     "second_master",
@@ -46,23 +46,23 @@ SECOND_MASTER: Final = Cause(
 
 
 def cpu_stopped(mode: str) -> Cause:
-    remedy = "switch the CPU to RUN; if it is stopped between shifts, set the input's working_hours"
+    remedy = "switch the CPU to RUN; if it is stopped between shifts, set the source's working_hours"
     return Cause(CPU_STOPPED, f"the CPU is in {mode}, so its values are frozen", remedy)
 
 
 def slow_polls(poll_ms: int) -> Cause:
     interval_s = math.ceil(1.2 * poll_ms / 100) / 10  # with some room
-    remedy = f"set the input's interval to {interval_s:g}s, or read fewer tags"
+    remedy = f"set the source's interval to {interval_s:g}s, or read fewer tags"
     return Cause("slow_polls", f"a poll takes {poll_ms} ms", remedy)
 
 
 def bad_values(name: str, error: str) -> Cause:
-    remedy = "check the device and these tags, or lengthen the input's interval"
+    remedy = "check the device and these tags, or lengthen the source's interval"
     return Cause("bad_values", f"readings keep failing ({name}: {error})", remedy)
 
 
 def slow_sampling(granted_ms: int) -> Cause:
-    remedy = f"lower the server's minimum sampling interval, or set the input's sampling to {granted_ms}ms"
+    remedy = f"lower the server's minimum sampling interval, or set the source's sampling to {granted_ms}ms"
     return Cause("slow_sampling", f"the server samples only every {granted_ms} ms", remedy)
 
 

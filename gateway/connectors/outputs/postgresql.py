@@ -28,7 +28,7 @@ LAYOUT_S: Final = 5.0  # for which a write relies on the layout that was last se
 PLAIN_ROWS_MIN: Final = 1000  # a batch of so many first tries a plain INSERT, which is much faster
 PLAIN_PAUSE_S: Final = 300.0  # after that has met a stored row
 ONE_BY_ONE_S: Final = 10.0  # after a refusal, so that the next ones stay out of the server's log
-TOO_OLD: Final = "values beyond retention: check the device's clock, and the output's retention"
+TOO_OLD: Final = "values beyond retention: check the device's clock, and the destination's retention"
 _INTERRUPTED: Final = ("08", "53", "57")  # classes of SQLSTATE: connection, resources, shutdown or timeout
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _TRIAL_POINT: Final = b",topic=forebay,metric=trial value=0,quality=192i 0\n"

@@ -40,9 +40,9 @@ def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Finding
 
 def _how_to_trust(client: Client) -> str:
     if not client.is_v5:
-        return "let its uplink use MQTT 5, which can carry the times"
+        return "let that gateway use MQTT 5, which can carry the times"
     if not client.user:
-        return "forebay uplink admit NAME --topic FILTER, and give its uplink that user and password"
+        return "forebay uplink admit NAME --topic FILTER, and give that gateway this user and password"
     return f"forebay uplink admit {argument(client.user)}"
 
 
@@ -63,7 +63,7 @@ def _queues_without_times(case: Case, stamped: frozenset[str]) -> Iterator[Findi
         elif name.startswith(("$", "collect-")):
             continue  # a shared subscription or a service; forebay collect requests the time itself
         else:
-            fix = "declare it with forebay collector add and --values or --timestamp"
+            fix = "add it as a destination with forebay collector add and --values or --timestamp"
         yield Finding(
             "arrival_time_missing",
             NOTE,

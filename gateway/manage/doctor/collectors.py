@@ -87,7 +87,7 @@ def _defaults(case: Case, session: Session) -> Iterator[Finding]:
             yield Finding(
                 "declaration_outdated",
                 NOTE,
-                f"{case.label(session.client_id)} lacks the defaults of a new declaration",
+                f"{case.label(session.client_id)} lacks the defaults of a new destination",
                 "QoS 0 messages are not queued for it"
                 + (", and its queue depends on its subscriptions" if rule else ""),
                 command,
@@ -104,7 +104,7 @@ def _by_login(case: Case, session: Session) -> Iterator[Finding]:
         yield Finding(
             "collector_known_by_id",
             NOTE,
-            f"{case.label(session.client_id)} would not get its backlog after a new installation",
+            f"{case.label(session.client_id)} would not get its queue after a new installation",
             "it is known by its client id, which follows from its UUID",
             set_command(rule.name, ["by_login"]),
             GATEWAY,
@@ -128,7 +128,7 @@ def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
         "times_not_exact",
         NOTE,
         f"{case.label(session.client_id)} gets a checksum in each time, so readings of one moment cannot be joined",
-        "it was declared without exact_times; earlier rows keep their keys, so a resend doubles none",
+        "it was added without exact_times; earlier rows keep their keys, so a resend doubles none",
         command,
         GATEWAY,
         HERE,
@@ -147,7 +147,7 @@ def _sparkplug_values(case: Case, session: Session) -> Iterator[Finding]:
             "sparkplug_not_values",
             NOTE,
             f"{case.label(session.client_id)} gets values, but Sparkplug messages as binary data",
-            "it was declared without sparkplug_values",
+            "it was added without sparkplug_values",
             set_command(rule.name, ["sparkplug_values"]),
             GATEWAY,
             HERE,
@@ -166,20 +166,20 @@ def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Finding]
 def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
     """Check the drain rate: too high for a product that buffers in memory, or too low for the traffic."""
     name, product = session.client_id, case.product(session.client_id)
-    row = "the uplink's max_rate" if uplink_name(name) else f"drain_rate in the [[client_type]] row of {name}"
+    row = "max_rate of that destination" if uplink_name(name) else f"drain_rate in the [[client_type]] row of {name}"
     if product.acknowledges_early and any(session.subscriptions.values()):
         yield Finding(
             "collector_acknowledges_early",
             WARNING if not session.drain_rate else NOTE,
             f"{product.title} ({case.label(name)}) acknowledges messages before it has stored them",
             "a crash loses what it holds in memory"
-            + ("" if session.drain_rate else "; while it catches up, that can be most of the backlog"),
+            + ("" if session.drain_rate else "; while it catches up, that can be most of its queue"),
             f"{row}, below the rate at which it stores",
             GATEWAY,
             HERE,
             collector=name,
             loses=(COLLECTOR_KILLED,),
-            only_while="the collector does not crash",
+            only_while="the destination does not crash",
         )
     if session.drain_rate and session.rate is not None and session.rate >= session.drain_rate:
         yield finding_of(
@@ -198,7 +198,7 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
 def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
     """Return the setting that raises the QoS, and the role and machine on which to change it."""
     if uplink_name(session.client_id):
-        return "qos = 1 in the uplink's rule", GATEWAY, HERE
+        return "qos = 1 in the rule of that destination", GATEWAY, HERE
     return case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id)
 
 
@@ -225,8 +225,8 @@ def _persistent(case: Case, session: Session, client: Client | None) -> Iterator
         yield Finding(
             "orphan_session",
             WARNING,
-            f"the session {session.client_id} looks abandoned, with {session.queued} messages queued",
-            "an active session has the same subscriptions, so this queue only fills the disk",
+            f"the queue of {session.client_id} looks abandoned, with {session.queued} messages queued",
+            "an active client has the same subscriptions, so this queue only fills the disk",
             _remove(session.client_id),
             GATEWAY,
             machine,
@@ -372,7 +372,7 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
     elif rule is not None:
         fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"
     elif uplink_name(name):
-        fix = f"max_inflight = {wider} in the uplink's row"
+        fix = f"max_inflight = {wider} in its [[uplink]] row"
     elif session.application:
         fix = f"max_inflight = {wider} in the [[client_type]] row of {name}"
     else:
@@ -404,7 +404,7 @@ def _duplicate_id(case: Case, client: Client) -> Iterator[Finding]:
     if client.quarrels >= TAKEOVERS:
         rule = case.rule(client.client_id)
         is_pair = rule is not None and bool(rule.failover_client_id)
-        fix = "run the main and the failover collector one at a time" if is_pair else "a unique client id for each"
+        fix = "run the main and the failover program one at a time" if is_pair else "a unique client id for each"
         yield finding_of(
             catalogue.DUPLICATE_CLIENT_ID.found(
                 client.client_id, rival=client.rival, peer=client.peer, count=client.quarrels, fix=fix

@@ -134,4 +134,4 @@ def _verdict(troubles: Iterable[Finding]) -> _Verdict:
     if losing:
         condition = ", and ".join(dict.fromkeys(f.only_while or f"not: {f.what}" for f in losing))
         return _Verdict(ONLY_WHILE, f"only while {condition}", condition)
-    return _Verdict(YES, "QoS, session, client id and limits are sufficient; publisher-side buffering was not checked")
+    return _Verdict(YES, "the queue covers the outage; whether the source keeps its own values was not checked")

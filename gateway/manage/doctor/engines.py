@@ -81,7 +81,7 @@ def _delivery(engine: ExternalEngine, log: EngineLog, machine: str) -> Iterator[
             "engine_dead_letters",
             WARNING,
             f"{name} rejected {engine['dead_letters']} messages since the start",
-            "they were moved to the dead-letter queue; the log names the cause",
+            "they are kept as refused messages; the log names the cause",
             "the limit or permission that rejected them, then replay the queue",
             GATEWAY,
             machine,

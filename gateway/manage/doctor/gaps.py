@@ -90,7 +90,7 @@ def _misdated(client_id: str, user: str, gaps: list[GapRow], log_is_kept: bool) 
     earliest = min(gap["from"] + min(gap.get("clock_error_ms", 0), 0) for gap in gaps)
     return (catalogue.MISDATED_RESENDABLE if can_resend else catalogue.MISDATED).found(
         client_id,
-        whose=f" for {destination.label}" if client_id else " of polled inputs",
+        whose=f" for {destination.label}" if client_id else " of polled PLCs",
         start=utc_text(min(gap["from"] for gap in gaps)),
         earliest=utc_text(max(earliest, 0)),
         end=utc_text(max(gap["to"] for gap in gaps)),

@@ -11,7 +11,7 @@ def check(earlier_s7_inputs: Iterable[str]) -> Iterator[Finding]:
         yield Finding(
             "input_programming_connection",
             NOTE,
-            f"the input {name} connects to its CPU as a programming device",
+            f"the source {name} connects to its CPU as a programming device",
             "a CPU with only one such connection then refuses the engineering software",
             f"forebay input set {name} --connection-type auto",
             GATEWAY,

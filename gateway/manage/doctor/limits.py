@@ -48,8 +48,9 @@ def check(case: Case) -> Iterator[Finding]:
             "input_memory",
             WARNING,
             case.snapshot.input_memory,
-            "an input or output is killed when the memory runs out",
-            "more RAM, or fewer processes: one input can read all tags of a PLC, and one output can write all topics",
+            "the process of a PLC or a database is killed when the memory runs out",
+            "more RAM, or fewer processes: one source can read all tags of a PLC, and one destination can write "
+            "all topics",
             GATEWAY,
             HERE,
         )
@@ -213,7 +214,7 @@ def _drops(case: Case, session: Session) -> Iterator[Finding]:
             "messages_dropped",
             WARNING,
             f"messages for {case.label(session.client_id)} were dropped: {shown}",
-            "counted over the session's lifetime; forebay size estimates the limits for an outage",
+            "counted since its queue began; forebay size estimates the limits for an outage",
             fix,
             GATEWAY,
             HERE,

@@ -20,8 +20,8 @@ def check(uncompressed: Iterable[str], unpartitioned: Iterable[str]) -> Iterator
         yield Finding(
             "output_uncompressed",
             NOTE,
-            f"the output {name} sends about ten times the bytes that it needs to",
-            "it was declared without gzip. If gateways share its database, --gateway-tag also keeps their series apart",
+            f"the database {name} gets about ten times the bytes that it needs",
+            "it was added without gzip. If gateways share its database, --gateway-tag also keeps their series apart",
             f"forebay output set {name} --gzip",
             GATEWAY,
             HERE,
@@ -30,8 +30,8 @@ def check(uncompressed: Iterable[str], unpartitioned: Iterable[str]) -> Iterator
         yield Finding(
             "output_single_table",
             NOTE,
-            f"the output {name} uses a single table, whose rows are nearly three times as large and never expire",
-            f"it was declared without partitioned; forebay output show {name} --move-sql prints SQL to move them",
+            f"the database {name} uses a single table, whose rows are nearly three times as large and never expire",
+            f"it was added without partitioned; forebay output show {name} --move-sql prints SQL to move them",
             f"forebay output set {name} --partitioned",
             GATEWAY,
             HERE,

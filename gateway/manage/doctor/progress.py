@@ -8,7 +8,7 @@ from gateway.broker.services.alarms import faults
 from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
-from gateway.common.problems.remedies import remedy_for_client
+from gateway.common.problems.remedies import remedy_for_client, remedy_for_rejection
 from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus
 from gateway.manage import headline
@@ -36,7 +36,7 @@ def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
         yield Finding(
             "uplink_retains",
             NOTE,
-            f"the uplink {name} forwards retained messages as retained",
+            f"the broker {name} gets retained messages as retained",
             "AWS takes only one retained message a second for each topic, and refuses the others",
             f"forebay uplink set {name} --no-retain",
             GATEWAY,
@@ -72,12 +72,14 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
     name, error = uplink["name"], uplink.get("error") or uplink.get("last_error") or "no reason was given"
     blocked = uplink.get("blocked")
     if blocked and uplink.get("rejecting"):
-        yield finding_of(catalogue.UPLINK_REJECTED.found(name, cause=blocked), machine)
+        yield finding_of(
+            catalogue.UPLINK_REJECTED.found(name, cause=blocked, fix=remedy_for_rejection(blocked)), machine
+        )
     elif blocked:
         yield Finding(
             "uplink_blocked",
             WARNING,
-            f"the queue of the uplink {name} does not move",
+            f"the queue of the broker {name} does not move",
             blocked,
             f"the remote broker's log; forebay queue peek '{uplink_id(name)}' shows the message",
             COLLECTOR,
@@ -87,7 +89,7 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_blocked",
             WARNING,
-            f"the queue of the uplink {name} does not move",
+            f"the queue of the broker {name} does not move",
             error,
             "the remote broker's log",
             COLLECTOR,
@@ -99,7 +101,7 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_topic_rejected",
             WARNING,
-            f"the uplink {name} has trouble with its remote broker",
+            f"the broker {name} does not take everything that the gateway sends",
             warning,
             f"forebay uplink test {name}",
             GATEWAY,
@@ -109,9 +111,9 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_throttled",
             WARNING,
-            f"the remote broker throttles the uplink {name}",
+            f"the broker {name} throttles the gateway, so messages may wait",
             f"it now sends at most {rate} messages/s",
-            "the uplink's max_rate or preset",
+            "max_rate or the preset of that destination",
             GATEWAY,
             HERE,
         )
@@ -125,8 +127,8 @@ def _losses(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_dead_letters",
             WARNING,
-            f"the uplink {name} has {count} dead letters",
-            "the remote broker did not accept these messages; they stay on disk",
+            f"the broker {name} has refused {count} messages",
+            "they are kept on the gateway, and you can resend them once the cause is corrected",
             f"forebay uplink dead-letters {name}, then forebay uplink replay {name}",
             GATEWAY,
             HERE,

@@ -118,7 +118,7 @@ def _published(
             "bridge_elide",
             WARNING,
             f"QoS 0 of {client.client_id} may be acknowledged before it is on disk",
-            "a crash loses messages in flight to a connected collector",
+            "a crash loses messages in flight to a connected destination",
             "bridge.elide = false",
             GATEWAY,
             HERE,
@@ -165,7 +165,8 @@ def _sparkplug_unbuffered(case: Case, client: Client, routes: list[Route], known
             yield Finding(
                 "sparkplug_unbuffered",
                 WARNING if node["is_measured"] else NOTE,
-                f"{client.client_id} publishes the Sparkplug node {node['node']} at QoS 1, which alone is no buffer",
+                f"{client.client_id} publishes the Sparkplug node {node['node']} at QoS 1, which alone keeps no "
+                "values while its link is down",
                 node["answer"],
                 node["next_step"],
                 PUBLISHER,
@@ -216,8 +217,8 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
         yield Finding(
             "publisher_clean_session",
             WARNING,
-            f"the session of {client.client_id} ends with its connection",
-            "unacknowledged messages are session state, which a conforming client discards on reconnect",
+            f"{client.client_id} has no persistent session",
+            "when it reconnects, it discards the messages that the gateway has not acknowledged yet",
             words,
             PUBLISHER,
             machine,
@@ -230,8 +231,7 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             "publisher_random_id",
             WARNING,
             f"the client id {client.client_id} changes at every start",
-            "the client id identifies the session, so a publisher restart loses unacknowledged messages and abandons "
-            "the old session",
+            "its client id changes, so a restart loses unacknowledged messages and abandons its old queue",
             product.word(CLIENT_ID),
             PUBLISHER,
             machine,
@@ -310,7 +310,7 @@ def _no_subscriber(case: Case) -> Iterator[Finding]:
             "messages without a subscriber are discarded",
             "subscribe to a matching topic filter",
             COLLECTOR,
-            "the intended collector",
+            "the intended destination",
             publisher=name,
             topic=_topics(routes),
         )

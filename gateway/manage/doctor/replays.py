@@ -15,11 +15,11 @@ from gateway.manage.doctor.finding import Finding, finding_of
 
 def check(replays: Iterable[ReplayRow]) -> Iterator[Finding]:
     for row in replays:
-        name = f"uplink {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
+        name = f"the broker {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
         table = "uplink.sparkplug" if row["uplink"] else "primary_host"
         yield from _delivery(row, name, table)
         if row.get("unlimited"):
-            key = "the uplink's max_rate" if row["uplink"] else "primary_host.max_rate"
+            key = "max_rate of that destination" if row["uplink"] else "primary_host.max_rate"
             yield Finding(
                 "replay_unlimited",
                 WARNING,
@@ -33,7 +33,7 @@ def check(replays: Iterable[ReplayRow]) -> Iterator[Finding]:
             yield Finding(
                 "replay_dead_letters",
                 WARNING,
-                f"{name}: {row['dead_letters']} Sparkplug messages were dead-lettered",
+                f"{name}: {row['dead_letters']} Sparkplug messages were refused, and are kept",
                 "they are unreadable or too large, or no birth defines their metrics for certain",
                 f"the causes in forebay queue peek '{dead_queue_of(row['session'])}'; queue requeue then tries again, "
                 "but may misname the values of a node whose aliases have changed",

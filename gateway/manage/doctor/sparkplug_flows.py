@@ -54,9 +54,9 @@ def _plain_uplinks(case: Case) -> Iterator[Finding]:
             yield Finding(
                 "uplink_raw_sparkplug",
                 WARNING,
-                f"the uplink {name} forwards Sparkplug messages unchanged",
-                "a standard host discards a backlog without births, takes old values as live, and gets no NDEATH "
-                "when this gateway is unreachable; only a persistent collector gets all data",
+                f"the broker {name} gets Sparkplug messages unchanged",
+                "a standard host discards queued messages without births, takes old values as live, and gets no NDEATH "
+                "when this gateway is unreachable; only a program with a persistent session gets all data",
                 f"[uplink.sparkplug] for {name}, if a Sparkplug host reads from that broker",
                 GATEWAY,
                 HERE,
@@ -70,7 +70,7 @@ def _decoded(row: DecodedStatus) -> Iterator[Finding]:
             WARNING,
             f"{row['queued']} Sparkplug messages wait to be decoded",
             row["error"],
-            "the store's state in forebay status",
+            "the state of the disk in forebay status",
             GATEWAY,
             HERE,
         )
@@ -89,7 +89,7 @@ def _decoded(row: DecodedStatus) -> Iterator[Finding]:
             "decoded_dropped",
             WARNING,
             f"{row['dropped']} Sparkplug messages were dropped before they were decoded",
-            "the store was full, or an operator removed them",
+            "the disk limit was reached, or an operator removed them",
             "store.max_bytes, or fewer decoded.nodes",
             GATEWAY,
             HERE,
@@ -98,7 +98,7 @@ def _decoded(row: DecodedStatus) -> Iterator[Finding]:
 
 def _mapping(row: MappingStatus) -> Iterator[Finding]:
     if row["error"]:
-        fix = "a time source, or a receiver" if row.get("awaits_clock") else "the store's state in forebay status"
+        fix = "a time source, or a receiver" if row.get("awaits_clock") else "the state of the disk in forebay status"
         yield Finding(
             "mapping_waiting",
             WARNING,
@@ -135,7 +135,7 @@ def _mapping(row: MappingStatus) -> Iterator[Finding]:
             "mapping_dropped",
             WARNING,
             f"{row['dropped']} messages were dropped from the queue of the mappings",
-            "the store was full, they expired, or an operator removed them",
+            "the disk limit was reached, they expired, or an operator removed them",
             "store.max_bytes",
             GATEWAY,
             HERE,

@@ -49,7 +49,7 @@ def check(store: StoreStatus) -> Iterator[Finding]:
                 )
             )
     if lines := store.get("start_damage"):
-        what, why = f"the store was damaged at the last start: {lines[0]}", "not every such loss can be counted"
+        what, why = f"the queues were damaged at the last start: {lines[0]}", "not every such loss can be counted"
         yield Finding("store_damaged", WARNING, what, why, "read the log, and check the disk", GATEWAY, HERE)
     yield from map(finding_of, faults.of_reads(store))
     yield from map(finding_of, faults.of_history(store))
@@ -59,14 +59,14 @@ def old_copies(store: StoreStatus) -> Iterator[Finding]:
     if copies := store.get("old_copies"):
         names = ", ".join(copy["name"] for copy in copies[-_COPIES_SHOWN:])
         what = f"old copies of the database take {size(sum(copy['bytes'] for copy in copies))}: {names}"
-        why = "a salvage or restore has kept them outside the quota; the gateway never reads them"
+        why = "a salvage or restore has kept them outside the disk limit; the gateway never reads them"
         yield Finding("store_old_copies", WARNING, what, why, "delete them from the data folder", GATEWAY, HERE)
 
 
 def history(store: StoreStatus) -> Iterator[Finding]:
     if store.get("history") and store["history"]["offered"]:
-        what = "delivered messages are not kept, so what a collector loses after its acknowledgement cannot be resent"
-        why = "an earlier release created this store; history uses only the quota that queues do not need"
+        what = "delivered messages are not kept, so what a destination loses after its acknowledgement cannot be resent"
+        why = "an earlier release set this gateway up; the history uses only the room that queues do not need"
         yield Finding("history_off", NOTE, what, why, "forebay config set application_log.history=on", GATEWAY, HERE)
 
 
@@ -83,5 +83,5 @@ def _quota(store: StoreStatus) -> Iterator[Finding]:
     if store["full"] or store["evicting"]:
         yield finding_of(catalogue.STORE_FULL.found(outcome=outcome, queues=name, when_full=store["when_full"]))
     elif store["evict_from"] and store["full_in_s"] and store["used_bytes"] >= FILLING * store["max_bytes"]:
-        what = f"at the current rate the store is full in {span(store['full_in_s'] * 1000)}: {outcome}"
+        what = f"at the current rate the disk limit is reached in {span(store['full_in_s'] * 1000)}: {outcome}"
         yield Finding("store_filling", WARNING, what, why, remedy, GATEWAY, HERE)

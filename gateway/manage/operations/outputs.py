@@ -144,7 +144,7 @@ def pause(gateway: Gateway, name: str) -> ChangedOutput:
     changed, deadline = set_.function(gateway, name, {"paused": True}), time.monotonic() + PAUSE_S
     while (status := show.function(gateway, name)["status"]) and status["state"] != PAUSED:
         if time.monotonic() > deadline:
-            raise RefusedError(f"{name}: the pause is saved, but the output is still {status['state']}")
+            raise RefusedError(f"{name}: the pause is saved, but the database is still {status['state']}")
         time.sleep(0.1)
     return changed
 

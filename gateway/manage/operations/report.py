@@ -146,7 +146,7 @@ def await_commit(gateway: Gateway, commit: int, seconds: float = _COMMIT_S) -> N
         if time.monotonic() > deadline:
             raise RefusedError(
                 message(
-                    "not_saved", "the change is not on disk yet", advice=": forebay status shows the state of the store"
+                    "not_saved", "the change is not on disk yet", advice=": forebay status shows the state of the disk"
                 )
             )
         time.sleep(0.02)

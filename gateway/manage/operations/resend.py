@@ -66,7 +66,8 @@ def folder_risks(gateway: Gateway, folder: str, destination: str = "") -> list[s
     if other_name and other_name == _name_in(gateway.data_dir):  # this gateway was restored from its backup
         return []
     return [
-        f"output {row.name} may store rows under another gateway name than the folder's, which doubles those that the "
+        f"the database {row.name} may store rows under another gateway name than the folder's, which doubles "
+        "those that the "
         f"database already has: first {remedy}, or choose only the missing period"
         for row in gateway.settings.output
         if destination in ("", row.name, output_id(row.name)) and (remedy := _remedy_for_name(row, other_name))
@@ -95,7 +96,7 @@ def _remedy_for_name(row: OutputRow, other_name: str) -> str:
         if not fixed_name and not row.gateway_tag:
             return ""
     if not other_name:  # that gateway's settings had a name, or its points had none
-        return "" if fixed_name else "give it the name and tags of that gateway's output"
+        return "" if fixed_name else "give it the name and tags that it had on that gateway"
     return "" if fixed_name == other_name else f"set its {key}={other_name}"
 
 

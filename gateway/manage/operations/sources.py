@@ -257,7 +257,10 @@ def _named(gateway: Gateway, name: str) -> SourceRule:
     if look_up(gateway, name):
         raise UsageError(
             message(
-                "not_found", "{name}: this source has no declaration", advice="; see forebay source retire", name=name
+                "not_found",
+                "{name}: this source is not an expected one",
+                advice="; see forebay source retire",
+                name=name,
             )
         )
     raise UsageError(

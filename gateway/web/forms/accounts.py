@@ -72,7 +72,7 @@ async def _loses(job: Job) -> Content:
     notes = [Note(f"{job.name} can then no longer log in.")]
     if any(row["name"] == job.name for row in await job.run(collectors.list_)):
         instead = link("Remove the destination instead", "/collectors/remove", name=job.name)
-        notes.append(Note("This is a collector's account. Nothing is queued for it afterwards.", True, instead))
+        notes.append(Note("This is a destination's account. Nothing is queued for it afterwards.", True, instead))
     return await removal.asked(job, *notes)
 
 

@@ -83,7 +83,7 @@ def _printed(job: Job, product: str, lines: list[str], notes: list[Note], *links
     file = f"{job.name}.{_ENDINGS.get(product, 'txt')}"
     needs_ca = any(isinstance(line, Message) and line.parts.code == NEEDS_CA for line in lines)
     ca = [link("Download ca.crt", "/ca.crt")] if needs_ca else []
-    printed = Printed("Enter this on the collector", file, wording.printed(lines))
+    printed = Printed("Enter this in the program", file, wording.printed(lines))
     return Content(notes, printed=printed, links=[*ca, *links])
 
 
@@ -120,7 +120,7 @@ async def _declared(job: Job) -> Content:
         (row["name"], ", ".join(row["topics"]), (link("Edit", "/collectors/edit", row["name"], name=row["name"]),))
         for row in await job.run(collectors.list_)
     ]
-    return Content(tables=[Table("Collectors", ("Name", "Topic filters", "Actions"), rows)] if rows else [])
+    return Content(tables=[Table("Programs", ("Name", "Topic filters", "Actions"), rows)] if rows else [])
 
 
 ADD: Final = Form(

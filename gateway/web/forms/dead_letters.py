@@ -43,7 +43,7 @@ def _row(id: str, message: QueuedRow) -> list[Cell]:
 
 
 async def _messages(job: Job, id: str) -> Content:
-    total = row_named(await _queues(job), id, "dead-letter queue", "client_id")["queue_messages"]
+    total = row_named(await _queues(job), id, "queue of refused messages", "client_id")["queue_messages"]
     if not total:
         return Content([Note(f"{id} is empty.")])
     actions = list(_actions(id, ""))
@@ -81,7 +81,7 @@ def _chosen(job: Job) -> Values:
 
 
 async def _concerned(job: Job, fate: str, bad: bool = False, can_choose: bool = True) -> Content:
-    row = row_named(await _queues(job), _chosen(job)["client_id"], "dead-letter queue", "client_id")
+    row = row_named(await _queues(job), _chosen(job)["client_id"], "queue of refused messages", "client_id")
     which = "One message" if can_choose and "position" in job.query else f"All {count(row['queue_messages'])} messages"
     return Content([Note(f"{which} of {row['client_id']} will be {fate}.", bad)])
 

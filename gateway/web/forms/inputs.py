@@ -249,7 +249,7 @@ async def _certificate(job: Job) -> Content:
 _STEPS: Final = (_step("Read the values", test=""), _step("Browse the PLC", node=""))
 _ADD: Final = Form(
     path="/inputs/add",
-    title="Add a PLC input",
+    title="Add a PLC",
     lead="The gateway reads this PLC over OPC UA, Modbus, S7 or EtherNet/IP, and never writes to it.",
     back="/sources",
     operation=inputs.add,
@@ -259,8 +259,8 @@ _ADD: Final = Form(
     check=_import,
     preview=_ask,
     steps=_STEPS,
-    button="Add the input",
-    done="Input {name} is added.",
+    button="Add the source",
+    done="Source {name} is added.",
     result=_added,
 )
 FORMS: Final = (
@@ -268,7 +268,7 @@ FORMS: Final = (
     dataclasses.replace(_ADD, path="/inputs/browse", title="Browse a PLC"),
     Form(
         path="/inputs/edit",
-        title="Change the input {name}",
+        title="Change the source {name}",
         back="/sources",
         operation=inputs.set_,
         edits=True,
@@ -279,17 +279,17 @@ FORMS: Final = (
         preview=_ask,
         steps=_STEPS,
         button="Save the changes",
-        done="Input {name} is changed.",
+        done="Source {name} is changed.",
     ),
     Form(
         path="/inputs/remove",
-        title="Remove the input {name}?",
+        title="Remove the source {name}?",
         back="/sources",
         operation=inputs.remove,
         load=_loses,
         destroys=True,
-        button="Remove the input",
-        done="Input {name} is removed.",
+        button="Remove the source",
+        done="Source {name} is removed.",
     ),
     Form(
         path="/inputs/certificate",

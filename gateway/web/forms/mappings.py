@@ -69,7 +69,7 @@ async def _preview(job: Job) -> Content:
     if found["doubts"] and job.given["payloads"] == payloads.VALUES:
         notes += payloads.notes_of(found)
     if mapped["dead_letter"]:
-        notes.append(Note(f"It would become a dead letter: {mapped['dead_letter']}", bad=True))
+        notes.append(Note(f"It would be refused: {mapped['dead_letter']}", bad=True))
     title = "Metrics of " + "/".join(filter(None, (mapped["group"], mapped["node"], mapped["device"])))
     return Content(
         notes, [payloads.table(title, mapped["metrics"])] if mapped["metrics"] else [], values=payloads.applied(job)
@@ -88,7 +88,7 @@ async def _changed(job: Job, _: object) -> Content:
 
 async def _loses(job: Job) -> Content:
     topic = (await _mapping(job)).values["topic"]
-    text = f"The edge nodes that it makes of {topic} die, and their metrics are forgotten. Its dead letters stay."
+    text = f"The edge nodes that it makes of {topic} die, and their metrics are forgotten. Its refused messages stay."
     return Content([Note(text, bad=True)])
 
 

@@ -96,7 +96,7 @@ FORMS: Final = (
     Form(
         path="/node/profile",
         title="Which product is {name}?",
-        lead="The node's page then shows that product's advice, such as how to turn on its own buffer.",
+        lead="The node's page then shows that product's advice, such as how to turn on its own store and forward.",
         back="/sparkplug",
         operation=profiles.use,
         load=_products,

@@ -12,9 +12,9 @@ from gateway.web.render import Values
 
 END: Final = Field(
     "end_sessions",
-    "End its sessions, and delete what is queued in them",
+    "Also delete its queue",
     SWITCH,
-    "A session that stays gets no new messages, and counts against health until you end it.",
+    "A queue that stays gets no new messages, and counts against the health until you delete it.",
 )
 
 
@@ -46,8 +46,8 @@ async def finished(job: Job, _: object) -> Content:
     for row in [row for row in await _sessions(job) or [] if row["persistent"]]:
         id = row["client_id"]
         if not job.given.get(END.name):
-            end = link("End the session", "/session/end", id, id=id)
-            notes.append(Note(f"Its session {id} still takes disk space.", link=end))
+            end = link("Delete the queue", "/session/end", id, id=id)
+            notes.append(Note(f"Its queue {id} still takes disk space.", link=end))
             continue
         await job.run(sessions.remove, client_id=id)
         if queued := row["queue_messages"] + row["inflight"]:

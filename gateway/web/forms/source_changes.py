@@ -85,7 +85,7 @@ FORMS: Final = (
     Form(
         path="/sessions/prune",
         title="Remove abandoned sessions",
-        lead="The sessions of declared destinations stay.",
+        lead="The sessions of your destinations stay.",
         back="/sessions",
         operation=sessions.prune,
         fields=(

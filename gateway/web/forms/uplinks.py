@@ -99,7 +99,7 @@ def _rules(job: Job, old: list[Values]) -> list[Values]:
         new = [filter for filter in dict.fromkeys(filters) if filter not in _filters(old, way)]
         rules += [_new_rule(way, filter, models, prefix if way == OUT else "") for filter in new]
     if not rules and not job.given["sparkplug"]:
-        raise FieldError(OUT, "expected a topic filter, unless the uplink only receives or forwards edge nodes")
+        raise FieldError(OUT, "expected a topic filter, unless the gateway only receives or forwards edge nodes")
     return rules
 
 

@@ -57,10 +57,10 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
 
 def _headline(state: DestinationState, reasons: list[Reason], has_delivered: bool) -> str:
     """Say what happens to the values."""
-    if any(reason["level"] == FAILING for reason in reasons):
-        return "Values are missing, or are being lost"
     if reasons and all(states.OF_DESTINATIONS.get(reason["problem"]) in _ONLY_DELAYS for reason in reasons):
         return "No values arrive. They wait on the gateway, and none is lost"
+    if any(reason["level"] == FAILING for reason in reasons):
+        return "Values are missing, or are being lost"
     if reasons:
         return "This destination needs your attention"
     if state["state"] not in WORKING:

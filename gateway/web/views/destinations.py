@@ -158,7 +158,7 @@ def mappings(settings: Settings, status: MappingStatus | None) -> Iterator[Row]:
 def dead_letters(sessions: Sequence[SessionRow]) -> list[Row]:
     return [
         Row(
-            describe(session["client_id"]).label.removeprefix("dead letters of "),
+            describe(session["client_id"]).label.removeprefix("refused messages of "),
             "refused messages",
             "not delivered",
             WARN,

@@ -81,7 +81,7 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
         ("topics of tags", declared.tag_topics and f"{declared.tag_topics}/TAG"),
     ]
     if status["cover"]:
-        facts.append(("the PLC buffers", span(1000 * status["cover"]["seconds"])))
+        facts.append(("the PLC keeps values for", span(1000 * status["cover"]["seconds"])))
     return row._replace(facts=tuple(fact for fact in facts if fact[1]))
 
 

@@ -274,7 +274,7 @@ def _destination(
         "delivered": row["acknowledged"],
         "sent at QoS 0": row["sent"],
         "queued": row["queued"],
-        "dead-lettered": row["dead_lettered"],
+        "refused": row["dead_lettered"],
         "dropped": row["dropped"],
     }
     parts = [f"{count(row['received'])} received", *(f"{count(n)} {name}" for name, n in totals.items() if n)]
@@ -313,7 +313,7 @@ def _gap(gap: Gap) -> Values:
     to, seen = row["destination"] or "", row.get("acknowledged")
     times = {"since": f"{gap.first:011d}", "until": f"{gap.last:011d}"}
     if row["dead_lettered"] and to:
-        actions.append(("Show the dead letters", link("/dead-letters", id=dead_queue_of(to))))
+        actions.append(("Show the refused messages", link("/dead-letters", id=dead_queue_of(to))))
     elif to and row["cause"] not in OUTSIDE_LOG:  # the gateway has had these messages
         actions.append(("Resend", link("/resend", to=to, **times)))
     if row["open"]:
@@ -332,7 +332,7 @@ def _gap(gap: Gap) -> Values:
         "sources": names[:SOURCES_NAMED],
         "more_sources": max(0, len(names) - SOURCES_NAMED),
         "cause": row["cause"],
-        "why": describe(row["cause"]) + (", kept as dead letters" if row["dead_lettered"] else ""),
+        "why": describe(row["cause"]) + (", and kept on the gateway" if row["dead_lettered"] else ""),
         "period": range_of(gap.first, gap.last + 999),
         "actions": [*actions, ("Zoom in", link("/report", **zoom))],
     }

@@ -166,7 +166,7 @@ WALK = [
     ("uplink drain cloud", "0", "empty"),
     ("uplink presets", "0", "aws-iot"),
     ("uplink dead-letters cloud --json", "0", "[]"),
-    ("uplink replay cloud", "0", "0 dead letters"),
+    ("uplink replay cloud", "0", "0 refused messages"),
     ("queue requeue $dead/cloud", "1", "gw: no session for $dead/cloud"),
     ("uplink rename cloud sky", "0", "renamed to sky"),
     ("uplink remove sky", "0", "removed"),

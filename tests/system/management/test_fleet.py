@@ -80,7 +80,7 @@ def test_three_gateways_follow_one_file(forebay: Forebay, tmp_path: Path) -> Non
         assert code == 0 and PASSWORD not in out + err + on("line-2", "config", "export").out
         wait_for(lambda: "uplink" not in on("line-*", "status", "--summary").out)
         code, _, err = apply(UPLINK.format(port=free_port(), id="{gateway}", password="***"), "--wait=0", names="*[23]")
-        assert code == 1 and "line-2: not healthy afterwards: uplink cloud" in err and "not changed: line-3" in err
+        assert code == 1 and "line-2: not healthy afterwards: the broker cloud" in err and "not changed: line-3" in err
         kept = tomllib.loads(lines[2].system.config.read_text())["uplink"][0]
         assert (kept["addresses"], kept["client_id"]) == ([f"mqtt://127.0.0.1:{port}"], "line-3")
 

@@ -475,7 +475,7 @@ def test_removal_of_a_collector_ends_an_empty_session_and_asks_about_a_backlog(s
     with site.device() as wire:
         for name in ("late", "full"):
             wire.publish_done(f"{name}/x", b"1")
-    assert "a collector's account" in site.admin.get("/users/remove?name=idle").text
+    assert "a destination's account" in site.admin.get("/users/remove?name=idle").text
     done(site.admin.submit("/collectors/remove?name=idle"))
     assert "not collected 1 queued" in site.admin.get("/collectors/remove?name=late").text
     assert "still takes disk space" in done(site.admin.submit("", page=old)).text

@@ -75,11 +75,11 @@ def test_decoding_enabled_later_resolves_names_and_reports_undecodable_data(tmp_
         counts = {key: status["decoded"][key] for key in ("decoded", "published", "refused", "dead_letters")}
         assert counts == {"decoded": 1, "published": 1, "refused": 2, "dead_letters": 2}
         at = ("--data-dir", str(broker.data_dir))
-        assert "2 dead letters" in forebay("status", *at).out
+        assert "2 refused messages" in forebay("status", *at).out
         assert "decoded_dead_letters" in forebay("doctor", "--json", *at).out
         assert "only the gateway" in forebay("acl", "check", "write", "uns/g/e/_/x", "--config", str(config), *at).out
         page.wait()
-        assert "<dt>dead letters</dt><dd>2</dd>" in page.get("/sparkplug").text
+        assert "<dt>refused messages</dt><dd>2</dd>" in page.get("/sparkplug").text
         assert "forebay_sparkplug_decoded_up 1" in page.get("/metrics").text
         with Wire.connect(broker.port) as viewer:
             viewer.subscribe("uns/#")

@@ -74,7 +74,7 @@ def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, 
         wait_status(broker, lambda status: status["dead_letters"] == 1)
         after = utc_ms()
         assert "max_metrics = 1" in forebay("mapping", "list", *at).out
-        assert "1 dead letters" in forebay("status", *at).out
+        assert "1 refused messages" in forebay("status", *at).out
         assert forebay("collector", "add", "ignition", "scada", "-t", "spBv1.0/other/#", *at).code == 0
         assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]  # a new replay requests it
         report = json.loads(forebay("doctor", "--json", *at).out)

@@ -140,14 +140,14 @@ async def test_unforwardable_data_is_dead_lettered_and_reported(site: ReplaySite
     await host.has(source)
     row = await site.status(lambda row: row["dead_letters"] == 3)
     assert row["refused"] == control(site.gateway, "status")["drops"]["refused"] == 3
-    assert "live, 1 of 1 nodes live, 3 dead letters" in " ".join((await site.forebay("status")).split())
+    assert "live, 1 of 1 nodes live, 3 refused messages" in " ".join((await site.forebay("status")).split())
     assert "define" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan")
     assert "alias 99" in await site.forebay("uplink", "dead-letters", "wan", "--json")
     findings = json.loads(await site.forebay("doctor", "--json", code=1))["findings"]
     assert "replay_dead_letters" in {one["code"] for one in findings}
     assert [one["code"] for one in findings if "$sparkplug" in one["collector"]] == ["messages_dropped"]
     assert "permissions" not in json.dumps(findings)
-    assert "3 dead letters queued again" in await site.forebay("uplink", "replay", "wan")
+    assert "3 refused messages queued again" in await site.forebay("uplink", "replay", "wan")
 
 
 async def test_uplink_rules_skip_sparkplug_topics_and_local_state_follows_the_link(site: ReplaySite) -> None:

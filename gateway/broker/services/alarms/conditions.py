@@ -104,7 +104,7 @@ def _recovery(alarm: Found, source_names: dict[str, str]) -> str:
     subject = describe(alarm.subject).label if uplink_name(alarm.subject) else label_of(alarm, source_names)
     if alarm.problem is catalogue.STORE_BUFFER_FILLING:
         subject = "the gateway"
-    text = alarm.problem.recovery.format(subject=subject or "undeclared subscribers")
+    text = alarm.problem.recovery.format(subject=subject or "other subscribers")
     if alarm.key == drops.KEY:  # the first notice could name only the first drops
         text += drops.period_of(alarm)
     return text

@@ -10,7 +10,7 @@ from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.base.destinations import COLLECTOR_PREFIX, describe, source_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
-from gateway.common.problems.remedies import remedy_for
+from gateway.common.problems.remedies import remedy_for, remedy_for_rejection
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
 from gateway.common.status.outputs import OutputStatus
@@ -67,7 +67,7 @@ def of_pacing(store: StoreStatus) -> Iterator[Found]:
 
 
 def pacing_advice(pacing: PacingStatus) -> PacingAdvice:
-    fix = "keep collectors connected, give the publisher a larger inflight window, or "
+    fix = "keep destinations connected, give the publisher a larger inflight window, or "
     if pacing["fixed"]:
         life, cause = "", "store.commit_interval_ms is set"
         fix += "remove store.commit_interval_ms"
@@ -132,7 +132,8 @@ def of_uplink_session(uplink: UplinkStatus) -> Iterator[Found]:
 def of_offline_uplink(uplink: UplinkStatus) -> Found:
     cause = uplink.get("error") or uplink.get("last_error") or "it makes no progress"
     state = {"refused": "refusing the gateway", "stalled": "stalled"}.get(uplink["state"], "offline")
-    return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=remedy_for(cause))
+    fix = remedy_for_rejection(cause) if cause == uplink.get("blocked") else remedy_for(cause)
+    return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=fix)
 
 
 def of_failing_output(output: OutputStatus) -> Found:

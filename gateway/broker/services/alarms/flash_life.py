@@ -48,11 +48,11 @@ class _Advice(NamedTuple):
 _ADVICE: Final = {
     OFFLINE_RECEIVER: _Advice(
         "messages are stored for {}, which is offline or acknowledges nothing",
-        "reconnect it or its database, or remove its session",
+        "reconnect it or its database, or remove it with its queue",
     ),
     LATE_RECEIVER: _Advice(
         "{} acknowledges too late to save the writes",
-        "let it acknowledge within 0.3 s (Telegraf: flush_interval), or replace a collector by an output",
+        "let it acknowledge within 0.3 s (Telegraf: flush_interval), or let the gateway write to the database itself",
     ),
     WAITING_PUBLISHER: _Advice(
         "{} needs a commit for each message",
@@ -70,7 +70,7 @@ _ADVICE: Final = {
         "send fewer values, and check what else writes to this disk",
     ),
 }
-_INPUT_ADVICE: Final = _Advice("{} needs a commit for each poll", "lengthen the input's interval")
+_INPUT_ADVICE: Final = _Advice("{} needs a commit for each poll", "lengthen the source's interval")
 
 
 def of_load(store: StoreStatus) -> Iterator[Found]:

@@ -26,7 +26,7 @@ def answer(name: str, request: Request, context: Context, added: AddedSources, a
     if name == "source_facts":
         return _facts(context, added, alarms)
     if context.turn.router.port(OutcomePort).store_fails():
-        raise CommandError("the store cannot be written: forebay status shows why")
+        raise CommandError("the disk cannot be written: forebay status shows why")
     login = _text(request, "user")
     if name == "source_ignore":
         return added.ignore(login)

@@ -362,7 +362,7 @@ class Job:
             if not port.has_queue(queue):
                 raise StoppedError(f"{queue} was removed")
             if window is None and port.needs_room():
-                raise StoppedError("the store is nearly full")
+                raise StoppedError("the disk limit is nearly reached")
             if window is not None and window.is_full(now()):
                 return "the destination does not take the messages"
             target = self._target(queue, topic, original.arrived)  # the ACL may change during a wait

@@ -34,14 +34,14 @@ RESUME_MS: Final = 86_400_000  # an older resend is not continued: nobody expect
 NOTHING_KEPT: Final = message(
     "log_not_kept",
     "the history keeps no delivered messages, so there is nothing to resend. To keep future ones, ",
-    advice="turn the history on: `forebay config set application_log.history=on`. For a destination that is not "
-    "declared, set application_log.keep_bytes instead, which adds wear: every message is then written to disk",
+    advice="turn the history on: `forebay config set application_log.history=on`. For a destination that was not "
+    "added, set application_log.keep_bytes instead, which adds wear: every message is then written to disk",
     form_advice="turn on application_log.history, or set application_log.keep_bytes, which adds wear",
 )
 
 NOT_DECLARED: Final = (
-    "the history keeps no delivered messages of {name}, which is no declared collector, uplink or host, so there "
-    "is nothing to resend. To keep future ones, declare it, or set application_log.keep_bytes, which adds wear"
+    "the history keeps no delivered messages of {name}, which was not added as a destination, so there "
+    "is nothing to resend. To keep future ones, add it, or set application_log.keep_bytes, which adds wear"
 )
 NO_TIMES: Final = (
     "{name} gets no arrival times: unless the payloads have their own, it dates the copies by their delivery, "
@@ -262,7 +262,7 @@ class Resends(Service):
         port = self.context.turn.router.port(ResendPort)
         queues = [name for name in port.declared_queues() if port.has_queue(name)]
         if not queues:
-            raise CommandError("this gateway has no output, collector, uplink or host: add one, or name a session")
+            raise CommandError("this gateway has no destination: add one, or name a subscriber")
         return queues
 
     def _device_among(self, queues: list[str]) -> str:
@@ -282,7 +282,7 @@ class Resends(Service):
         """Return the queues of a client id, a shared group, an uplink, a primary host or a collector's user."""
         port = self.context.turn.router.port(ResendPort)
         if kind_of(name) in (SERVICE, DEAD_LETTERS):
-            raise CommandError(f"{name} is an internal queue: name the collector, uplink or host that lacks the data")
+            raise CommandError(f"{name} is an internal queue: name the destination that lacks the data")
         host = [replay_id("")] if name and name == self._settings.primary_host_id else []
         uplinks = self._settings.sparkplug_uplinks
         host += [replay_id(uplink.name) for uplink, remote in uplinks if name and name == remote.primary_host]

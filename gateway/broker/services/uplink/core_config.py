@@ -28,7 +28,7 @@ _WORDS_V3: Final = {
 
 def refusal(code: int, version: int) -> tuple[str, bool]:
     """Describe a CONNACK code, and return whether it needs a configuration change."""
-    hint = ": check the uplink's user name and password" if code in _WRONG_LOGIN else ""
+    hint = ": check the user name and password" if code in _WRONG_LOGIN else ""
     if version == V5:
         return f"{reason_name(code)} (0x{code:02x}){hint}", code in FOR_GOOD
     return f"{_WORDS_V3.get(code, 'unknown reason')} (return code {code}){hint}", code in FOR_GOOD_V3

@@ -142,7 +142,7 @@ def _orphan_row(name: str, session: OrphanSession) -> UplinkStatus:
     if session["orphaned_history"]:
         move = f"add the uplink {name} again with its [uplink.sparkplug] table"
     error = (
-        f"{session['orphaned_messages']} messages wait for the uplink {name}, which is no longer configured: "
+        f"{session['orphaned_messages']} messages wait for the broker {name}, which is no longer configured: "
         f"{move}, or forebay uplink remove {name} --discard"
     )
     return {

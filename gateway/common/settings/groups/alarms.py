@@ -112,13 +112,16 @@ class AlarmSettings:
         "alarms.topic", _TOPIC, "$SYS/forebay/alarms", "Retained topic with the latest notice; empty = none."
     )
     alarms_buffer_percent: int = setting(
-        "alarms.buffer_percent", Integer(1, 100), 80, "Raise an alarm when the store or a limited queue is this full."
+        "alarms.buffer_percent",
+        Integer(1, 100),
+        80,
+        "Raise an alarm when the queues take this share of the disk limit, or one of its own limit.",
     )
     alarms_offline_after: int = setting(
         "alarms.offline_after",
         Duration(1, words={"never": 0}),
         "15m",
-        "Raise an alarm when a declared collector, an uplink or the primary host is offline for this long.",
+        "Raise an alarm when a destination is offline for this long.",
     )
 
     def alarm_channels(self) -> list[str]:

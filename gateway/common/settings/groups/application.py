@@ -41,7 +41,7 @@ class ApplicationSettings:
         "application_log.history",
         Size(words={"auto": HISTORY_AUTO, "on": HISTORY_ON, "off": 0}),
         "history_bytes",
-        "Keep the messages of destinations and added devices for forebay resend, in the quota that queues do not "
+        "Keep the messages of destinations and added devices for forebay resend, in the room that queues do not "
         'need. A size limits it; "auto": on, unless a release before 0.5.0 created the store or keep_bytes is set.',
     )
     application_log_keep_bytes: int = core_setting(

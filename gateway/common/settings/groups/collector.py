@@ -41,8 +41,8 @@ class CollectorRule:
     failover_client_id: str = row_key(
         String("a client id in quotes"),
         "",
-        "Client id of a failover collector that shares the queue.",
-        option=Option("PATTERN", help_to_change="Client id of a failover collector; empty = none."),
+        "Client id of a failover program that shares the queue.",
+        option=Option("PATTERN", help_to_change="Client id of a failover program; empty = none."),
         form=FormField(hint="A standby that takes turns on the same queue.", section=DELIVERY_SECTION),
     )
     timestamp: str = bare_key(
@@ -109,7 +109,7 @@ class CollectorRule:
         "Give its queue to a client with its login and any client id; on when added, except for Ignition, a Sparkplug "
         "host or a shared subscription.",
         form=FormField(
-            "Know it by its login", "A reinstalled collector then gets its backlog.", DELIVERY_SECTION, preset=True
+            "Know it by its login", "A reinstalled program then gets its queue.", DELIVERY_SECTION, preset=True
         ),
         since="0.6.0",
     )

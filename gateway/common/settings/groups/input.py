@@ -303,7 +303,7 @@ class InputRow:
     max_registers: int = row_key(
         Integer(1, REGISTERS_MAX),
         REGISTERS_MAX,
-        "The most registers in one request. The input also learns a lower limit by itself.",
+        "The most registers in one request. The gateway also learns a lower limit by itself.",
         only_for=FOR_MODBUS,
         since="0.5.0",
     )
@@ -340,7 +340,7 @@ class InputRow:
         Choice(AUTO, BASIC, OP, PG),
         Unset(),
         "The CPU's connection to use; `auto` tries `basic`, `op` and `pg`. "
-        "Default: `auto`, but `pg` for an input that ran before 0.6.0.",
+        "Default: `auto`, but `pg` for a source that ran before 0.6.0.",
         only_for=FOR_S7,
         since="0.6.0",
     )

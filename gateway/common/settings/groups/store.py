@@ -17,7 +17,8 @@ class StoreSettings:
         "store.max_bytes",
         Size(1_048_576),
         "store_bytes_max",
-        "Disk quota of the message store, in compressed bytes. On an appliance the default is sized from the data "
+        "Disk limit of the queues and the history, in compressed bytes. On an appliance the default is sized "
+        "from the data "
         "partition.",
     )
     store_format: str = setting(
@@ -32,8 +33,8 @@ class StoreSettings:
         "store.when_full",
         Choice("drop_oldest", "block"),
         "when_full",
-        'At the quota: "drop_oldest" applies backpressure for store.push_back_s, then evicts the oldest messages of '
-        'the largest queues; "block" keeps applying backpressure and never evicts.',
+        'At the disk limit: "drop_oldest" applies backpressure for store.push_back_s, then deletes the oldest '
+        'messages of the largest queues; "block" keeps applying backpressure and deletes nothing.',
     )
     store_min_free_bytes: int = setting(
         "store.min_free_bytes", Size(), "64MiB", "Minimum free space to leave on the file system.", restart=True
@@ -61,5 +62,6 @@ class StoreSettings:
         "store.push_back_s",
         Duration(0, 86400, ms=True),
         "push_back_ms",
-        "How long a full store applies backpressure, once, before it starts to evict (see store.when_full).",
+        "How long backpressure applies at the disk limit, once, before the oldest messages are deleted (see "
+        "store.when_full).",
     )

@@ -58,7 +58,7 @@ class UplinkRow:
 
     name: str = bare_key(Text("1 to 64 of A-Z a-z 0-9 . _ -", _NAME), None, "Name used in commands and topics.")
     addresses: tuple[Remote, ...] = bare_key(
-        Remotes(), None, "Broker addresses in failover order. The uplink fails back to the first."
+        Remotes(), None, "Broker addresses in failover order. The gateway fails back to the first."
     )
     rules: tuple[Rule, ...] = bare_key(Rules(), None, "Topics to forward, and their direction.")
     preset: str = row_key(
@@ -153,7 +153,7 @@ class UplinkRow:
     )
     max_qos: int = bare_key(Integer(1, 2), 2, "Highest QoS that the remote broker supports.")
     max_payload: int = bare_key(
-        Size(words=_UNLIMITED), "unlimited", "Larger payloads are dead-lettered without being sent."
+        Size(words=_UNLIMITED), "unlimited", "Larger payloads are not sent, but kept as refused messages."
     )
     max_topic_levels: int = bare_key(
         Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more levels."
@@ -161,7 +161,7 @@ class UplinkRow:
     max_topic_size: int = bare_key(
         Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more bytes."
     )
-    keep_alive_s: int = bare_key(Duration(1, 65535), "30s", "MQTT keep alive of the uplink connection.", "keep_alive")
+    keep_alive_s: int = bare_key(Duration(1, 65535), "30s", "MQTT keep alive of the connection.", "keep_alive")
     session_expiry_s: int = bare_key(
         Duration(0, words={"never": NEVER}),
         "7d",
@@ -195,7 +195,7 @@ class UplinkRow:
     max_bytes: int = bare_key(
         Size(words=_UNLIMITED),
         "unlimited",
-        "Maximum size of this uplink's queue on disk.",
+        "Maximum size of this destination's queue on disk.",
         form=FormField(
             "Queue limit", "Such as 2GiB. Beyond it, messages are dropped. Empty for no limit.", QUEUE_SECTION
         ),
@@ -220,7 +220,7 @@ class UplinkRow:
         Boolean(),
         False,
         "Queue QoS 0 messages on disk and forward them at QoS 1, unless their rule has qos = 0. "
-        "forebay uplink add, the browser and the card turn it on for a new uplink.",
+        "forebay uplink add, the browser and the card turn it on for a new destination.",
         option=Option(help="Queue QoS 0 on disk and deliver it at QoS 1; on when added."),
         form=FormField("Queue QoS 0 messages", "", QUEUE_SECTION, preset=True),
         since="0.4.0",

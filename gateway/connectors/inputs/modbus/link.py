@@ -31,7 +31,7 @@ from gateway.connectors.inputs.modbus.unanswered import (
 )
 
 NO_ANSWER: Final = "no answer"
-TOO_SLOW: Final = "no answer in time, and earlier ones were late: lengthen the input's timeout"
+TOO_SLOW: Final = "no answer in time, and earlier ones were late: lengthen the source's timeout"
 PATIENCE_S: Final = 60.0  # for the late answer of an RTU unit, beyond the timeout
 _UNMARKED_TIMEOUTS: Final = 3  # the whole wait for a unit that ignores markers, since it cannot be read meanwhile
 _FRAME_GAP_BITS: Final = 3.5 * 11  # the silence between two frames on a serial line

@@ -19,7 +19,7 @@ def test_safe_mode_can_be_shown_and_left_from_the_cli(forebay: Forebay, tmp_path
         broker.start()
         code, out, _ = forebay("safe-mode", "show", *there)
         assert code == 1
-        assert out.startswith("after 1 crashes, with the current settings, uplinks paused; ends in")
+        assert out.startswith("after 1 crashes, with the current settings, delivery to other brokers paused; ends in")
         code, out, _ = forebay("safe-mode", "show", *there, "--json")
         assert (code, json.loads(out)["crashes"]) == (1, 1)
         assert "SAFE MODE" in forebay("status", *there).out

@@ -54,7 +54,7 @@ def test_the_states_are_those_of_known_problems():
         ('connection to server at "db" failed: Connection refused', remedies.UNREACHABLE),
         ('FATAL: password authentication failed for user "writer"', remedies.WRONG_LOGIN),
         ("HTTP 401: unauthorized access", remedies.WRONG_LOGIN),
-        ("not authorized (return code 5): check the uplink's user name and password", remedies.WRONG_LOGIN),
+        ("not authorized (return code 5): check the user name and password", remedies.WRONG_LOGIN),
         ('HTTP 403: "writer" user is not authorized to write to database "plant"', remedies.LACKS_RIGHT),
         ("the table t is missing, and cannot be created: permission denied for schema public", remedies.LACKS_RIGHT),
         ("SSL error: certificate verify failed", remedies.UNTRUSTED),

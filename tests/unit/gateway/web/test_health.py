@@ -59,7 +59,7 @@ async def test_healthz_reports_whether_the_broker_responds(tmp_path: Path) -> No
 
 @pytest.mark.parametrize(
     ("store", "why"),
-    [({}, ""), ({"error": "No space left on device"}, "No space left"), ({"full": True}, "quota is reached")],
+    [({}, ""), ({"error": "No space left on device"}, "No space left"), ({"full": True}, "disk limit is reached")],
 )
 async def test_readyz_reports_whether_messages_can_be_persisted(
     tmp_path: Path, store: dict[str, Any], why: str

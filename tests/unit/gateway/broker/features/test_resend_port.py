@@ -67,9 +67,9 @@ def test_copies_wait_for_room_and_for_the_disk():
     target, port = target_for(persistent_session(core)), ResendPort(core)
     with_fields(core.quota, used_bytes=9000, log_bytes=9000)
     core.open_commit.bytes = 150
-    assert [port.obstacle(target, size, START) for size in (50, 51)] == ["", "the store is nearly full"]
+    assert [port.obstacle(target, size, START) for size in (50, 51)] == ["", "the disk limit is nearly reached"]
     core.quota.evicting = True
-    assert port.obstacle(target, 1, START) == "the store is nearly full"
+    assert port.obstacle(target, 1, START) == "the disk limit is nearly reached"
     core.open_commit.bytes = UNCOMMITTED_BYTES + 1
     assert "disk" in port.obstacle(target, 1, START)
     core.open_commit.bytes = 0

@@ -31,9 +31,9 @@ def filling(**limits):
 @pytest.mark.parametrize(
     ("limits", "quota_s", "lasts_s", "text"),
     [
-        ({"max_bytes": 18_000}, 9000, 150, "2 minutes (limited by max_bytes of uplink hq)"),
-        ({"max_bytes": 18_000, "drop_newest": True}, 9000, 150, "2 minutes (limited by max_bytes of uplink hq)"),
-        ({"max_bytes": 18_000, "max_age_s": 100}, 9000, 70, "1 minute (limited by max_age of uplink hq)"),
+        ({"max_bytes": 18_000}, 9000, 150, "2 minutes (limited by max_bytes of broker hq)"),
+        ({"max_bytes": 18_000, "drop_newest": True}, 9000, 150, "2 minutes (limited by max_bytes of broker hq)"),
+        ({"max_bytes": 18_000, "max_age_s": 100}, 9000, 70, "1 minute (limited by max_age of broker hq)"),
         ({"max_bytes": 18_000}, 60, 60, "1 minute"),
     ],
 )

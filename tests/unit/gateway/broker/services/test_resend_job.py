@@ -124,7 +124,7 @@ async def test_waiting_resend_gives_up_the_kept_messages_before_queued_ones_are_
         site.b.advance(150)
 
     state = await resend(site, each_step=live_traffic)
-    assert (state["error"], core_of(site.b).counters.drops(0)) == ("the store is nearly full", {})
+    assert (state["error"], core_of(site.b).counters.drops(0)) == ("the disk limit is nearly reached", {})
 
 
 async def test_resumed_resend_sends_nothing_from_beyond_its_end():

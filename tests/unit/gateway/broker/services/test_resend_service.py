@@ -69,7 +69,7 @@ def unfinished(age_ms):
     ("core", "given", "reason"),
     [
         ({"has_history": False}, {}, "nothing to resend"),
-        ({"lacks_history": True}, {}, "no declared collector"),
+        ({"lacks_history": True}, {}, "not added as a destination"),
         ({"held": True}, {}, "safe mode"),
         ({"keeps_times": False}, {}, "lose their times"),
         ({"users_of": ["ann", "press"]}, {}, "press has the role device"),
@@ -180,7 +180,7 @@ async def test_a_stop_saves_only_an_unfinished_resend(monkeypatch, is_done):
 
 
 @pytest.mark.parametrize(
-    ("given", "reason"), [({"since": "soon"}, "soon"), ({"destination": "", "folder": "card"}, "has no output")]
+    ("given", "reason"), [({"since": "soon"}, "soon"), ({"destination": "", "folder": "card"}, "has no destination")]
 )
 async def test_an_unusable_request_is_refused(given, reason):
     with pytest.raises(CommandError, match=reason):

@@ -89,7 +89,7 @@ def test_remote_commands_work_as_separate_processes(far: Far) -> None:
 
 def test_commands_work_remotely_and_report_refusals(far: Far, forebay: Forebay) -> None:
     reader, operator = far.at(READ_ONLY), far.at(OPERATOR)
-    assert "sessions" in forebay(*reader, "status").out
+    assert "clients" in forebay(*reader, "status").out
     assert forebay(*reader, "doctor", "--json").code in (0, 1, 4)
     assert "s1" in forebay(*reader, "sessions", "list").out
     assert json.loads(forebay(*reader, "sessions", "show", "s1", "--json").out)["client_id"] == "s1"

@@ -82,7 +82,7 @@ def test_flash_wear_is_shown_for_online_and_offline_collectors(forebay: Forebay)
         other = json.loads(forebay("size", "--rate", "50", "--away", option, "--json").out)
         assert other["flash_year"] == pytest.approx(told[end])
     lines = forebay("size", "--rate", "50").out
-    assert "collectors online" in lines and "collectors offline" in lines
+    assert "destinations online" in lines and "destinations offline" in lines
 
 
 def test_settings_are_written_to_the_file(forebay: Forebay, tmp_path: Path) -> None:
@@ -232,13 +232,17 @@ def test_table_has_the_figures_of_the_json_in_their_units():
     rows = dict(line.split("|") for line in printed(estimate("--drain 20")))
     assert rows["outage"] == "8 h 0 min: 288000 messages"
     assert rows["drained in"] == "8 h 0 min, at 20 messages/s"
-    for name, key in {"appliance quota": "default_s", "longest outage": "longest_s", "history": "history_s"}.items():
+    for name, key in {
+        "appliance disk limit": "default_s",
+        "longest outage": "longest_s",
+        "history": "history_s",
+    }.items():
         assert units.span(1000 * sized[key]) in rows[name]
     for name, key in {
         "writes, offline": "written_s_away",
         "writes, online": "written_s_online",
-        "collectors online": "flash_year_online",
-        "collectors offline": "flash_year_away",
+        "destinations online": "flash_year_online",
+        "destinations offline": "flash_year_away",
     }.items():
         assert rows[name].startswith(units.size(round(sized[key])))
 

@@ -84,7 +84,7 @@ def test_show_has_each_figure_in_its_place(monkeypatch):
         "covers|11 s of downtime (a queue of 10 values per tag, kept for 2 min)",
         "down since|00:00:01.000Z",
         "gaps|12 since the gateway started",
-        "good values|1 of 2 ordered since the input started",
+        "good values|1 of 2 ordered since the reading started",
         "achieved interval|4 ms",
         "requests|3, lately 5 per interval",
         "timeouts|6",

@@ -70,16 +70,16 @@ def test_collector_with_session_expiry_0_is_reported(forebay: Forebay, tmp_path:
 
 def test_unmatched_messages_are_not_reported_as_no_traffic(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "var") as broker, Wire.connect(broker.port, "plc") as plc:
-        assert "no publisher has been seen" in forebay("doctor").out
+        assert "no source has been seen" in forebay("doctor").out
         plc.publish_done("line/1", b"x", qos=1)
         out = forebay("doctor").out
-        assert "messages were published, but no collector" in out and "[no_subscriber]" in out
+        assert "messages were published, but no destination" in out and "[no_subscriber]" in out
 
 
 def test_publishers_that_have_disconnected_count_as_traffic(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "var") as broker:
         assert forebay("pub", "line/1", "x", "--port", str(broker.port)).code == 0
-        assert "messages were published, but no collector" in forebay("doctor").out
+        assert "messages were published, but no destination" in forebay("doctor").out
 
 
 def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp_path: Path) -> None:
@@ -92,7 +92,7 @@ def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp
         assert forebay("doctor").code == 0
         code, out, err = forebay("user", "remove", "anna")
         assert (code, out) == (0, "anna: removed\n")
-        assert "session anna-1 keeps its queue" in err and "ben-1" not in err
+        assert "the queue of anna-1 stays" in err and "ben-1" not in err
         code, out, _ = forebay("doctor", "--json")
         errors = [(f["code"], f["collector"]) for f in json.loads(out)["findings"] if f["severity"] == "error"]
         assert (code, errors) == (4, [("session_user_removed", "anna-1")])

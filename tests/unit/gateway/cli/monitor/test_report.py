@@ -152,7 +152,7 @@ def test_options_that_do_not_fit_are_refused_before_any_request(options):
         ({"destinations": [DESTINATION | {"ignored": True}]}, "db (ignored)"),
         ({"destinations": [DESTINATION | {"proof": "sent"}]}, "does not prove"),
         ({"destinations": [DESTINATION | {"proof": "sent", "proof_note": "why"}]}, 'db is only "sent": why.'),
-        ({"gaps": [GAP | {"dead_lettered": True}]}, "expired (dead letters)"),
+        ({"gaps": [GAP | {"dead_lettered": True}]}, "expired (refused and kept)"),
     ],
 )
 def test_remark_appears_only_with_its_cause(change, remark):

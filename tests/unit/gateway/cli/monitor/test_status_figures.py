@@ -13,14 +13,14 @@ def rows(**changes):
 def test_figures_of_a_busy_gateway():
     expected = {
         "broker": "forebay 9.8.7 (compiled), up 2 h 0 min",
-        "sessions": "5 (3 connected, 2 persistent)",
+        "clients": "5 (3 connected, 2 persistent)",
         "queued": "76 messages (6 in flight, 6.9 KiB waiting), oldest 1 min",
         "delayed": "2 messages, 30 B, the next in 4.0 s",
-        "store": "244.1 KiB of 976.6 KiB (25 %), 8.6 MiB left",
+        "disk": "244.1 KiB of 976.6 KiB (25 %), 8.6 MiB left",
         "commits": "30, p50 1.0 ms, p99 4.0 ms",
-        "disk": "mmcblk0 sd: 75.2 KiB written, 4.9 KiB a day, "
+        "disk wear": "mmcblk0 sd: 75.2 KiB written, 4.9 KiB a day, "
         "75 % of its life left (endurance), 3.5 years at this rate",
-        "uplink cloud": "offline, 12 messages queued, refused: not authorised",
+        "destination cloud": "offline, 12 messages queued, refused: not authorised",
         "engine nats": "up, 24 messages queued; holds 33 messages, 3.2 KiB, synced: always",
         "  historian": "17 messages behind",
         "clock": "synchronised",
@@ -45,14 +45,17 @@ def test_end_of_a_drain(sessions, eta_s, text):
 
 def test_end_of_safe_mode_and_doubt_about_the_drops():
     shown = rows(safe_mode={"crashes": 3, "last_good": True, "ends_in_s": 600}, exact=False)
-    assert shown["SAFE MODE"] == "after 3 crashes, with the last good settings, uplinks paused; ends in 10 min"
+    assert (
+        shown["SAFE MODE"]
+        == "after 3 crashes, with the last good settings, delivery to other brokers paused; ends in 10 min"
+    )
     assert "may be incomplete" in shown["dropped"]
 
 
 def test_progress_of_a_replay():
     replay = {"uplink": "cloud", "primary_host": "scada", "state": "catching_up", "error": None}
     replay |= {"nodes_live": 2, "nodes_alive": 3, "backlog": 40, "seconds_left": 300, "dead_letters": 6}
-    text = "catching up, 2 of 3 nodes live, about 40 messages of history queued, 5 min left, 6 dead letters"
+    text = "catching up, 2 of 3 nodes live, about 40 messages of history queued, 5 min left, 6 refused messages"
     assert text in rows(replays=[replay]).values()
 
 
@@ -66,8 +69,8 @@ def test_row_of_a_fleet_summary():
 def test_figures_of_the_decoded_topics_and_the_mappings():
     row = {"state": "waiting", "error": "full", "queued": 1, "dead_letters": 2, "dropped": 3}
     shown = rows(decoded=row | {"prefix": "uns", "published": 4}, mapping=row | {"nodes_online": 5, "mapped": 6})
-    assert shown["decoded topics"] == "waiting below uns/, 4 published, 1 queued, 2 dead letters, full"
-    assert shown["mappings"] == "waiting, 5 nodes online, 6 mapped, 1 queued, 2 dead letters, 3 dropped, full"
+    assert shown["decoded topics"] == "waiting below uns/, 4 published, 1 queued, 2 refused messages, full"
+    assert shown["mappings"] == "waiting, 5 nodes online, 6 mapped, 1 queued, 2 refused messages, 3 dropped, full"
 
 
 def test_figures_of_a_log_with_topics():

@@ -51,7 +51,7 @@ def test_list_shows_state_and_backlog(forebay: Forebay, pair: Pair) -> None:
     assert heading.split()[:3] == ["name", "state", "address"]
     assert line.split()[:2] == ["far", "forwarding"]
     assert f"mqtt://127.0.0.1:{far.port}" in line
-    assert "uplink far" in forebay("status", "--data-dir", str(near.data_dir)).out
+    assert "destination far" in forebay("status", "--data-dir", str(near.data_dir)).out
 
 
 def test_paused_uplink_queues_and_resumed_uplink_drains(forebay: Forebay, pair: Pair) -> None:

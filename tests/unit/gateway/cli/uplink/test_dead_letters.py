@@ -21,7 +21,7 @@ def test_replay_takes_each_queue_that_is_in_use(own, used):
             "queues.requeue": 1,
         }
     )
-    assert gateway.run("uplink replay cloud --position 4").out.startswith(f"cloud: {len(used)} dead letters")
+    assert gateway.run("uplink replay cloud --position 4").out.startswith(f"cloud: {len(used)} refused messages")
     assert gateway.sent("queues.requeue") == [{"client_id": queue, "positions": [4]} for queue in used]
 
 

@@ -12,12 +12,12 @@ CASES = {
     "telegraf": ("session", "telegraf", "telegraf", ""),
     "$engineer": ("session", "$engineer", "$engineer", ""),
     "$share/g/a": ("group", "$share/g/a", "$share/g/a", ""),
-    "$uplink/hq": ("uplink", "hq", "uplink hq", "$dead/hq"),
-    "$sparkplug/uplink/hq": ("sparkplug_host", "hq", "Sparkplug host behind uplink hq", "$dead/$sparkplug/uplink/hq"),
+    "$uplink/hq": ("uplink", "hq", "broker hq", "$dead/hq"),
+    "$sparkplug/uplink/hq": ("sparkplug_host", "hq", "Sparkplug host behind broker hq", "$dead/$sparkplug/uplink/hq"),
     "$sparkplug/host": ("sparkplug_host", "$sparkplug/host", "Sparkplug host", "$dead/$sparkplug/host"),
     "$sparkplug/decoded": ("service", "$sparkplug/decoded", "decoded topics", "$dead/$sparkplug/decoded"),
     "$engine": ("engine", "$engine", "storage engine", "$dead/$engine"),
-    "$dead/hq": ("dead_letters", "hq", "dead letters of uplink hq", ""),
+    "$dead/hq": ("dead_letters", "hq", "refused messages of broker hq", ""),
 }
 
 

@@ -220,7 +220,7 @@ async def test_a_unit_that_often_answers_late_gives_no_wrong_value_and_is_no_sec
     traffic = run.device.meter.traffic
     assert right_values(run) and not traffic.foreign_frames
     assert causes and traffic.pause_ms <= 50
-    assert any("lengthen the input's timeout" in sample.error for sample in run.samples)
+    assert any("lengthen the source's timeout" in sample.error for sample in run.samples)
 
 
 @pytest.mark.parametrize(("limit", "causes"), [("2s", {"late_answers"}), ("4s", {"slow_polls"})])

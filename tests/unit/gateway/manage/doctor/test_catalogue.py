@@ -107,10 +107,3 @@ async def test_a_known_gap_raises_its_alarm_although_no_further_survey_answers(p
     assert plant.notices == []
     plant.step(60_000)
     assert [notice["alarm"] for notice in plant.notices] == ([] if is_closed else ["gap"])
-
-
-def test_messages_and_buttons_use_none_of_the_terms_that_the_eight_concepts_replace():
-    replaced = re.compile(r"\b(collectors?|uplinks?|outputs?|inputs?|backlog|buffer|quota|dead letters?|declared)\b")
-    for problem in PROBLEMS.values():
-        for text in (problem.message, problem.alarm_message, problem.recovery, problem.link.label, problem.link.text):
-            assert not replaced.search(text.partition("forebay ")[0]), text

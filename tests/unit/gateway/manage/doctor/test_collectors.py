@@ -103,7 +103,7 @@ def test_session_expiry_capped_by_the_gateway_is_reported() -> None:
     found = only(scene(collector=V5, session={"expiry_s": 3600}, gateway={"max_session_expiry_s": 3600}))
     assert (found.code, found.where) == ("session_expiry_capped", "gateway")
     assert found.setting == 'mqtt.max_session_expiry_interval = "8h"'
-    assert found.only_while == "the collector is offline for less than 60 min"
+    assert found.only_while == "the destination is offline for less than 60 min"
 
 
 def test_session_expiry_covering_the_outage_gives_no_finding() -> None:
@@ -381,7 +381,7 @@ def test_ignored_session_of_a_removed_user_is_no_problem():
 
 
 @pytest.mark.parametrize(
-    ("name", "place"), [("$uplink/hq", "the uplink's row"), (HISTORIAN, "the [[client_type]] row of historian")]
+    ("name", "place"), [("$uplink/hq", "its [[uplink]] row"), (HISTORIAN, "the [[client_type]] row of historian")]
 )
 def test_window_is_widened_in_the_row_that_sets_it(name, place):
     full = {"application": True, "window": 500, "inflight": 500, "queued": 501, "unacked_ms": 1000}

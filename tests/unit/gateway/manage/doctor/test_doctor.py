@@ -33,13 +33,13 @@ def test_correct_plant_has_no_findings() -> None:
             "no",
             "historian connects with clean session",
         ),
-        ({"session": {"expiry_s": 60}}, "only_while", "only while the collector is offline for less than 60 s"),
+        ({"session": {"expiry_s": 60}}, "only_while", "only while the destination is offline for less than 60 s"),
         (
             {"publisher": {"clean": True}, "gateway": {"durability": "os"}},
             "only_while",
             "only while the machine has power, and the publisher is connected",
         ),
-        ({"collector": {"keep_alive_s": 0}}, "yes", "QoS, session, client id and limits are sufficient"),
+        ({"collector": {"keep_alive_s": 0}}, "yes", "the queue covers the outage"),
     ],
 )
 def test_flow_verdict_says_whether_and_why_it_is_buffered(change: dict[str, Any], buffered: str, because: str) -> None:

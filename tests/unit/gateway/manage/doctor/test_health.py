@@ -57,7 +57,7 @@ def test_the_next_step_fits_the_gap_and_the_text_has_the_declared_name():
     ]
     missing = [gap(3, "hist-7"), gap(3, "laptop"), gap(None, "$uplink/hq")]
     collector, laptop, uplink = gaps.check(missing, known, log_is_kept=True)
-    assert "for historian since" in collector.text and "for uplink hq since" in uplink.text
+    assert "for historian since" in collector.text and "for broker hq since" in uplink.text
     assert "forebay resend --since 1970-01-02T00:00:00.000Z hist-7" in collector.step
     assert "sessions ignore laptop" in laptop.step and "resend" not in uplink.step
     assert "resend" not in next(gaps.check(missing, known, log_is_kept=False)).step

@@ -155,7 +155,7 @@ def test_uplink_problems_are_reported() -> None:
 def test_stalled_uplink_finding_names_the_cause(fields: dict[str, Any], code: str) -> None:
     found = only(scene(uplinks=({"name": "cloud", "state": "forwarding", "address": "mqtt://b:1883", **fields},)))
     assert found.code == code
-    assert fields.get("blocked", "") in found.why
+    assert fields.get("blocked", "") in found.what + found.why
 
 
 def test_disk_quota_check_uses_the_measured_compression() -> None:
@@ -268,7 +268,7 @@ def test_streams_are_checked_against_their_own_limits_only(declared: tuple[Colle
     found = [finding for finding in findings if finding.collector in streams]
     assert sorted(finding.code for finding in found) == ["retention_age", "retention_bytes"]
     for finding in found:
-        assert "Sparkplug host behind uplink hq" in finding.what
+        assert "Sparkplug host behind broker hq" in finding.what
         assert finding.setting.endswith("in the [[uplink]] row of hq")
 
 

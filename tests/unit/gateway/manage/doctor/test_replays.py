@@ -31,13 +31,13 @@ def test_replay_dead_letters_and_replay_settings_that_lose_data_are_reported() -
 def test_unlimited_replay_rate_and_an_ignored_host_state_are_reported() -> None:
     assert list(found(unlimited=True)) == ["replay_unlimited"]
     said = found(state="waiting_for_host", ignored_state="ignored an online STATE: its timestamp is 9 ms older")
-    assert said == {"replay_state_ignored": "uplink wan ignored an online STATE: its timestamp is 9 ms older"}
+    assert said == {"replay_state_ignored": "the broker wan ignored an online STATE: its timestamp is 9 ms older"}
 
 
 @pytest.mark.parametrize(
     ("changes", "of_uplink", "of_host"),
     [
-        ({"unlimited": True}, "the uplink's max_rate", "primary_host.max_rate"),
+        ({"unlimited": True}, "max_rate of that destination", "primary_host.max_rate"),
         ({"stand_in": False}, "uplink.sparkplug.stand_in = true", "primary_host.stand_in = true"),
         ({"state": "disconnected"}, "restore the link", "start the host"),
         ({"state": "waiting_for_host"}, "correct uplink.sparkplug.primary_host", "correct primary_host.id"),

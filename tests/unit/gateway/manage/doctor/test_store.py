@@ -16,7 +16,7 @@ FILLING = STORE | {
 
 def test_half_full_store_tells_who_loses_messages_and_when():
     (found,) = check(FILLING)
-    assert found.what.endswith("full in 3 min: the oldest messages of a, then b will be deleted in 2 min")
+    assert found.what.endswith("reached in 3 min: the oldest messages of a, then b will be deleted in 2 min")
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from gateway.web.views.names import named, use_settings
 
 def test_internal_ids_are_replaced_but_not_within_other_names():
     ids = ["$sparkplug/mapping", "$uplink/central", "$sparkplug/uplink/a", "$dead/$sparkplug/host", "a$uplink/b"]
-    assert list(map(named, ids)) == ["mappings", "central", "Sparkplug host behind uplink a", *ids[3:]]
+    assert list(map(named, ids)) == ["mappings", "central", "Sparkplug host behind broker a", *ids[3:]]
 
 
 def test_a_destination_has_the_name_that_its_owner_gave_it(tmp_path):

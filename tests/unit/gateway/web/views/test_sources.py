@@ -53,7 +53,7 @@ def test_overview_keeps_a_silent_source_for_a_day_unless_it_was_added():
 def test_an_input_keeps_the_state_of_its_source():
     status = {"state": "connected", "topic": "a", "tags": 3, "cover": {"seconds": 120}, "failed_tags": 0, "error": None}
     row = sources.with_input(Row("kiln", "input", "own state", "bad"), plc(), status)
-    assert (row.state, row.level) == ("own state", "bad") and ("the PLC buffers", "2 min") in row.facts
+    assert (row.state, row.level) == ("own state", "bad") and ("the PLC keeps values for", "2 min") in row.facts
 
 
 def test_page_puts_uncollected_topics_and_new_gaps_first_and_repeats_no_gap_as_an_interruption():

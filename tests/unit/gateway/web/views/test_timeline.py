@@ -101,7 +101,7 @@ def test_one_event_is_one_gap_that_its_bar_selects():
         ({"open": False}, ["Resend"]),
         ({"cause": "no_session", "messages": None}, ["Acknowledge"]),
         ({"cause": "seq_gap", "destination": None}, ["Acknowledge"]),
-        ({"cause": "refused", "dead_lettered": True}, ["Show the dead letters", "Acknowledge"]),
+        ({"cause": "refused", "dead_lettered": True}, ["Show the refused messages", "Acknowledge"]),
     ],
 )
 def test_gap_offers_the_actions_that_apply(more, actions):
@@ -228,7 +228,7 @@ def test_hour_is_drawn_within_the_life_of_its_destination(counts, state):
 @pytest.mark.parametrize(("verdict", "level"), [("complete", "good"), ("incomplete", "bad"), ("unknown", "warn")])
 def test_destination_has_its_totals_and_the_colour_of_its_verdict(verdict, level):
     (row,) = shown(ROW | dict(zip(TOTALS, (15, 1, 2, 3, 4, 5), strict=True)) | {"verdict": verdict})["destinations"]
-    assert row["totals"] == "15 received, 1 delivered, 2 sent at QoS 0, 3 queued, 4 dead-lettered, 5 dropped"
+    assert row["totals"] == "15 received, 1 delivered, 2 sent at QoS 0, 3 queued, 4 refused, 5 dropped"
     assert row["level"] == level
 
 

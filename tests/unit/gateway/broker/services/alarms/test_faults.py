@@ -34,8 +34,8 @@ def test_the_history_is_a_problem_if_it_is_cut_short_or_has_stopped_by_itself(ch
 @pytest.mark.parametrize(
     ("change", "fix"),
     [
-        ({}, "keep collectors"),
-        ({"shared": True}, "keep collectors"),
+        ({}, "keep destinations"),
+        ({"shared": True}, "keep destinations"),
         ({"shared": False}, "run `forebay"),
         ({"retained_share": 0.5}, "store.retained_interval"),
     ],

@@ -52,7 +52,7 @@ async def test_each_failure_is_reported_at_its_step() -> None:
         remote.connack = 0x86
         assert (await tried(remote))[
             -1
-        ] == "CONNECT failed: bad user name or password (0x86): check the uplink's user name and password"
+        ] == "CONNECT failed: bad user name or password (0x86): check the user name and password"
         remote.connack, remote.silent = 0, True
         assert (await tried(remote, connack_timeout=1))[-1] == "CONNECT failed: no answer within 1 s"
         remote.silent, remote.forwards = False, False

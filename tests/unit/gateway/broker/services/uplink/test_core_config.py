@@ -77,9 +77,9 @@ def test_a_password_file_is_read_each_time(tmp_path: Path) -> None:
 
 
 def test_connack_refusals_are_described() -> None:
-    assert refusal(0x87, 5) == ("not authorized (0x87): check the uplink's user name and password", True)
+    assert refusal(0x87, 5) == ("not authorized (0x87): check the user name and password", True)
     assert not refusal(0x88, 5)[1]
-    assert refusal(5, 4) == ("not authorized (return code 5): check the uplink's user name and password", True)
+    assert refusal(5, 4) == ("not authorized (return code 5): check the user name and password", True)
     assert not refusal(3, 4)[1]
     assert refusal(77, 4) == ("unknown reason (return code 77)", False)
 
