@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, final
 
 from gateway.appliance.image.keys import find_signing
+from gateway.appliance.image.signing import Signing
 from tests.image.machine import BOOT_S, Machine, free_port
 
 REPO = Path(__file__).parents[2]
@@ -60,12 +61,15 @@ class Laptop:
             assert time.monotonic() < end, done
             time.sleep(5)
 
-    def bundle(self, built: Path, board: str) -> Path:
-        """Create the update bundle of a build's folder here, where no other test run replaces it."""
-        out = self.folder / "bundle"
+    def bundle(self, built: Path, board: str, keys: Signing | None = None) -> Path:
+        """Create the update bundle of a build's folder here, where no other test run replaces it.
+
+        It is signed with ``keys``, or else with those of the build.
+        """
+        keys = keys or find_signing(None, built.parent, print)
+        out = self.folder / f"bundle-{keys.folder.name}"
         (out / board).mkdir(parents=True)
         (out / board / "slot").symlink_to(built / "slot")
-        keys = find_signing(None, built.parent, print)
         self.run(f"image bundle --board {board} --out {out} --signing {keys.folder} --tree {REPO}")
         (bundle,) = (out / board).glob("*.raucb")
         return bundle

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance.image.keys import create_signing
 from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
@@ -196,3 +197,17 @@ def test_the_history_of_both_versions_is_moved_to_its_files(site: Site) -> None:
     assert site.history() == list(range(site.published))
     assert (history["state"], history["holes"]) == ("on", []), history
     assert ".fbh" in ssh(site.gateway, "ls /var/lib/forebay/history")
+
+
+def test_a_bundle_of_another_publisher_is_installed_only_once_its_ca_is_trusted(site: Site, built: Built) -> None:
+    publisher = create_signing(site.laptop.folder / "publisher")
+    bundle = site.laptop.bundle(built.folder, built.manifest["board"], publisher)
+    refused = site.laptop.attempt(f"--gateway line update install {bundle}")
+    assert refused.returncode and "does not trust the CA" in refused.stderr, refused
+    site.cli(f"update trust {publisher.folder / 'ca.crt'} --yes")
+    site.cli(f"update install {bundle} --reboot")
+    bundle.unlink()
+    site.follow_reboot()
+    status = site.laptop.until("--gateway line update status", lambda status: len(status["ended"]) > 2)
+    assert (status["slot"], status["ended"][-1]["outcome"]) == ("a", "confirmed"), status
+    assert len(json.loads(site.cli("update trusted --json"))) == 2
