@@ -120,7 +120,10 @@ class Operation(Generic[P, R]):
                     locks.enter_context(settings_lock(gateway.sources.config))
             result = function(gateway, **arguments)
         if self.audited and not arguments.get("dry_run"):
-            audit.record(gateway, self.name, {name: value for name, value in arguments.items() if name != UPLOAD})
+            details = {name: value for name, value in arguments.items() if name != UPLOAD}
+            if UPLOAD in arguments and isinstance(result, dict) and "fingerprint" in result:
+                details["fingerprint"] = result["fingerprint"]  # of the uploaded certificate
+            audit.record(gateway, self.name, details)
         return result
 
 

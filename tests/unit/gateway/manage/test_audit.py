@@ -1,11 +1,14 @@
+import io
 from pathlib import Path
 
 import pytest
+import trustme
 
 from gateway.common.installation import audit_log
 from gateway.common.settings.table import Sources
 from gateway.manage import audit
 from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import updates
 from tests.unit.gateway.manage.prepared import prepared
 
 
@@ -64,3 +67,10 @@ def test_change_that_cannot_be_recorded_is_warned_of(tmp_path):
 
 def test_details_are_limited():
     assert audit.details({"note": "x " * 1000}) == ('note="' + "x " * 1000)[:1997] + "..."
+
+
+def test_the_entry_for_a_trusted_ca_has_its_fingerprint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    added = {"name": "CN=Publisher", "fingerprint": "AB:CD", "built_in": False}
+    monkeypatch.setattr(updates.privileged, "update_trust", lambda _certificate: added)
+    updates.trust.run(gateway_in(tmp_path), {"upload": io.BytesIO(trustme.CA().cert_pem.bytes())})
+    assert [entry["details"] for entry in audit_log.entries(tmp_path, 5)] == ['fingerprint="AB:CD"']
