@@ -81,8 +81,10 @@ def provision() -> None:
 
         steps = boot.start
     outcome = steps(_facts(), read_clocks().wall_ms, stamp(), lambda line: typer.echo(f"forebay: {line}", err=True))
-    if outcome.applied:
-        typer.echo(f"forebay: forebay.toml applied, {len(outcome.errors)} errors", err=True)
+    if outcome.applied and outcome.errors:
+        typer.echo("forebay: forebay.toml has errors; see forebay-errors.txt on the card", err=True)
+    elif outcome.applied:
+        typer.echo("forebay: forebay.toml applied", err=True)
 
 
 @app.command()

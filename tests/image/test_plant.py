@@ -148,7 +148,7 @@ def is_refused(port: int) -> bool:
 
 
 def test_each_network_reaches_only_its_allowed_services(plant: PlantNetwork) -> None:
-    assert "applied, 0 errors" in plant.gateway.said()
+    assert "forebay.toml applied" in plant.gateway.said()
     plant.publish()
     assert ssh(plant.gateway, "systemctl list-units --state=failed --plain --no-legend") == ""
     assert [port for port in (22, 1883, 8443, 8883) if not is_refused(plant.machines[port])] == [1883, 8883]
