@@ -4,8 +4,7 @@ from gateway.common.base.stamp import LINE_VALUES, PAYLOAD, Stamp, is_sparkplug,
 from gateway.values import forms
 from gateway.values.conversion import Conversion
 from gateway.values.model import STEP_WORK
-from gateway.values.ties.memory import TieMemory
-from gateway.values.ties.rules import Numbering
+from gateway.values.ties.undecided import DeliveryCounter
 
 
 def outgoing(topic: str, payload: bytes, form: Stamp, arrived: int) -> bytes | None:
@@ -14,8 +13,7 @@ def outgoing(topic: str, payload: bytes, form: Stamp, arrived: int) -> bytes | N
         return payload if form.values is None else None
     if form.values is None:
         return (with_time(payload, form, arrived) or payload) if form.place == PAYLOAD else payload
-    numbering = Numbering(TieMemory(), 0, arrived, is_arriving=True)
-    points = forms.ExactPoints(b"", numbering) if form.place == LINE_VALUES else None
+    points = forms.ExactPoints(b"", True, DeliveryCounter(), "", 0) if form.place == LINE_VALUES else None
     conversion = Conversion(topic, payload, arrived=arrived, synchronised=True, options=form.values, points=points)
     while not conversion.advance(STEP_WORK):
         pass

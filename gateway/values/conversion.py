@@ -62,7 +62,7 @@ class Conversion:
             if not self._is_read:
                 return False
             if self._points is not None:
-                self._points.begin(reading.result.values)
+                self._points.begin(self._topic, reading.result.values)
         result = reading.result
         values = result.values
         start = end = self.count

@@ -26,8 +26,8 @@ class FieldPoints(Points):
         self._times = times
         self._source = source
 
-    def begin(self, values: list[Value]) -> None:
-        self._times.begin(values)
+    def begin(self, topic: str, values: list[Value]) -> None:
+        self._times.begin(topic, values)
 
     def lines(self, topic: str, values: list[Value]) -> bytes:
         prepare_points(topic, values)

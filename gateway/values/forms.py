@@ -12,7 +12,7 @@ from gateway.values.checksum_ties import NS_PER_MS, ChecksumTies, Origin
 from gateway.values.model import GOOD, UnreadableError, Value
 from gateway.values.reader import text_of
 from gateway.values.ties.carried import unpack_ties
-from gateway.values.ties.rules import NONE, Numbering
+from gateway.values.ties.undecided import DeliveryCounter
 
 MEASUREMENT: Final = "values"
 PART_CHARS: Final = 16_000  # of a text in one point, which keeps it below InfluxDB's 64 KiB
@@ -71,7 +71,7 @@ class Points:
     InfluxDB keeps one point per series and time, so a subclass chooses nanoseconds that tell points apart.
     """
 
-    def begin(self, values: list[Value]) -> None:
+    def begin(self, topic: str, values: list[Value]) -> None:
         """Take all the values, before the first is written."""
 
     def lines(self, topic: str, values: list[Value]) -> bytes:
@@ -93,11 +93,20 @@ class Points:
 
 @final
 class ExactPoints(Points):
-    """Points at their own millisecond. The ties are those that the message has ``carried``, or from ``numbering``."""
+    """Points at their own millisecond, with the ties that the message has ``carried``, or else with the tie 0.
 
-    def __init__(self, carried: bytes, numbering: Numbering) -> None:
+    The ``counter`` decides instead if the carried ties are for other values, or if there are none and the message
+    ``may_be_undecided``. ``stream`` and ``offset`` are for the counter.
+    """
+
+    def __init__(
+        self, carried: bytes, may_be_undecided: bool, counter: DeliveryCounter, stream: str, offset: int
+    ) -> None:
         self._carried = carried
-        self._numbering = numbering
+        self._may_be_undecided = may_be_undecided
+        self._counter = counter
+        self._stream = stream
+        self._offset = offset
         self._ties: list[int] | None = None
         self._written: int = 0
         # the last timestamp, which the values of a message mostly share
@@ -105,13 +114,16 @@ class ExactPoints(Points):
         self._tie: int = 0
         self._text = ""
 
-    def begin(self, values: list[Value]) -> None:
-        self._ties = unpack_ties(values, self._carried)
-        self._numbering.begin(values)
+    def begin(self, topic: str, values: list[Value]) -> None:
+        if self._carried:
+            self._ties = unpack_ties(values, self._carried)
+        if self._ties is None and (self._carried or self._may_be_undecided):
+            prepare_points(topic, values)
+            self._ties = self._counter.ties_of(self._stream, self._offset, values)
 
     def timestamp(self, value: Value) -> str:
         ties = self._ties
-        tie = self._numbering.tie_of(value, NONE if ties is None else ties[self._written])
+        tie = 0 if ties is None else ties[self._written]
         self._written += 1
         # Under a clock that has stood for long, the ties go on in the next millisecond.
         utc_ms = value.time - value.shift + tie // NS_PER_MS

@@ -62,14 +62,17 @@ class Value:
         # its point in line protocol, kept for the next receiver
         self.series: str = ""  # the beginning
         self.fields: str = ""
-        self.arrival_position: int = 0  # its position in the log, if its message has arrived without needing ties
         self._checksum: int = -1
 
+    def content(self) -> bytes:
+        """Return what tells it from another value of its series and time: a text, and its point's ``fields``."""
+        reading = self.value
+        return (reading + self.fields if isinstance(reading, str) else self.fields).encode()
+
     def content_checksum(self) -> int:
-        """Return a checksum of its point's fields, which must be set. Databases have it in their keys."""
+        """Databases without exact times have this in their keys."""
         if self._checksum < 0:
-            reading = self.value
-            self._checksum = crc32((reading + self.fields if isinstance(reading, str) else self.fields).encode())
+            self._checksum = crc32(self.content())
         return self._checksum
 
 

@@ -27,6 +27,7 @@ from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.unset_clock import Misdated
 from gateway.broker.core.pressure.eviction import is_declared
 from gateway.broker.core.routing.route_cache import route_of
+from gateway.broker.features.conversion.possible_doubles import Doubles
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.acl import Permissions, covers
 from gateway.common.base.name_patterns import any_of, matches
@@ -68,6 +69,9 @@ class OutcomePort:
         self._patterns: list[str] = []  # the collectors' client ids
         self._any_pattern = any_of([])
         self._delayed: dict[int, tuple[bytes, int]] = {}  # by id: the topic, and the minute of arrival or -1
+
+    def take_possible_doubles(self) -> dict[str, Doubles]:
+        return conversion_of(self._core).exact_times.possible_doubles.take()
 
     def take_misdated(self) -> list[Misdated]:
         """Return the deliveries that steps of the clock have shown to be misdated since the last call."""
@@ -248,10 +252,7 @@ class OutcomePort:
 
     def last_tie_row(self) -> int:
         """Return a number that changes when a delivery's points depend on ties that were added to the open commit."""
-        return (
-            conversion_of(self._core).checksum_ties.last_row
-            + conversion_of(self._core).exact_times.rows_saved_at_delivery
-        )
+        return conversion_of(self._core).checksum_ties.last_row
 
     def is_empty(self, sid: int) -> bool:
         session = self._core.by_sid.get(sid)

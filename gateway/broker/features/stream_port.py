@@ -300,6 +300,9 @@ class StreamPort:
         message.cannot_refuse = True
         if core.limits.shares_commits:
             message.commit_due_at = core.qos0_due(now)
+        if route.tie_options is not None:
+            core.arrivals.date(message, now)
+            core.converter.decide(None, route, message, False, now)
         if retain:
             fanout.store_retained(core, route, message)
             core.commit_lazily(now)
@@ -315,6 +318,7 @@ class StreamPort:
         core.arrivals.date(message, now)
         message.cannot_refuse = True
         message.commit_due_at = core.qos0_due(now)
+        core.converter.decide(None, route, message, False, now)
         if admits_retained(core, topic, message.size):
             core.retained.set(topic, message)
         else:

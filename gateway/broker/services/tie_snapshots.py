@@ -1,11 +1,14 @@
-"""Keep the memory of recent readings in the file ``readings``, at each stop and as often as a small allowance permits.
+"""Keep the memory of ties across a normal restart, in the file ``ties``.
 
-Without the file, a device whose clock goes back to before the start replaces rows of exactly the same times. It is a
-header, followed by the generations of fingerprints and the series, compressed together with zlib.
+The file is written at each stop. It begins with a random mark, which the store also gets, and which the next decision
+removes from the store. So a file is not used after a crash, a restore or a takeover: it would lack the latest ties.
+
+Release 0.6.0 has the file ``readings`` instead. That file is read at an update, and stays until no rollback can follow.
 """
 
 import asyncio
 import contextlib
+import secrets
 import struct
 import zlib
 from functools import partial
@@ -16,21 +19,19 @@ from gateway.broker.services.base import Context, Service
 from gateway.common.settings.table import Settings
 from gateway.common.util.files import replace
 from gateway.common.util.threads import in_thread
-from gateway.values.ties.snapshot import assume_readings, pack_series, restore_series
+from gateway.values.ties.snapshot import inherit_series, pack_memory, restore_memory
 
-FILE: Final = "readings"
-INTERVAL_S: Final = 0.5
-BYTES_PER_S: Final = 200  # the allowance for writes: 17 MB a day
-BURST_BYTES: Final = 160_000
+FILE: Final = "ties"
 STOP_S: Final = 5
-_MAGIC: Final = b"FBRD0003"
-# the magic, the UTC ms of the snapshot, whether the broker stopped then, and the number and size of the generations
-_HEADER: Final = struct.Struct("<8sq?BI")
-_HAS_STOPPED_AT: Final = struct.calcsize("<8sq")
-_BYTES_PER_READING: Final = 5  # after compression
-_BLOCK_BYTES: Final = 4096
-_UNPACKED_BYTES_MAX: Final = 33_554_432
-_SERIES_PER_STEP: Final = 200
+_MAGIC: Final = b"FBTIES01"
+_MARK_BYTES: Final = 8
+_UNPACKED_BYTES_MAX: Final = 67_108_864
+
+OLD_FILE: Final = "readings"
+_OLD_MAGIC: Final = b"FBRD0003"
+# the magic, the UTC ms of the snapshot, whether the broker stopped then, and the number and size of tables to skip
+_OLD_HEADER: Final = struct.Struct("<8sq?BI")
+_OLD_HAS_STOPPED_AT: Final = struct.calcsize("<8sq")
 
 
 @final
@@ -38,74 +39,55 @@ class TieSnapshots(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._path = settings.data_dir / FILE
-        self._memory = context.turn.router.port(ConversionPort).exact_times.memory
-        self._task: asyncio.Task[None] | None = None
-        self._is_stopping = asyncio.Event()
+        self._old_path = settings.data_dir / OLD_FILE
+        self._port = context.turn.router.port(ConversionPort)
         try:
-            self._load()
-        except FileNotFoundError:
-            pass
+            if not self._load_old():
+                self._load()
         except (OSError, ValueError, struct.error, zlib.error) as error:
-            context.log.info(f"{self._path} is not used: {error}")
-        context.turn.router.port(ConversionPort).exact_times.saved_rows.fill_memory()
+            context.log.info(f"the ties saved at the last stop are not used, so a few rows may be doubled: {error}")
 
     def _load(self) -> None:
-        with self._path.open("rb") as file:
-            magic, saved_at, has_stopped, generations, size = _HEADER.unpack(file.read(_HEADER.size))
-            unpacker = zlib.decompressobj()
-            data = unpacker.decompress(file.read(_UNPACKED_BYTES_MAX), _UNPACKED_BYTES_MAX)
-        if magic != _MAGIC or not unpacker.eof:
-            raise ValueError("it is incomplete, or of another version")
-        restore_series(self._memory, data[generations * size :])
-        if not has_stopped:
-            assume_readings(self._memory, saved_at, self.context.utc())
-        self._memory.restore_fingerprints([data[index * size : (index + 1) * size] for index in range(generations)])
+        exact_times = self._port.exact_times
+        if not exact_times.mark_at_start:
+            return
+        header = _MAGIC + exact_times.mark_at_start.encode()
+        with contextlib.suppress(FileNotFoundError), self._path.open("rb") as file:
+            if file.read(len(header)) == header:
+                restore_memory(exact_times.memory, _unpacked(file.read(_UNPACKED_BYTES_MAX)))
 
-    def configure(self, settings: Settings) -> None:
-        if self._task is None and not self.context.held:
-            self._task = asyncio.create_task(self._keep_saving())
+    def _load_old(self) -> bool:
+        """Tell whether 0.6.0 ran last and stopped normally. Its file is then marked as in use, as 0.6.0 would do."""
+        with contextlib.suppress(FileNotFoundError), self._old_path.open("rb") as file:
+            magic, _saved_at, has_stopped, tables, table_bytes = _OLD_HEADER.unpack(file.read(_OLD_HEADER.size))
+            if magic != _OLD_MAGIC or not has_stopped:
+                return False
+            series = _unpacked(file.read(_UNPACKED_BYTES_MAX))[tables * table_bytes :]
+            inherit_series(self._port.exact_times.memory, series)
+            with self._old_path.open("r+b") as in_use:
+                in_use.seek(_OLD_HAS_STOPPED_AT)
+                in_use.write(bytes([False]))
+            return True
+        return False
 
     async def finish(self) -> None:
-        self._is_stopping.set()
-        if self._task is not None:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._task, STOP_S)
-
-    async def _keep_saving(self) -> None:
-        await in_thread(self._mark_as_running)
-        allowance: float = BURST_BYTES
-        while not self._is_stopping.is_set():
-            expected_bytes = self._memory.count * _BYTES_PER_READING
-            if self._memory.has_changed and allowance > expected_bytes:
-                allowance -= await self._save(has_stopped=False) + _BLOCK_BYTES
-            pause_s = max(INTERVAL_S, -allowance / BYTES_PER_S)
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._is_stopping.wait(), pause_s)
-            allowance = min(allowance + pause_s * BYTES_PER_S, expected_bytes + BURST_BYTES)
-        if self._memory.count:
-            await self._save(has_stopped=True)
-
-    def _mark_as_running(self) -> None:
-        """A large memory is first saved after half an hour. A crash before then must not pass for the last stop."""
-        with contextlib.suppress(OSError), self._path.open("r+b") as file:
-            file.seek(_HAS_STOPPED_AT)
-            file.write(bytes([False]))
-
-    async def _save(self, has_stopped: bool) -> int:
-        """Return the size of the file."""
-        self._memory.has_changed = False
-        generations = [generation.pack() for generation in self._memory.generations]
-        size = len(generations[0]) if generations else 0
-        pieces = [_HEADER.pack(_MAGIC, self.context.utc(), has_stopped, len(generations), size)]
-        packer = zlib.compressobj(4)
-        pieces.append(await in_thread(partial(packer.compress, b"".join(generations))))
-        all_series = list(self._memory.by_digest.values())
-        for start in range(0, len(all_series), _SERIES_PER_STEP):
-            packed = b"".join(map(pack_series, all_series[start : start + _SERIES_PER_STEP]))
-            pieces.append(await in_thread(partial(packer.compress, packed)))
-        data = b"".join([*pieces, packer.flush()])
+        mark = secrets.token_hex(_MARK_BYTES)
+        data = pack_memory(self._port.exact_times.memory)
+        self._port.note_saved_ties(mark, self.context.turn.now())
         try:
-            await in_thread(partial(replace, self._path, data, lasting=False))
-        except OSError as error:
-            self.context.log.noise(FILE, f"{self._path} was not saved: {error.strerror}", "info")
-        return len(data)
+            await asyncio.wait_for(in_thread(partial(self._write, mark, data, self.context.expects_rollback())), STOP_S)
+        except OSError as error:  # also a timeout
+            self.context.log.info(f"{self._path} was not saved: {error.strerror or 'the disk is too slow'}")
+
+    def _write(self, mark: str, data: bytes, expects_rollback: bool) -> None:
+        replace(self._path, _MAGIC + mark.encode() + zlib.compress(data, 1), lasting=False)
+        if not expects_rollback:
+            self._old_path.unlink(missing_ok=True)
+
+
+def _unpacked(packed: bytes) -> bytes:
+    unpacker = zlib.decompressobj()
+    data = unpacker.decompress(packed, _UNPACKED_BYTES_MAX)
+    if not unpacker.eof:
+        raise ValueError("their file is incomplete")
+    return data

@@ -1,5 +1,5 @@
-"""Number the different readings that one series has under one millisecond: 0, 1, 2 and so on, in order of arrival.
+"""Tell apart the different readings that a device sends under one millisecond: 0, 1, 2 and so on, in order of arrival.
 
-That number is the reading's "tie", and is part of its key in a database. Start with ``rules``.
+That number is the reading's "tie", and is part of the key of its rows in a database. Start with ``rule``.
 docs/design/ties.md explains the design.
 """

@@ -1,270 +1,173 @@
-"""What the gateway remembers of each series in order to number its readings, and how that stays bounded.
+"""What the gateway remembers in order to decide ties, and how that stays bounded. Times are UTC ms.
 
-``rules`` decides what to add. Times are UTC ms. When the memory is full, the series that have more than their share
-forget the readings that arrived first, and keep only the periods that those covered, and their fingerprints.
+Each source has its recent readings, and each of its series the last value that it has sent. ``rule`` decides what to
+add. A crash loses all of this except the ``reservations``.
 """
 
 from collections import deque
-from hashlib import blake2b
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
-from gateway.values.ties.fingerprints import GENERATION_SIZE, Generation
-from gateway.values.ties.readings import Readings
+from gateway.values.ties.readings import TimedReading
+from gateway.values.ties.recent import NONE, RecentReadings
+from gateway.values.ties.reservations import Reservations, digest_of
 
-SERIES_MAX: Final = 50_000
-READINGS_MAX: Final = 100_000  # of all series, at 24 to 48 bytes each
-SERIES_READINGS_MAX: Final = 16_384  # of one series, and of its backlog, so that each change is a short step
-BACKLOG_READINGS_MAX: Final = 100_000
-IDLE_MS: Final = 3_600_000  # after which a series gives its place to a new one
-PERIODS_MAX: Final = 4
-PAUSE_MS: Final = 120_000  # readings that are further apart belong to different periods
-_SHARE_MIN: Final = 4
-
-
-class NumberedReading(NamedTuple):
-    digest: int  # of its series
-    time: int
-    position: int
-    tie: int
-    checksum: int
+SERIES_MAX: Final = 50_000  # a source counts as one more, and a long name as several
+READINGS_MAX: Final = 250_000  # of all sources
+SOURCE_READINGS_MAX: Final = 65_536  # so that a late reading is inserted quickly
+_SHARE_MIN: Final = 4  # readings of a source
+_CHARS_PER_SERIES: Final = 256
+_BITS: Final = 62  # in a mask; the further series of a source share them
 
 
 @final
-class ForgottenPeriod:
-    """Device times of which the database has readings, with ties below ``free_tie``."""
+class Visit:
+    """The stay of a series at one time, as of its last reading there. The series of a reading share one."""
 
-    def __init__(self, first: int, last: int, free_tie: int, is_assumed: bool) -> None:
-        self.first = first
-        self.last = last
-        self.free_tie = free_tie
-        self.is_assumed = is_assumed  # a crash hides whether readings arrived
+    def __init__(self, time: int, tie: int, top: int, doubtful_below: int) -> None:
+        self.time = time
+        self.tie = tie  # of that reading; NONE if a replay is expected to repeat this time from its beginning
+        self.top = top  # the highest tie under this time
+        self.doubtful_below = doubtful_below  # a new reading with a lower tie may double a row
+
+
+NO_VISIT: Final = Visit(0, NONE, NONE, 0)
 
 
 @final
 class Series:
-    def __init__(self, digest: int) -> None:
-        self.digest = digest  # identifies it across restarts
-        self.name_hash: int = 0  # identifies it in this process, once it has been looked up
-        self.readings = Readings()
-        # Old readings that were delivered lately. They are kept apart, so as not to displace new ones.
-        self.backlog: Readings | None = None
-        self.forgotten: list[ForgottenPeriod] = []
-        self._forgotten_until: int = 0  # the end of the newest period
-        # the reading that arrived last
-        self.previous_time: int = 0
-        self.previous_tie: int = 0
-        self.previous_position: int = 0
-        self.previous_arrival: int = 0
-        self.previous_was_repeat: bool = False
-        self.visit_position: int = 0  # of the reading with which the series last came to ``previous_time``
-        self.batch_tie: int = 0  # of the first sample under ``previous_time`` in that reading's message
-        # the reading with which its times went back into a forgotten period; 0 while they are outside
-        self.went_back_to: int = 0
-        self.went_back_at: int = 0
-        # its newest time when the older and the newer generation of fingerprints began
-        self.fingerprinted_after: int = 0
-        self.next_fingerprinted_after: int = 0
+    """A device may send its backlog between live readings, so a series can be at two times at once."""
 
-    def newest_time(self) -> int:
-        newest = self.readings.time(self.readings.count - 1) if self.readings.count else 0
-        return max(newest, self._forgotten_until)
+    def __init__(self, digest: int, bit: int) -> None:
+        self.digest = digest
+        self.bit = bit  # stands for it in the masks of its source's recent readings
+        self.live: Visit = NO_VISIT  # at its newest time
+        self.live_checksum: int = 0  # of its last value there
+        self.late: Visit = NO_VISIT  # at the earlier time that it has sent last
+        self.late_checksum: int = 0
 
-    def numbered(self, index: int) -> NumberedReading:
-        readings = self.readings
-        return NumberedReading(
-            self.digest, readings.time(index), readings.position(index), readings.tie(index), readings.checksum(index)
-        )
+    def visit_at(self, time: int) -> Visit:
+        visit = self.live if time == self.live.time else self.late
+        return visit if visit.time == time else NO_VISIT
 
-    def forgotten_at(self, time: int) -> ForgottenPeriod | None:
-        """Of periods that overlap, return the one with the most ties."""
-        if time > self._forgotten_until:
-            return None
-        found: ForgottenPeriod | None = None
-        for period in self.forgotten:
-            if period.first <= time <= period.last and (found is None or period.free_tie > found.free_tie):
-                found = period
-        return found
+    def checksum_at(self, time: int) -> int:
+        return self.live_checksum if time == self.live.time else self.late_checksum
 
-    def forget_older_half(self) -> None:
-        readings = self.readings
-        if not readings.is_in_order:
-            self._forget_by_arrival()
+    def note(self, visit: Visit, checksum: int, is_repeat: bool) -> None:
+        live = self.live
+        if visit.time >= live.time:
+            self.live = visit
+            self.live_checksum = checksum
             return
-        count = readings.count - readings.count // 2
-        first = readings.time(0)
-        last = readings.time(count - 1)
-        if last - first <= PAUSE_MS:  # there can be no pause between them
-            self._note_forgotten(first, last, 0)
-        else:
-            for index in range(count):
-                time = readings.time(index)
-                self._note_forgotten(time, time, 0)
-        readings.remove_first(count)
-
-    def _forget_by_arrival(self) -> None:
-        """A time that stays keeps its first reading, whose message carries no tie, and its highest tie."""
-        readings = self.readings
-        by_arrival = sorted([(readings.position(index), index) for index in range(readings.count)])
-        kept: set[int] = set()
-        kept_times: set[int] = set()
-        for _, index in reversed(by_arrival):
-            if len(kept) >= readings.count // 2:
-                break
-            kept.add(index)
-            time = readings.time(index)
-            if time not in kept_times:
-                kept_times.add(time)
-                kept.add(readings.first_beside(index))
-                if index + 1 < readings.count and readings.time(index + 1) == time:
-                    kept.add(readings.last_at(time))
-        for index in range(readings.count):
-            time = readings.time(index)
-            if time not in kept_times:
-                self._note_forgotten(time, time, readings.tie(index))
-        readings.keep_only(sorted(kept))
-
-    def _note_forgotten(self, first: int, last: int, tie: int) -> None:
-        for period in self.forgotten:
-            if not period.is_assumed and period.first - PAUSE_MS <= first <= period.last + PAUSE_MS:
-                period.first = min(period.first, first)
-                period.last = max(period.last, last)
-                self._forgotten_until = max(self._forgotten_until, last)
-                period.free_tie = max(period.free_tie, tie + 1)
-                return
-        self.add_period(ForgottenPeriod(first, last, tie + 1, is_assumed=False))
-
-    def add_period(self, period: ForgottenPeriod) -> None:
-        self.forgotten.append(period)
-        self._forgotten_until = max(self._forgotten_until, period.last)
-        if len(self.forgotten) > PERIODS_MAX:
-            self._join_two_periods()
-
-    def _join_two_periods(self) -> None:
-        """Close the pause that is shortest for its age: late readings are least likely to fall into that one."""
-        periods = self.forgotten
-        periods.sort(key=_start_of)
-        newest = self.newest_time()
-        shares: list[float] = []
-        for index in range(len(periods) - 1):
-            began = periods[index].last
-            shares.append((periods[index + 1].first - began) / (newest - began + 1))
-        shortest = shares.index(min(shares))
-        earlier = periods[shortest]
-        later = periods.pop(shortest + 1)
-        earlier.last = max(earlier.last, later.last)
-        earlier.free_tie = max(earlier.free_tie, later.free_tie)
-        earlier.is_assumed = earlier.is_assumed and later.is_assumed
+        self.late = visit
+        self.late_checksum = checksum
+        if is_repeat and live.tie != NONE:  # a replay will also repeat the newest time
+            self.live = Visit(live.time, NONE, live.top, live.doubtful_below)
 
 
-def _start_of(period: ForgottenPeriod) -> int:
-    return period.first
+@final
+class Source:
+    def __init__(self, name: str, known_after: int) -> None:
+        self.name = name
+        self.known_after = known_after  # ``recent`` has every reading with a later time
+        self.recent = RecentReadings()
+        self.series: dict[str, Series] = {}
+        self.size: int = _size_of(name)  # towards SERIES_MAX
+        self.was_heard: bool = False  # again, since the memory last looked for a source to forget
+        # While the same series advance in time, they are not told of each reading. This is the last, with its mask.
+        self.steady: TimedReading | None = None
+        self.steady_mask: int = 0
+        # the last reading under a forgotten time, from which the pace of the next is measured
+        self.old_time: int = 0
+        self.old_arrival: int = 0
+        self.is_in_burst: bool = False
+
+    def end_steady_run(self) -> None:
+        """Tell the series of their last reading."""
+        reading = self.steady
+        if reading is not None:
+            self.steady = None
+            visit = Visit(reading.time, 0, 0, 0)
+            for name, checksum in zip(reading.series.names, reading.checksums(), strict=True):
+                self.series[name].note(visit, checksum, is_repeat=False)
 
 
 @final
 class TieMemory:
-    def __init__(
-        self, readings_max: int = READINGS_MAX, series_max: int = SERIES_MAX, generation_size: int = GENERATION_SIZE
-    ) -> None:
-        self.by_digest: dict[int, Series] = {}
-        self.count: int = 0  # of the readings of all series
-        self.has_changed: bool = False  # since the last snapshot
-        self.unsaved: list[NumberedReading] = []  # must be on disk before their ties reach a database
-        self.guesses: int = 0  # readings whose ties were decided without knowing the earlier ones
+    def __init__(self, readings_max: int = READINGS_MAX, series_max: int = SERIES_MAX) -> None:
+        self.sources: dict[str, Source] = {}
+        self.reservations = Reservations(series_max)
+        self.inherited: dict[int, Series] = {}  # from the file of 0.6.0, by digest, until their sources send
+        self.unknown_until: int = 0  # a source that is not remembered may have sent readings up to this time
+        self.lost_until: int = 0  # the same for a series; 0 if no series was ever forgotten
+        self.reading_count: int = 0
+        self.size: int = 0  # towards ``series_max``
         self._readings_max = readings_max
         self._series_max = series_max
-        self._by_hash: dict[int, Series] = {}  # much faster than making a digest
-        self._rotation: deque[Series] = deque()  # the order in which series are examined when room is needed
-        self._backlog_count: int = 0
-        self._generation_size = generation_size
-        self.generations: list[Generation] = []  # of fingerprints; the last two
+        self._rotation: deque[Source] = deque()  # the order in which sources are examined when room is needed
 
-    def series_named(self, name: str, arrived: int) -> Series | None:
-        """Return None if the series is new and there is no room for it."""
-        name_hash = hash(name) >> 2  # stays a small integer in compiled code
-        series = self._by_hash.get(name_hash)
+    def assume_lost(self, until: int) -> None:
+        """Note that readings up to this time may have rows, although the memory has nothing of their series."""
+        self.unknown_until = max(self.unknown_until, until)
+        self.lost_until = max(self.lost_until, until)
+
+    def source_of(self, reading: TimedReading, now: int) -> Source:
+        """Return the source of an arriving reading. This may forget other sources."""
+        while self.size > self._series_max:
+            self._forget_silent_source(now)
+        source = self.sources.get(reading.series.source)
+        if source is not None:
+            source.was_heard = True
+            return source
+        # A device whose clock is ahead may have used any time before its first one.
+        known_after = max(self.unknown_until, reading.time - 1) if self.unknown_until else 0
+        source = Source(reading.series.source, known_after)
+        self.add_source(source)
+        return source
+
+    def add_source(self, source: Source) -> None:
+        self.sources[source.name] = source
+        self._rotation.append(source)
+        self.size += source.size
+        self.reading_count += source.recent.count
+
+    def series_of(self, source: Source, name: str) -> Series:
+        series = source.series.get(name)
         if series is None:
-            series = self.series_of(int.from_bytes(blake2b(name.encode(), digest_size=7).digest(), "big"), arrived)
-            if series is not None:
-                series.name_hash = name_hash
-                self._by_hash[name_hash] = series
+            digest = digest_of(name)
+            series = self.inherited.pop(digest, None) or Series(digest, 0)
+            series.bit = 1 << (len(source.series) % _BITS)
+            source.series[name] = series
+            source.size += _size_of(name)
+            self.size += _size_of(name)
         return series
 
-    def series_of(self, digest: int, arrived: int) -> Series | None:
-        series = self.by_digest.get(digest)
-        if series is None and (len(self.by_digest) < self._series_max or self._remove_idle(arrived)):
-            series = Series(digest)
-            self.by_digest[digest] = series
-            self._rotation.append(series)
-        return series
-
-    def _remove_idle(self, now: int) -> bool:
-        series = self._rotation.popleft()
-        if now - series.previous_arrival < IDLE_MS:
-            self._rotation.append(series)
-            return False
-        del self.by_digest[series.digest]
-        self._by_hash.pop(series.name_hash, None)
-        self.count -= series.readings.count
-        return True
-
-    def add(self, series: Series, time: int, position: int, tie: int, checksum: int) -> None:
-        """Remember a reading. This invalidates the indexes into the readings of every series."""
-        if series.readings.count >= SERIES_READINGS_MAX:
-            self._shrink(series)
-        elif self.count >= self._readings_max:
+    def remember(self, source: Source, reading: TimedReading, mask: int) -> None:
+        if source.recent.count >= SOURCE_READINGS_MAX:
+            self._shrink(source)
+        elif self.reading_count >= self._readings_max:
             self._rotation.rotate(-1)
             examined = self._rotation[0]
-            if examined.readings.count >= max(self._readings_max // len(self._rotation), _SHARE_MIN):
+            if examined.recent.count >= max(self._readings_max // len(self._rotation), _SHARE_MIN):
                 self._shrink(examined)
-        series.readings.add(time, position, tie, checksum)
-        self.count += 1
-        self.has_changed = True
+        source.recent.add(reading.time, mask, reading.fingerprint(), reading.tie)
+        self.reading_count += 1
 
-    def _shrink(self, series: Series) -> None:
-        self.count -= series.readings.count
-        series.forget_older_half()
-        self.count += series.readings.count
+    def _shrink(self, source: Source) -> None:
+        count = source.recent.count // 4
+        source.known_after = max(source.known_after, source.recent.forget_oldest(count))
+        self.reading_count -= count
 
-    def has_fingerprint(self, fingerprint: int) -> bool:
-        return any(generation.has(fingerprint) for generation in self.generations)
+    def _forget_silent_source(self, now: int) -> None:
+        source = self._rotation.popleft()
+        while source.was_heard:
+            source.was_heard = False
+            self._rotation.append(source)
+            source = self._rotation.popleft()
+        del self.sources[source.name]
+        self.size -= source.size
+        self.reading_count -= source.recent.count
+        self.assume_lost(min(source.recent.newest, now))
 
-    def has_all_fingerprints(self, series: Series, time: int) -> bool:
-        """Tell whether a reading that has arrived under this time would still have its fingerprint."""
-        return len(self.generations) > 0 and time > series.fingerprinted_after
 
-    def add_fingerprint(self, fingerprint: int) -> None:
-        if not self.generations or self.generations[-1].room == 0:
-            for series in self.by_digest.values():
-                newest = series.newest_time()
-                series.fingerprinted_after = series.next_fingerprinted_after if self.generations else newest
-                series.next_fingerprinted_after = newest
-            del self.generations[:-1]
-            self.generations.append(Generation(self._generation_size))
-        self.generations[-1].add(fingerprint)
-
-    def restore_fingerprints(self, packed_generations: list[bytes]) -> None:
-        """Call after restoring the series. A crash may have lost fingerprints, so a missing one proves nothing yet."""
-        for series in self.by_digest.values():
-            series.fingerprinted_after = series.newest_time()
-            series.next_fingerprinted_after = series.fingerprinted_after
-        for data in packed_generations[-2:]:
-            generation = Generation(self._generation_size)
-            generation.restore(data)
-            self.generations.append(generation)
-
-    def add_to_backlog(self, series: Series, time: int, position: int, checksum: int) -> None:
-        if self._backlog_count >= BACKLOG_READINGS_MAX:
-            self._backlog_count = 0
-            for other in self.by_digest.values():
-                if other.backlog is not None:
-                    other.backlog.keep_only([other.backlog.count - 1])
-                    self._backlog_count += 1
-        readings = series.backlog
-        if readings is None:
-            readings = Readings()
-            series.backlog = readings
-        elif readings.count >= SERIES_READINGS_MAX:
-            self._backlog_count -= readings.count - 1
-            readings.keep_only([readings.count - 1])
-        readings.add(time, position, 0, checksum)
-        self._backlog_count += 1
+def _size_of(name: str) -> int:
+    return 1 + len(name) // _CHARS_PER_SERIES

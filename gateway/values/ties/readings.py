@@ -1,133 +1,100 @@
-"""The remembered readings of one series, packed because a gateway holds so many.
+"""What the rule needs to know of a message: its readings.
 
-Compiled code reads and writes a ``vec`` without making objects. ``append`` and ``extend`` return the longer one.
+A reading is the values of one message under one time, at most one for each series. They all get the same tie, so a
+join by time and tie finds them together.
 """
 
 from typing import Final, final
+from zlib import crc32
 
-from librt.vecs import append, extend, vec
-from mypy_extensions import i64
+from gateway.values.model import Value
 
-FIELDS: Final = 3  # numbers for each reading: its time, its position, and its tie together with its checksum
-_CHECKSUM_RANGE: Final = 0x1_0000_0000
-_SPARE: Final = 8  # readings
+SEPARATOR: Final = b"\xff"  # between the values of a reading; UTF-8 never has this byte
 
 
 @final
-class Readings:
-    """Sorted by time (UTC ms), then by tie. A position orders readings by arrival; a checksum stands for the value."""
+class SeriesSet:
+    """The series of a reading, in the message's order. It never changes, so messages of one shape can share it.
 
-    def __init__(self) -> None:
-        self.numbers: vec[i64] = vec[i64]()
-        self.count: int = 0
-        self.is_in_order: bool = True  # each has the tie 0, and a later time and position than the one before it
-        self._last_position: int = 0
-        # Most searches end at these two times, and then need not touch the numbers.
-        self._first_time: int = 0
-        self._last_time: int = 0
+    ``source`` names the device: its topic, or the same text for all topics of a Sparkplug node or device.
+    """
 
-    def set_numbers(self, numbers: vec[i64]) -> None:
-        self.numbers = numbers
-        self.count = len(numbers) // FIELDS
-        self.is_in_order = True
-        self._last_time = 0
-        self._last_position = 0
-        for index in range(self.count):
-            self._note_last(self.time(index), self.position(index), self.tie(index))
-        if self.count:
-            self._first_time = self.time(0)
+    def __init__(self, source: str, names: list[str]) -> None:
+        self.source = source
+        self.names = names
+        self.digest: int = crc32("\n".join(names).encode())
 
-    def _note_last(self, time: int, position: int, tie: int) -> None:
-        if tie != 0 or time <= self._last_time or position <= self._last_position:
-            self.is_in_order = False
-        self._last_time = time
-        self._last_position = position
 
-    def time(self, index: int) -> int:
-        return self.numbers[index * FIELDS]
+@final
+class TimedReading:
+    """``time`` is in UTC ms. ``content`` is the ``Value.content`` of each series, joined with ``SEPARATOR``."""
 
-    def position(self, index: int) -> int:
-        return self.numbers[index * FIELDS + 1]
+    def __init__(self, series: SeriesSet, time: int, content: bytes, is_dated: bool) -> None:
+        self.series = series
+        self.time = time
+        self.content = content
+        self.is_dated = is_dated  # by its device, and not by its arrival
+        self.is_historical: bool = False  # its sender says that it comes from a buffer
+        self.is_in_batch: bool = False  # its message has several samples of a series under this time
+        self.tie: int = 0  # the rule's result
 
-    def tie(self, index: int) -> int:
-        return self.numbers[index * FIELDS + 2] // _CHECKSUM_RANGE
+    def fingerprint(self) -> int:
+        return crc32(self.content, self.series.digest)
 
-    def checksum(self, index: int) -> int:
-        return self.numbers[index * FIELDS + 2] % _CHECKSUM_RANGE
+    def checksums(self) -> list[int]:
+        """Return the ``Value.content_checksum`` of each series."""
+        return [crc32(content) for content in self.content.split(SEPARATOR)]
 
-    def end_of(self, time: int) -> int:
-        """Return the index after the last reading that is dated up to this time."""
-        low = 0
-        high = self.count
-        if high == 0 or self._last_time <= time:
-            return high
-        if self._first_time > time:
-            return 0
-        while low < high:
-            middle = (low + high) // 2
-            if self.time(middle) <= time:
-                low = middle + 1
-            else:
-                high = middle
-        return low
 
-    def last_at(self, time: int) -> int:
-        """Return the index of the reading with this time and the highest tie, or -1."""
-        if time > self._last_time:
-            return -1
-        index = self.end_of(time) - 1
-        return index if index >= 0 and self.time(index) == time else -1
+@final
+class Grouped:
+    """The ``readings`` of a message, in order of time."""
 
-    def first_beside(self, index: int) -> int:
-        """Return the index of the first reading with the same time as this one."""
-        time = self.time(index)
-        if index == 0 or self.time(index - 1) != time:
-            return index
-        return self.end_of(time - 1)
+    def __init__(self, readings: list[TimedReading], reading_of_value: list[TimedReading]) -> None:
+        self.readings = readings
+        self._reading_of_value = reading_of_value
 
-    def first_from_tie(self, last: int, tie: int) -> int:
-        """Return the index of the first reading with the time of ``last`` and at least this tie, or else ``last``."""
-        low = self.first_beside(last)
-        high = last
-        while low < high:
-            middle = (low + high) // 2
-            if self.tie(middle) < tie:
-                low = middle + 1
-            else:
-                high = middle
-        return low
+    def ties(self) -> list[int]:
+        """Return the tie of each value."""
+        return [reading.tie for reading in self._reading_of_value]
 
-    def add(self, time: int, position: int, tie: int, checksum: int) -> None:
-        """The tie must be the highest of its time, and below 2**31."""
-        index = self.end_of(time)
-        if index == 0:
-            self._first_time = time
-        if index == self.count:
-            self._note_last(time, position, tie)
-            self._append(time, position, tie, checksum)
-        else:
-            self.is_in_order = False
-            earlier, later = self.numbers[: index * FIELDS], self.numbers[index * FIELDS :]
-            # A vec cannot insert. Without spare room, the next reading would copy it again.
-            self.numbers = extend(vec[i64](capacity=(self.count + _SPARE) * FIELDS), earlier)
-            self._append(time, position, tie, checksum)
-            self.numbers = extend(self.numbers, later)
-        self.count += 1
 
-    def _append(self, time: i64, position: i64, tie: i64, checksum: i64) -> None:
-        numbers = append(self.numbers, time)
-        numbers = append(numbers, position)
-        self.numbers = append(numbers, tie * _CHECKSUM_RANGE + checksum)
+def readings_in(source: str, values: list[Value]) -> Grouped:
+    """Group the values of a message, which must have their ``series`` and ``fields``."""
+    if not values:
+        return Grouped([], [])
+    if _are_one_reading(values):
+        reading = _reading_of(source, values[0].time, values)
+        return Grouped([reading], [reading] * len(values))
 
-    def remove_first(self, count: int) -> None:
-        """At least one reading must stay."""
-        self.numbers = self.numbers[count * FIELDS :]
-        self.count -= count
-        self._first_time = self.time(0)
+    keys: list[tuple[int, int]] = []  # of each value: its time, and which sample of its series it is under that time
+    sample_counts: dict[tuple[str, int], int] = {}
+    groups: dict[tuple[int, int], list[Value]] = {}
+    for value in values:
+        time = value.time - value.shift
+        sample = sample_counts.get((value.series, time), 0)
+        sample_counts[value.series, time] = sample + 1
+        keys.append((time, sample))
+        groups.setdefault((time, sample), []).append(value)
+    readings: dict[tuple[int, int], TimedReading] = {}
+    for time, sample in sorted(groups):
+        reading = _reading_of(source, time, groups[time, sample])
+        reading.is_in_batch = (time, 1) in groups
+        readings[time, sample] = reading
+    return Grouped(list(readings.values()), [readings[key] for key in keys])
 
-    def keep_only(self, indexes: list[int]) -> None:
-        """The indexes must be in ascending order."""
-        kept = vec[i64]()
-        for index in indexes:
-            kept = extend(kept, self.numbers[index * FIELDS : (index + 1) * FIELDS])
-        self.set_numbers(kept)
+
+def _are_one_reading(values: list[Value]) -> bool:
+    time = values[0].time
+    for value in values:
+        if value.time != time or value.shift:
+            return False
+    return len({value.series for value in values}) == len(values)
+
+
+def _reading_of(source: str, time: int, values: list[Value]) -> TimedReading:
+    series = SeriesSet(source, [value.series for value in values])
+    content = SEPARATOR.join([value.content() for value in values])
+    reading = TimedReading(series, time, content, any(value.from_device for value in values))
+    reading.is_historical = values[0].historical
+    return reading

@@ -1,83 +1,85 @@
-"""Turn the remembered series into bytes and back, so that a restart still tells a replay from a clock set back.
+"""Turn the memory into bytes and back, so that a normal restart changes no decision.
 
-A series is its header, its forgotten periods and its readings, all as little-endian 64-bit numbers. The readings are
-stored byte column by byte column. The series of one device share most columns, so little but their checksums remains
-after compression.
+The bytes are one line of JSON, followed by the recent readings of each source. The reservations are not among them,
+since the store has those.
 """
 
-from array import array
+import json
 from struct import Struct
-from typing import Final
+from typing import Any, Final
 
-from librt.vecs import vec
-from mypy_extensions import i64
+from gateway.values.ties.memory import NO_VISIT, Series, Source, TieMemory, Visit
+from gateway.values.ties.recent import READING_BYTES
 
-from gateway.values.ties.memory import PAUSE_MS, ForgottenPeriod, Series, TieMemory
-from gateway.values.ties.readings import FIELDS, Readings
-
-_HEADER: Final = Struct("<8q")
-_PERIOD: Final = Struct("<4q")
-_READING_BYTES: Final = 8 * FIELDS
-_DRIFT_MS: Final = 10_000  # keeps a device's present readings out of an assumed period
-_ASSUMED_TIES: Final = 100  # that a coarse clock may have used under each time of such a period
+# A series in the file of 0.6.0: this header, its forgotten periods, and its readings, byte column by byte column.
+_OLD_HEADER: Final = Struct("<8q")  # begins with the digest, and ends with the numbers of periods and readings
+_OLD_PERIOD_BYTES: Final = 32
+_OLD_READING: Final = Struct("<qqII")  # time, position, checksum, tie
 
 
-def pack_series(series: Series) -> bytes:
-    header = _HEADER.pack(
-        series.digest,
-        series.previous_time,
-        series.previous_tie,
-        series.previous_position,
-        series.previous_arrival,
-        series.batch_tie,
-        len(series.forgotten),
-        series.readings.count,
-    )
-    periods = [
-        _PERIOD.pack(period.first, period.last, period.free_tie, period.is_assumed) for period in series.forgotten
+def pack_memory(memory: TieMemory) -> bytes:
+    sources = list(memory.sources.values())
+    described = {
+        "unknown_until": memory.unknown_until,
+        "lost_until": memory.lost_until,
+        "sources": [_describe(source) for source in sources],
+    }
+    return b"".join([json.dumps(described).encode(), b"\n", *[source.recent.pack() for source in sources]])
+
+
+def _describe(source: Source) -> list[Any]:
+    source.end_steady_run()
+    all_series = [
+        [name, _numbers_of(series.live), series.live_checksum, _numbers_of(series.late), series.late_checksum]
+        for name, series in source.series.items()
     ]
-    rows = bytes(series.readings.numbers)
-    return b"".join([header, *periods, *[rows[column::_READING_BYTES] for column in range(_READING_BYTES)]])
+    return [source.name, source.known_after, source.recent.count, all_series]
 
 
-def _rows_of(columns: bytes) -> bytes:
-    count = len(columns) // _READING_BYTES
-    rows = bytearray(len(columns))
-    for column in range(_READING_BYTES):
-        rows[column::_READING_BYTES] = columns[column * count : (column + 1) * count]
-    return bytes(rows)
+def _numbers_of(visit: Visit) -> list[int]:
+    return [] if visit is NO_VISIT else [visit.time, visit.tie, visit.top, visit.doubtful_below]
 
 
-def restore_series(memory: TieMemory, data: bytes) -> None:
-    """Replace what the memory has of the packed series. Raises struct.error or ValueError for other data."""
+def _visit_of(numbers: list[int]) -> Visit:
+    return Visit(numbers[0], numbers[1], numbers[2], numbers[3]) if numbers else NO_VISIT
+
+
+def restore_memory(memory: TieMemory, data: bytes) -> None:
+    """Take the result of ``pack_memory``. A source that has sent since the start stays as it is."""
+    at = data.index(b"\n") + 1
+    described = json.loads(data[:at])
+    memory.unknown_until = described["unknown_until"]
+    memory.lost_until = described["lost_until"]
+    for name, known_after, count, all_series in described["sources"]:
+        start = at
+        at += count * READING_BYTES
+        if name in memory.sources:
+            continue
+        source = Source(name, known_after)
+        source.recent.restore(data[start:at])
+        memory.add_source(source)
+        for series_name, live, live_checksum, late, late_checksum in all_series:
+            series = memory.series_of(source, series_name)  # in the same order, so it gets the same bit
+            series.live = _visit_of(live)
+            series.live_checksum = live_checksum
+            series.late = _visit_of(late)
+            series.late_checksum = late_checksum
+
+
+def inherit_series(memory: TieMemory, data: bytes) -> None:
+    """Take the newest reading of each series that 0.6.0 saved at its stop. Raises struct.error for other data."""
+    inherited: dict[int, Series] = {}
     at = 0
     while at < len(data):
-        digest, time, tie, position, arrival, batch_tie, period_count, count = _HEADER.unpack_from(data, at)
-        at += _HEADER.size
-        series = memory.series_of(digest, 0)
-        if series is None:
-            return
-        series.previous_time = time
-        series.previous_tie = tie
-        series.previous_position = position
-        series.previous_arrival = arrival
-        series.batch_tie = batch_tie
-        for _ in range(period_count):
-            first, last, free_tie, is_assumed = _PERIOD.unpack_from(data, at)
-            series.add_period(ForgottenPeriod(first, last, free_tie, bool(is_assumed)))
-            at += _PERIOD.size
-        readings = Readings()
-        rows = _rows_of(data[at : at + count * _READING_BYTES])
-        readings.set_numbers(vec[i64](array("q", rows)))
-        at += readings.count * _READING_BYTES
-        memory.count += readings.count - series.readings.count
-        series.readings = readings
-
-
-def assume_readings(memory: TieMemory, saved_at: int, now: int) -> None:
-    """After a crash, assume that the series which were sending at the snapshot went on until now. Times are UTC ms."""
-    lost_ms = now - saved_at - _DRIFT_MS
-    for series in memory.by_digest.values():
-        if lost_ms > 0 and saved_at - series.previous_arrival < PAUSE_MS:
-            time = series.previous_time
-            series.add_period(ForgottenPeriod(time + 1, time + lost_ms, _ASSUMED_TIES, is_assumed=True))
+        header = _OLD_HEADER.unpack_from(data, at)
+        digest: int = header[0]
+        count: int = header[7]
+        start = at + _OLD_HEADER.size + header[6] * _OLD_PERIOD_BYTES
+        at = start + count * _OLD_READING.size
+        if count > 0:
+            time, _position, checksum, tie = _OLD_READING.unpack(data[start + count - 1 : at : count])
+            series = Series(digest, 0)
+            series.note(Visit(time, tie, tie, 0), checksum, is_repeat=False)
+            inherited[digest] = series
+    memory.inherited = inherited
+    memory.lost_until = 0

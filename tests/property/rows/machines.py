@@ -1,21 +1,11 @@
-"""Seeded machines that know which rows their messages should become. Nothing here uses the product's readers."""
+"""Seeded machines that know what they have measured. Nothing here uses the product's readers."""
 
 import json
 import random
-from collections import Counter
-from typing import NamedTuple
 
 from tests.support.sparkplug import spb_bytes as spb
 
 TAGS = ("force", "speed", "state")
-
-
-class Row(NamedTuple):
-    machine: str
-    tag: str
-    ms: int
-    tie: int
-    value: int
 
 
 class Machine:
@@ -24,9 +14,8 @@ class Machine:
     clocks = ("exact", "coarse", "stopping", "stepping")
 
     def __init__(self, name, rng):
-        self.name, self.rng, self.rows, self.wire = name, rng, set(), None
+        self.name, self.rng, self.measurements, self.wire = name, rng, [], None
         self.clock = rng.choice(self.clocks)
-        self._last, self._count = {}, Counter()  # by tag and time
         self._error_ms, self._stopped_at, self._serial = 0, 0, 10
         self._buffer = []
 
@@ -39,16 +28,12 @@ class Machine:
         return time - time % 1000 if self.clock in ("coarse", "stepping") else time
 
     def _measure(self, time, tags):
-        """``state`` keeps returning, except under a clock that steps back: nobody could tell that from a replay."""
+        """``state`` keeps returning, and often stays as it was."""
         readings = {}
         for tag in tags:
             self._serial += 1
-            is_toggle = tag == "state" and self.clock != "stepping"
-            readings[tag] = value = self.rng.randrange(2) if is_toggle else self._serial
-            if self.clock == "none" or self._last.get((tag, time)) != value:
-                self.rows.add(Row(self.name, tag, time, self._count[tag, time], value))
-                self._count[tag, time] += 1
-                self._last[tag, time] = value
+            readings[tag] = self.rng.randrange(2) if tag == "state" else self._serial
+        self.measurements.append((time, readings))
         return readings
 
     def _replayed(self):

@@ -12,7 +12,8 @@ from datetime import datetime
 import pytest
 
 from gateway.common.auth.passwords import Passwords
-from tests.property.rows.machines import Row, plant_of
+from tests.property.rows.expected import faults_of
+from tests.property.rows.machines import plant_of
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.process.harness import free_port
@@ -29,14 +30,13 @@ POINT = re.compile(r"topic=(?:plant|uns/g)/(\w+)\S*,metric=(\w+) value=(\d+)\S* 
 def rows_in(packets):
     """Return what a database holds after these writes: a later point replaces one with its key."""
     points = POINT.findall(b"".join(packet["payload"] for packet in packets).decode())
-    table = {(machine, tag, *divmod(int(nanoseconds), 10**6)): value for machine, tag, value, nanoseconds in points}
-    return {Row(*key, int(value)) for key, value in table.items()}
+    return {(machine, tag, *divmod(int(ns), 10**6)): int(value) for machine, tag, value, ns in points}
 
 
 def exported_rows(text):
     """An export has no ties."""
     return {
-        Row(row["topic"].rpartition("/")[2], row["metric"], milliseconds(row["time"]), 0, int(row["value"]))
+        (row["topic"].rpartition("/")[2], row["metric"], milliseconds(row["time"]), int(row["value"]))
         for row in csv.DictReader(io.StringIO(text))
         if row["metric"]
     }
@@ -46,9 +46,16 @@ def milliseconds(text):
     return round(1000 * datetime.fromisoformat(text).timestamp())
 
 
-def check(what, found, expected):
-    wrong = sorted([(row, "extra") for row in found - expected] + [(row, "missing") for row in expected - found])
-    assert not wrong, f"{what}: {len(wrong)} of {len(expected)}\n" + "\n".join(map(str, wrong[:12]))
+def check_machines(rows, machines, possible_doubles):
+    """Each message is found whole and none is lost, unless the crash has met a clock that was set back."""
+    doubled = 0
+    for machine in machines:
+        table = {key[1:]: value for key, value in rows.items() if key[0] == machine.name}
+        faults = faults_of(machine.measurements, table)
+        assert (faults.lost, faults.mixed) == (0, 0) or machine.clock == "stepping", (machine.name, faults)
+        assert faults.doubled == 0 or machine.clock != "none", (machine.name, faults)
+        doubled += faults.doubled
+    assert doubled <= possible_doubles
 
 
 def line_settings(port):
@@ -114,10 +121,15 @@ def test_every_way_to_the_database_gives_the_rows_of_the_machines(gateway_folder
         here, there = line.collector("db", *TOPICS), central.collector("db", *TOPICS, password="secret")
         produce(line, machines, rng)
         time.sleep(30)
-        expected = {row for machine in machines for row in machine.rows}
-        check("delivered", rows_in(unacknowledged.received + here.received), expected)
-        check("at the central gateway", rows_in(there.received), expected)
-        check("resent", resent_rows(line, "db", here, since), expected)
-        check("resent over the uplink", resent_rows(line, "central", there, since), expected)
+        rows = rows_in(unacknowledged.received + here.received)
+        check_machines(rows, machines, line.json("status")["counters"]["ties_guessed"])
+        assert rows_in(there.received) == rows, "at the central gateway"
+        assert resent_rows(line, "db", here, since) == rows
+        assert resent_rows(line, "central", there, since) == rows
         exported = exported_rows(line.run(f"history export --since {since} --format csv", None).out)
-        check("exported", exported, {row._replace(tie=0) for row in expected})
+        assert exported == {
+            (machine.name, tag, time, value)
+            for machine in machines
+            for time, values in machine.measurements
+            for tag, value in values.items()
+        }

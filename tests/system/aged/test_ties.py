@@ -1,11 +1,12 @@
 """The memory of recent readings outlasts a restart."""
 
 import json
+import shutil
 import time
 
 import pytest
 
-from gateway.values.ties.memory import SERIES_READINGS_MAX
+from gateway.values.ties.rule import SPARE_FIRST
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 
@@ -21,24 +22,29 @@ def ties_of(folder, start_ms, readings):
         return [int(packet["payload"].split()[-1]) % 10**6 for packet in database.received]
 
 
-@pytest.mark.parametrize(("kept_bytes", "ties"), [(None, [0, 1]), (30, [0, 0]), (0, [0, 0])])
-def test_a_step_is_told_from_a_replay_after_a_restart_unless_the_file_is_damaged(gateway_folder, kept_bytes, ties):
+def test_a_step_is_told_from_a_replay_after_a_restart(gateway_folder):
     life.write_settings(gateway_folder, DATABASE)
     now = time.time_ns() // 10**6
     assert ties_of(gateway_folder, now, [(now, 1), (now + 1, 2), (now + 2, 3)]) == [0, 0, 0]
-    file = gateway_folder / "data/readings"
-    file.write_bytes(file.read_bytes()[:kept_bytes])
-    assert ties_of(gateway_folder, now + 60_000, [(now, 1), (now + 1, 99)]) == ties
+    assert ties_of(gateway_folder, now + 30_000, []) == []
+    assert ties_of(gateway_folder, now + 60_000, [(now, 1), (now + 1, 99)]) == [0, 1]
 
 
-def test_a_replay_of_forgotten_readings_is_recognised_after_a_restart(gateway_folder):
+@pytest.mark.parametrize("fault", ["cut", "missing", "older", "crash"])
+def test_a_file_that_lacks_the_latest_ties_is_not_trusted(gateway_folder, fault):
     life.write_settings(gateway_folder, DATABASE)
-    now = time.time_ns() // 10**6
-    with VirtualGateway(gateway_folder, now) as gateway:
+    now, file = time.time_ns() // 10**6, gateway_folder / "data/ties"
+    assert ties_of(gateway_folder, now, [(now, 1), (now, 2)]) == [0, 1]
+    older, killed = file.read_bytes(), gateway_folder / "killed"
+    with VirtualGateway(gateway_folder, now + 30_000) as gateway:
         gateway.collector("db", "press")
-        plc = gateway.wire("plc")
-        for start in range(0, SERIES_READINGS_MAX + 500, 500):
-            samples = [{"timestamp": now + step, "force": step} for step in range(start, start + 500)]
-            plc.publish_done("press", json.dumps(samples).encode())
+        for force in (3, 4):
+            gateway.wire("plc").publish_done("press", json.dumps({"timestamp": now + 1, "force": force}).encode())
         time.sleep(5)
-    assert ties_of(gateway_folder, now + 60_000, [(now + 5, 5), (now + 6, 99)]) == [0, 1]
+        shutil.copytree(gateway_folder / "data", killed / "data", ignore=shutil.ignore_patterns("*.sock"))
+    if fault == "missing":
+        file.unlink()
+    elif fault != "crash":
+        file.write_bytes(older if fault == "older" else file.read_bytes()[:40])
+    life.write_settings(killed, DATABASE)
+    assert ties_of(killed if fault == "crash" else gateway_folder, now + 60_000, [(now + 1, 5)])[-1] >= SPARE_FIRST

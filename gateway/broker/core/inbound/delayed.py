@@ -162,6 +162,7 @@ def publish(core: Core, message: Message, session: Session | None, now: i64) -> 
         return
     arrived(core, route, now)
     message.expires_at = command_deadline(core, route, message.expires_at, now)
+    core.converter.decide(None, route, message, False, now)
     if message.retain:
         retain(core, route, message)
     else:

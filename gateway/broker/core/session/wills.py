@@ -99,6 +99,8 @@ def publish_will(
     )
     message.cannot_refuse = True
     core.arrivals.date(message, now)
+    if route.tie_options is not None and route.source is None:
+        core.converter.decide(None, route, message, False, now)
     if will.retain:
         retain(core, route, message)
     else:

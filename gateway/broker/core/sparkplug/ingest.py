@@ -182,6 +182,7 @@ def publish_mapped(
         is_data = source is not None and (source.kind == NDATA or source.kind == DDATA)
         if is_data and holds_acks(core) and core.limits.bridge_elide:
             upgraded.awaits_commit = offset >= core.log.reserved_to
+        core.converter.decide(None, route, upgraded, False, now)
         defer = not upgraded.awaits_commit and may_defer(core, route.durable_targets)
         deliver_durable(core, route, upgraded, session=None, defer=defer, now=now)
     deliver_rest(core, route, message, None, now)

@@ -10,10 +10,12 @@ import json
 from bisect import bisect_right
 from typing import Final, final
 
+from gateway.broker.features.conversion.possible_doubles import PossibleDoubles
 from gateway.values.ties.memory import TieMemory
-from gateway.values.ties.saved_rows import SavedRows
+from gateway.values.ties.undecided import DeliveryCounter
 
 META_KEY: Final = "exact_times"
+MARK_KEY: Final = "ties.mark"  # in meta; see services/tie_snapshots.py
 DESTINATIONS_MAX: Final = 1000  # removed ones are kept, since they may be added again for the same database
 SWITCHES_MAX: Final = 20
 LEAD_MS_MAX: Final = 86_400_000  # by which a clock that is ahead can postpone a switch
@@ -23,9 +25,12 @@ LEAD_MS_MAX: Final = 86_400_000  # by which a clock that is ahead can postpone a
 class ExactTimes:
     def __init__(self) -> None:
         self.memory = TieMemory()
-        self.saved_rows = SavedRows(self.memory)
+        self.counter = DeliveryCounter()
+        self.has_mixed_options: bool = False  # so a destination may read a message otherwise than its arrival did
+        self.mark_at_start: str = ""  # of the file that has the memory of the last run; "" if none has
+        self.is_mark_stored: bool = False
+        self.possible_doubles = PossibleDoubles()
         self.last_guessed_topic: str = ""  # where a tie was last guessed in this run
-        self.rows_saved_at_delivery: int = 0  # an output waits for their commit before it writes
         self.last_run_end: int = 0  # UTC ms
         self.latest_arrival: int = 0  # among the points of this run; a line gateway's clock may be ahead
         # By the destination's name: the UTC ms at which exact times began, ended, began again and so on.
@@ -34,6 +39,10 @@ class ExactTimes:
     def applies(self, name: str, arrived: int) -> bool:
         switches = self._switches.get(name)
         return switches is not None and bisect_right(switches, arrived) % 2 == 1
+
+    def has_destinations(self) -> bool:
+        """Tell whether any destination has ever had exact times."""
+        return any(self._switches.values())
 
     def is_on(self, name: str) -> bool:
         return len(self._switches.get(name, [])) % 2 == 1

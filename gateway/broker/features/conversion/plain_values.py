@@ -22,7 +22,7 @@ from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Me
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
-from gateway.common.base.carried_decisions import ties_in
+from gateway.common.base.carried_decisions import original_in, ties_in
 from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
 from gateway.common.base.value_options import Options
 from gateway.values.checksum_ties import Origin
@@ -30,7 +30,6 @@ from gateway.values.conversion import Conversion
 from gateway.values.forms import ChecksumPoints, ExactPoints, Points
 from gateway.values.model import STEP_WORK, SteppedReading
 from gateway.values.reader import Reading
-from gateway.values.ties.rules import Numbering
 
 LARGE_BYTES: Final = 2048  # a smaller payload is converted at once
 UNSENT_MAX: Final = 2  # conversions per connection; a message of a higher priority may overtake one
@@ -129,8 +128,10 @@ def points_for(core: Core, connection: Connection, message: Message, arrived: in
     state = conversion_of(core)
     state.exact_times.latest_arrival = max(state.exact_times.latest_arrival, arrived)
     if state.exact_times.applies(connection.stamping.stamp.receiver, arrived):
-        numbering = Numbering(state.exact_times.memory, original.offset, arrived, is_arriving=False)
-        return ExactPoints(ties_in(message.props), numbering)
+        receiver = connection.stamping.stamp.receiver
+        stream = f"{receiver} resent" if original.is_resent else receiver
+        is_unsure = may_be_undecided(core, connection, message)
+        return ExactPoints(ties_in(message.props), is_unsure, state.exact_times.counter, stream, original.offset)
     return ChecksumPoints(
         message.serial(),
         state.checksum_ties,
@@ -139,20 +140,24 @@ def points_for(core: Core, connection: Connection, message: Message, arrived: in
     )
 
 
+def may_be_undecided(core: Core, connection: Connection, message: Message) -> bool:
+    """Tell whether a message may lack ties because none were decided. Otherwise, no ties means that each is 0."""
+    session = connection.session
+    is_logged_on_arrival = message.offset != 0 and not message.is_copy and session is not None and session.durable
+    return (
+        not is_logged_on_arrival
+        or conversion_of(core).exact_times.has_mixed_options
+        or (len(message.props) > 0 and original_in(message.props) is not None)  # it is from another gateway
+    )
+
+
 def save_ties(core: Core, now: i64) -> None:
-    state = conversion_of(core)
-    if state.checksum_ties.unsaved:
-        _put_rows(core, state.checksum_ties.take_rows(), now)
-    if state.exact_times.memory.unsaved:
-        state.exact_times.rows_saved_at_delivery += 1
-        save_numbered_readings(core, now)
+    checksum_ties = conversion_of(core).checksum_ties
+    if checksum_ties.unsaved:
+        put_rows(core, checksum_ties.take_rows(), now)
 
 
-def save_numbered_readings(core: Core, now: i64) -> None:
-    _put_rows(core, conversion_of(core).exact_times.saved_rows.take_changes(), now)
-
-
-def _put_rows(core: Core, rows: dict[str, bytes | None], now: i64) -> None:
+def put_rows(core: Core, rows: dict[str, bytes | None], now: i64) -> None:
     for key, data in rows.items():
         core.open_commit.put_state_row(key, data, 0 if data is None else len(data))
     core.commit_lazily(now)

@@ -1,8 +1,8 @@
 """Decide a message's ties when it arrives, so that every later delivery and resend gives the same rows.
 
 A tie tells the different readings of one series and millisecond apart (values/ties). ``decide_ties`` must run
-before the message is retained or queued, because it may add a property and so change its size. A message that is not
-decided here is numbered at its delivery.
+before the message is retained or queued, because it may add a property and so change its size. A message carries its
+ties unless they are all 0. For one that is not decided here, see values/ties/undecided.py.
 """
 
 from typing import Final
@@ -13,8 +13,8 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.core.model.session import Connection, Route
-from gateway.broker.features.conversion.exact_times import META_KEY
-from gateway.broker.features.conversion.plain_values import plain_reading, save_numbered_readings
+from gateway.broker.features.conversion.exact_times import MARK_KEY, META_KEY
+from gateway.broker.features.conversion.plain_values import plain_reading, put_rows
 from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.carried_decisions import encode_ties
@@ -23,13 +23,16 @@ from gateway.common.base.store_batch import FROM_BACKUP, Snapshot
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.values.forms import prepare_points
 from gateway.values.model import STEP_WORK, Result
-from gateway.values.ties.carried import pack_ties
-from gateway.values.ties.rules import Numbering
+from gateway.values.ties.carried import UNDECIDED, pack_ties
+from gateway.values.ties.readings import TimedReading, readings_in
+from gateway.values.ties.rule import Arrival
 
 # A message beyond one of these limits is read only at delivery, in steps that hold up no other client.
 PAYLOAD_BYTES_MAX: Final = 262_144
 VALUES_MAX: Final = 8192  # their ties fit into one property
 _WORK_MAX: Final = 20 * STEP_WORK
+
+_UNSTAMPED_MS: Final = 120_000  # for which a run may have gone on after the last time that it stored
 
 
 def restore(core: Core, snapshot: Snapshot, now: int) -> None:
@@ -39,13 +42,28 @@ def restore(core: Core, snapshot: Snapshot, now: int) -> None:
     exact_times.load(str(snapshot.meta.get(META_KEY, "")))
     last_run_end = snapshot.meta.get("clock.wall_ms")
     exact_times.last_run_end = last_run_end if isinstance(last_run_end, int) else 0
-    exact_times.saved_rows.load(snapshot.bridge)
+    reservations = exact_times.memory.reservations
+    reservations.load(snapshot.bridge)
+    mark = str(snapshot.meta.get(MARK_KEY, ""))
+    exact_times.is_mark_stored = mark != ""
     if snapshot.meta.get(FROM_BACKUP):
-        exact_times.saved_rows.skip_ahead()
-        if exact_times.memory.unsaved:
-            save_numbered_readings(core, now)
+        reservations.skip_ahead()
+        exact_times.memory.assume_lost(max(core.utc_at(now), exact_times.last_run_end))
+    else:
+        exact_times.mark_at_start = mark
+        if exact_times.has_destinations() and core.log.next_offset > 1:  # until the saved memory is loaded
+            exact_times.memory.assume_lost(_end_of_last_run(exact_times.last_run_end, core.utc_at(now)))
+    if reservations.unsaved:
+        put_rows(core, reservations.take_unsaved(), now)
     state.checksum_ties.restore(snapshot.bridge)
     state.checksum_ties.has_seen_all = core.log.next_offset <= 1
+
+
+def _end_of_last_run(last_stamp: int, now_utc: int) -> int:
+    """Return the latest UTC time at which the last run can have ended. The clock may be unset now."""
+    if not last_stamp or last_stamp <= now_utc < last_stamp + _UNSTAMPED_MS:
+        return now_utc
+    return last_stamp + _UNSTAMPED_MS
 
 
 def configure_exact_times(core: Core, is_synchronised: bool, now: i64) -> None:
@@ -60,6 +78,8 @@ def configure_exact_times(core: Core, is_synchronised: bool, now: i64) -> None:
     for collector in receivers:
         has_session = collector.user in users or collector.client_id in core.sessions
         state.exact_times.configure(collector.stamp.receiver, collector.stamp.exact_times, has_session, after)
+    options = {collector.stamp.values for collector in receivers if collector.stamp.exact_times}
+    state.exact_times.has_mixed_options = len(options) > 1
     _save_switches(core, before)
 
 
@@ -85,38 +105,62 @@ def decide_ties(
 ) -> None:
     """A Sparkplug message must be the copy for collectors, which has its classification."""
     options = route.tie_options
-    if options is None or not 0 < len(message.payload) <= PAYLOAD_BYTES_MAX:
+    if options is None or not message.payload or (is_sparkplug(message.topic) and not message.is_sparkplug):
         return
     if connection is not None and connection.stamping.takes_decisions:
         return  # its first gateway has decided
     options = core.limits.source_options.for_topic(route.name, options)
     result = _read(core, route.name, message, options)
     if result is None:
+        message.add_property(encode_ties(UNDECIDED))
         return
     message.is_timely = options == DEFAULTS and _is_timely(result, message.arrived_utc)
     values = result.values
     prepare_points(route.name, values)
-    state = conversion_of(core)
-    memory = state.exact_times.memory
-    guesses = memory.guesses
-    numbering = Numbering(memory, core.log.next_offset, message.arrived_utc, is_arriving=True)
-    is_dated_by_sender = connection is not None and connection.stamping.trusted and RECEIVED_KEY in message.props
-    numbering.has_own_arrival = not is_dated_by_sender
-    numbering.is_retransmitted = is_retransmitted
-    ties = numbering.decide(values)
-    if numbering.must_be_carried:
-        message.add_property(encode_ties(pack_ties(values, ties)))
-    if memory.unsaved:
-        save_numbered_readings(core, now)
+    grouped = readings_in(tie_source(route.name), values)
+    if decide_readings(core, connection, route.name, message, grouped.readings, is_retransmitted, now):
+        message.add_property(encode_ties(pack_ties(values, grouped.ties())))
+
+
+def tie_source(topic: str) -> str:
+    """Return the name under which a topic's readings are remembered. Sparkplug births and data have the same series."""
+    if not topic.startswith("spBv1.0/"):
+        return topic
+    levels = topic.split("/")
+    return "/".join(levels[:2] + levels[3:])
+
+
+def decide_readings(
+    core: Core,
+    connection: Connection | None,
+    topic: str,
+    message: Message,
+    readings: list[TimedReading],
+    is_retransmitted: bool,
+    now: i64,
+) -> bool:
+    """Set the tie of each reading of a message, and tell whether the message must carry them."""
+    exact_times = conversion_of(core).exact_times
+    arrival = Arrival(exact_times.memory, core.log.next_offset, message.arrived_utc)
+    arrival.is_retransmitted = is_retransmitted
+    arrival.is_dated_by_sender = (
+        connection is not None and connection.stamping.trusted and RECEIVED_KEY in message.props
+    )
+    arrival.decide(readings)
+    if exact_times.is_mark_stored:  # the saved memory is now out of date
+        exact_times.is_mark_stored = False
+        core.open_commit.put_meta(MARK_KEY, "")
+        core.commit_lazily(now)
         message.has_unsaved_ties = True
-    if memory.guesses > guesses:
-        core.counters.ties_guessed += memory.guesses - guesses
-        state.exact_times.last_guessed_topic = route.name
-        core.alarm_once(
-            "guessed ties",
-            f"readings on {route.name!r} cannot be compared with earlier ones of the same time, so rows may be "
-            "doubled or replaced: the device has set its clock back or repeats old data, or there are too many series",
-        )
+    reservations = exact_times.memory.reservations
+    if reservations.unsaved:
+        put_rows(core, reservations.take_unsaved(), now)
+        message.has_unsaved_ties = True
+    if arrival.possible_doubles:
+        core.counters.ties_guessed += arrival.possible_doubles
+        exact_times.last_guessed_topic = topic
+        exact_times.possible_doubles.add(topic, message.arrived_utc, arrival.possible_doubles)
+    return arrival.has_ties
 
 
 def _is_timely(result: Result, arrived: int) -> bool:
@@ -127,13 +171,13 @@ def _is_timely(result: Result, arrived: int) -> bool:
 
 
 def _read(core: Core, topic: str, message: Message, options: Options) -> Result | None:
-    """Return None if there are too many values. Receivers that keep up share this reading."""
+    """Return None if the message is too large. Receivers that keep up share this reading."""
+    if len(message.payload) > PAYLOAD_BYTES_MAX:
+        return None
     arrived: int = message.arrived_utc
     synchronised = message.clock_state == SYNCHRONISED
     if message.is_sparkplug:
         reading = read_sparkplug(core, None, message, arrived, synchronised, options)
-    elif is_sparkplug(message.topic):
-        return None
     else:
         reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
     is_read = False

@@ -1,7 +1,7 @@
 """Find out whether a folder and its twin may have given the same ties to different readings.
 
 Under a device's stopped clock, both count on from the same state, so their rows replace each other in a database.
-The evidence is the state rows in which each has saved the readings that share a time. Unlike that of
+The evidence is the state rows in which each has reserved ties, or saved checksums. Unlike that of
 ``shared_times``, it covers delivered messages that no history has.
 """
 
@@ -11,11 +11,10 @@ from typing import Final, NamedTuple
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE
 from gateway.values import checksum_ties
-from gateway.values.ties import saved_rows
-from gateway.values.ties.rules import POSITIONS_PER_MESSAGE
+from gateway.values.ties import reservations
 
 _POSITIONS_BY_PREFIX: Final = {
-    saved_rows.ROW_PREFIX: POSITIONS_PER_MESSAGE,
+    reservations.ROW_PREFIX: reservations.POSITIONS_PER_MESSAGE,
     checksum_ties.ROW_PREFIX: 1 << checksum_ties.VALUE_BITS,
 }
 _FIELDS: Final = 5  # of a line in either kind of row

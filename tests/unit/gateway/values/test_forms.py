@@ -7,8 +7,7 @@ import pytest
 from gateway.values.forms import ExactPoints, as_json, as_lines, series_of, unread_lines
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
-from gateway.values.ties.memory import TieMemory
-from gateway.values.ties.rules import Numbering
+from gateway.values.ties.undecided import DeliveryCounter
 
 
 def test_long_topics_stay_apart_in_a_short_tag():
@@ -24,8 +23,8 @@ def test_unreadable_payloads_outside_the_log_get_times_of_their_own():
 def test_each_value_has_its_own_millisecond_and_tie():
     values = [Value(name, 1, time, GOOD, "") for name, time in [("a", 5), ("a", 6), ("b", 7)]]
     values[1].shift = 1
-    points = ExactPoints(pack_ties(values, [0, 1, 1]), Numbering(TieMemory(), 1, 9, False))
-    points.begin(values)
+    points = ExactPoints(pack_ties(values, [0, 1, 1]), False, DeliveryCounter(), "db", 1)
+    points.begin("t", values)
     assert [int(points.lines("t", [value]).split()[-1]) for value in values] == [5_000_000, 5_000_001, 7_000_001]
 
 

@@ -10,7 +10,6 @@ from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.features.conversion import exact_times, ties
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.ties import decide_ties
-from gateway.broker.features.outcome_port import OutcomePort
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
@@ -19,13 +18,14 @@ from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
 from gateway.manage.doctor.doubts import check_ties
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
-from gateway.values.ties.memory import TieMemory
+from gateway.values.ties.reservations import BLOCK
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
 from tests.support.sparkplug.value_rig import install
 from tests.unit.gateway.broker.core.known_state import START, dated_message
 
 STOPPED = T0 - 3_600_000
+AFTER_CRASH = BLOCK + 2  # the first tie beyond those that the tie 1 has reserved
 
 
 def declared(is_exact):
@@ -83,8 +83,8 @@ def test_a_stopped_clock_counts_on_after_a_crash():
     plant = Plant()
     plant.send(0, 1, 0)
     plant.restart()
-    plant.send(0, 1)
-    assert plant.keys() == [(STOPPED, tie) for tie in (0, 1, 2, 2, 3)]
+    plant.send(1, 0)
+    assert plant.keys() == [(STOPPED, tie) for tie in (0, 1, 2, AFTER_CRASH, AFTER_CRASH + 1)]
 
 
 @pytest.mark.parametrize("crashes_again", [False, True])
@@ -97,8 +97,8 @@ def test_a_stopped_clock_skips_ahead_after_a_restore_and_queued_readings_keep_th
     if crashes_again:
         plant.plc.put("other", b"")  # causes a commit
         plant.restart()
-    plant.send(2, 3, 4)
-    assert plant.ties() == [0, 1, 2, 2, 500_002, 500_003]
+    plant.send(3, 4)
+    assert plant.ties() == [0, 1, 2, 500_513, 500_514]
 
 
 def test_sparkplug_is_numbered_by_name_across_a_change_of_aliases():
@@ -106,7 +106,7 @@ def test_sparkplug_is_numbered_by_name_across_a_change_of_aliases():
     for alias, first in ((1, 10), (2, 20)):
         plant.plc.put(*nbirth(T0, bd_seq=alias, metrics=[metric("Force", alias, first)]))
         plant.plc.put(*data(T0, 1, first + 1, alias=alias))
-    assert conversion_of(core_of(plant.b)).exact_times.memory.count == 4
+    assert conversion_of(core_of(plant.b)).exact_times.memory.reading_count == 4
     assert plant.keys() == [(T0, tie) for tie in range(4)]
 
 
@@ -118,7 +118,7 @@ def test_a_tie_is_not_delivered_before_it_is_on_disk():
         assert collector.take().payload.endswith(b"00000%d\n" % state)
     plant.restart()
     plant.send(2)
-    assert plant.ties()[-1] == 2
+    assert plant.ties()[-1] == AFTER_CRASH
 
 
 def test_a_retained_message_is_sent_again_with_its_tie():
@@ -130,20 +130,45 @@ def test_a_retained_message_is_sent_again_with_its_tie():
     assert collector.take().payload.endswith(b"000002\n")
 
 
+def test_a_will_and_a_delayed_message_get_their_ties_when_they_are_published():
+    plant = Plant()
+    plant.send(0)
+    plant.plc.put("$delayed/1/press", json.dumps({"state": 1, "timestamp": STOPPED}).encode())
+    plant.b.advance(1500)
+    will = ("press", json.dumps({"state": 2, "timestamp": STOPPED}).encode(), 1, False)
+    connect(plant.b, "dying", clean=True, expiry=0, will=will).drop()
+    plant.b.advance(5)
+    plant.restart()
+    assert plant.ties() == [0, 1, 2]
+
+
+def test_a_destination_with_other_options_keeps_the_readings_of_one_millisecond_apart():
+    plant = Plant()
+    by_arrival = Collector("late", "late", (), stamp=line_values(Options(arrival_time=True), "late", True))
+    plant.b.limits.declared = [*declared(True), by_arrival]
+    plant.b.router.reload(plant.b.limits, plant.b.now)
+    late = connect(plant.b, "late", expiry=10**6)
+    late.subscribe("#", qos=1)
+    for part in range(3):
+        plant.plc.put("press", json.dumps({"part": part, "timestamp": STOPPED + part}).encode())
+    lines = [line for packet in late.take_all() for line in packet.payload.splitlines() if b"metric=part" in line]
+    assert len({line.split()[-1] for line in lines}) == 3
+    assert plant.keys() == [(STOPPED + part, 0) for part in range(3)]
+
+
 def test_a_large_message_is_numbered_at_delivery():
     plant = Plant()
     for state in (1, 2):
         plant.plc.put("press", json.dumps({"state": state, "timestamp": T0}).encode().ljust(ties.PAYLOAD_BYTES_MAX + 1))
-    assert conversion_of(core_of(plant.b)).exact_times.memory.count == 0
+    assert conversion_of(core_of(plant.b)).exact_times.memory.reading_count == 0
     assert plant.ties() == [0, 1]
-    assert plant.b.router.port(OutcomePort).last_tie_row() == 1
 
 
-@pytest.mark.parametrize(("tags", "decided"), [(3000, 3000), (ties.VALUES_MAX + 1, 0)])
+@pytest.mark.parametrize(("tags", "decided"), [(3000, 1), (ties.VALUES_MAX + 1, 0)])
 def test_thousands_of_tags_are_numbered_at_arrival_up_to_a_limit(tags, decided):
     plant = Plant()
     plant.plc.put("press", json.dumps({"timestamp": T0} | {f"tag{n}": n for n in range(tags)}).encode())
-    assert conversion_of(core_of(plant.b)).exact_times.memory.count == decided
+    assert conversion_of(core_of(plant.b)).exact_times.memory.reading_count == decided
 
 
 def test_a_device_cannot_choose_its_ties_and_a_subscriber_does_not_see_them():
@@ -207,8 +232,8 @@ def test_a_switch_follows_the_last_run_under_an_unset_clock_and_no_sender_postpo
 
 def test_guessed_ties_are_counted():
     plant = Plant()
-    conversion_of(core_of(plant.b)).exact_times.memory = TieMemory(series_max=1)
-    plant.plc.put("meter", json.dumps({"volts": 230, "amperes": 4, "watts": 920, "timestamp": T0}).encode())
+    for volts, time in [(230, T0), (231, T0 + 1000), (232, T0)]:
+        plant.plc.put("meter", json.dumps({"volts": volts, "amperes": 4, "timestamp": time}).encode())
     assert core_of(plant.b).counters.ties_guessed == 2
     (note,) = check_ties(conversion_of(core_of(plant.b)).exact_times.last_guessed_topic)
     assert (note.code, note.severity, note.topic) == ("ties_guessed", "note", "meter")
