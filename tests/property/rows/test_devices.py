@@ -155,6 +155,6 @@ def test_bad_luck_loses_and_mixes_nothing_unless_a_crash_meets_a_clock_that_was_
 
 @seeds
 def test_a_normal_restart_changes_no_row(seeds):
-    unlucky = partial(devices.unlucky, steps=True, crashes=True)
+    unlucky = partial(devices.unlucky, steps=True, crashes=False)
     for seed in seeds:
         assert run(unlucky, seed, restarts=True)[2] == run(unlucky, seed)[2]

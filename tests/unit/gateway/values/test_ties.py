@@ -108,6 +108,14 @@ def test_a_clock_that_has_stopped_lately_counts_on_from_its_spare_tie_after_a_se
     assert SPARE_FIRST <= spare < play(rig, "2b")[0]
 
 
+def test_a_normal_restart_does_not_forget_the_crash_before_it():
+    rig = TieRig()
+    play(rig, "1a 2a")
+    rig.crash(T + 3000)
+    rig.restart(T + 60_000)
+    assert [tie >= SPARE_FIRST for tie in play(rig, "2b 10a")] == [True, False]
+
+
 def test_a_return_to_a_time_with_too_many_readings_to_search_gets_a_spare_tie():
     rig = TieRig()
     play(rig, "1a 2a")
