@@ -38,7 +38,7 @@ COUNTERS: Final = (
     ("message_received_bytes", "Payload bytes received.", "qos", {q: f"received_bytes_qos{q}" for q in "012"}),
     ("message_sent_bytes", "Payload bytes delivered.", "qos", {q: f"sent_bytes_qos{q}" for q in "012"}),
     ("messages_unmatched", "Messages received that matched no subscription.", "", {"": "no_subscriber"}),
-    ("ties_guessed", "Readings that may have doubled or replaced a row.", "", {"": "ties_guessed"}),
+    ("ties_guessed", "Values that may have doubled a row.", "", {"": "ties_guessed"}),
     ("timestamps_omitted", "Messages sent without their configured arrival time.", "", {"": "timestamps_omitted"}),
     ("values_unconverted", "Messages sent whole instead of as values.", "", {"": "values_unconverted"}),
     ("device_times_rejected", "Device times replaced by the arrival time.", "", {"": "device_times_rejected"}),

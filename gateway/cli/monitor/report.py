@@ -19,12 +19,14 @@ from gateway.cli.monitor.acknowledge import acknowledge as acknowledge_gaps
 from gateway.common.status.history import ON, STOPPED
 from gateway.common.status.report import (
     COMPLETE,
+    DOUBLES_MEANING,
     INEXACT_TOTALS,
     MEANINGS,
     PROOF_STORED,
     SENT,
     VERDICTS,
     DestinationRow,
+    DoublesRow,
     FilledRow,
     GapRow,
     InterruptionRow,
@@ -178,6 +180,9 @@ def _print(found: Report, source: str) -> None:
         "Filled by a resend", ("destination", "source", "from", "to", "cause", "messages", "resent"), filled, _filled
     )
     _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
+    if doubles := found.get("possible_doubles"):
+        _table("Possible doubles", ("source", "from", "to", "values"), doubles, _doubles)
+        typer.echo(DOUBLES_MEANING)
     typer.echo()
     for cause in dict.fromkeys(gap["cause"] for gap in found["gaps"]):
         typer.echo(f"{shown(cause)}: {describe(cause)}")
@@ -280,6 +285,10 @@ def _interruption(interruption: InterruptionRow) -> list[object]:
         "now" if interruption["ongoing"] else _time(interruption["to"] + 999),
         interruption["cause"],
     ]
+
+
+def _doubles(row: DoublesRow) -> list[object]:
+    return [_source_name(row["source"]), _time(row["from"]), _time(row["to"] + 999), row["values"]]
 
 
 def _table(title: str, headings: Sequence[str], rows: Sequence[T], cells: Callable[[T], list[object]]) -> None:

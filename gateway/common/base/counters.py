@@ -66,7 +66,7 @@ class Ledger:
         self.takeovers: int = 0
         self.no_subscriber: int = 0  # published, matched nobody: not a drop
         self.qos2_doubtful: int = 0  # taken for retransmissions by their packet id, but perhaps new messages
-        self.ties_guessed: int = 0  # readings that could not be compared with earlier ones of their time
+        self.ties_guessed: int = 0  # values that may have doubled a row
         self.timestamps_omitted: int = 0  # deliveries that had no room for their arrival time
         self.values_unconverted: int = 0  # deliveries that were sent whole instead of as values
         self.device_times_rejected: int = 0  # in deliveries as values; the arrival time took their place

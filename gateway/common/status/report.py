@@ -21,6 +21,10 @@ MEANINGS: Final = {
 INEXACT_TOTALS: Final = (
     "A crash has lost up to a minute of the totals, so they can be too low. The gaps are unaffected."
 )
+DOUBLES_MEANING: Final = (
+    "The gateway could not tell whether these values repeat earlier ones with the same time, so it has stored them as "
+    "rows of their own. Nothing is missing, but a count or a sum may be too high."
+)
 
 # causes of gaps besides the drop reasons, and of interruptions; these names are stored
 SEQ_GAP: Final = "seq_gap"
@@ -47,6 +51,7 @@ SERVER_RESTART: Final = "server_restart"
 MISSED_POLLS: Final = "missed_polls"
 INPUT_SHORTFALL: Final = "input_shortfall"  # a gap; stored as an interruption, which 0.5.0 keeps out of its health
 FAILING_TAGS: Final = "failing_tags"
+POSSIBLE_DOUBLES: Final = "possible_doubles"  # neither a gap nor an interruption
 INPUT_GAPS: Final = (INPUT_GAP, SERVER_RESTART)  # which an input records
 
 _DESCRIPTIONS: Final = {
@@ -150,6 +155,7 @@ FilledRow = TypedDict(
     {"destination": str, "source": str, "from": int, "to": int, "cause": str, "messages": int, "by": str, "at": int},
 )
 InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to": int, "cause": str, "ongoing": bool})
+DoublesRow = TypedDict("DoublesRow", {"source": str, "from": int, "to": int, "values": int})
 UncollectedRow = TypedDict("UncollectedRow", {"source": str, "from": int, "to": int})
 Report = TypedDict(
     "Report",
@@ -164,6 +170,7 @@ Report = TypedDict(
         "destinations": list[DestinationRow],
         "gaps": list[GapRow],
         "interruptions": list[InterruptionRow],
+        "possible_doubles": NotRequired[list[DoublesRow]],
         "labels": NotRequired[dict[str, str]],  # by the name of a destination: the one that its owner gave it
         "sources": NotRequired[list[SourceRow]],
         "source_messages": NotRequired[int],

@@ -245,6 +245,10 @@ def csv_lines(found: Report) -> Iterator[bytes]:
         {"type": "interruption", **row, "note": ("ongoing" if row["ongoing"] else "")} for row in found["interruptions"]
     ]
     rows += [
+        {"type": "possible_doubles", **row, "note": f"values: {row['values']}"}
+        for row in found.get("possible_doubles", ())
+    ]
+    rows += [
         {"type": "source", **row, "to": row["last_seen"], "note": ("estimated" if row["estimated"] else "")}
         for row in found.get("sources", ())
     ]

@@ -11,6 +11,7 @@ from gateway.broker.services.report.coverage import Span
 from gateway.common.base.destinations import dead_queue_of
 from gateway.common.status.report import (
     COMPLETE,
+    DOUBLES_MEANING,
     INCOMPLETE,
     INEXACT_TOTALS,
     MEANINGS,
@@ -171,6 +172,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     )
     sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
+    doubles = found.get("possible_doubles", [])
     gaps, filled = grouped(found["gaps"]), found.get("filled", [])
     return {
         "verdict": found["verdict"],
@@ -217,6 +219,12 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
             for interruption in reversed(found["interruptions"][-ROWS_MAX:])
         ],
         "more_interruptions": max(0, len(found["interruptions"]) - ROWS_MAX),
+        "doubles": [
+            (row["source"], range_of(row["from"], row["to"] + 999), count(row["values"]))
+            for row in reversed(doubles[-ROWS_MAX:])
+        ],
+        "more_doubles": max(0, len(doubles) - ROWS_MAX),
+        "doubles_meaning": DOUBLES_MEANING,
     }
 
 

@@ -1,6 +1,7 @@
 """The memory of recent readings outlasts a restart."""
 
 import json
+import re
 import shutil
 import time
 
@@ -28,6 +29,30 @@ def test_a_step_is_told_from_a_replay_after_a_restart(gateway_folder):
     assert ties_of(gateway_folder, now, [(now, 1), (now + 1, 2), (now + 2, 3)]) == [0, 0, 0]
     assert ties_of(gateway_folder, now + 30_000, []) == []
     assert ties_of(gateway_folder, now + 60_000, [(now, 1), (now + 1, 99)]) == [0, 1]
+
+
+def problems_of(gateway):
+    return {reason["code"] for reason in gateway.json("status")["health"]["reasons"]}
+
+
+def test_the_report_notes_possible_doubles_without_an_alarm(gateway_folder):
+    life.write_settings(gateway_folder, DATABASE)
+    now = time.time_ns() // 10**6
+    with VirtualGateway(gateway_folder, now) as gateway:
+        gateway.collector("db", "press")
+        time.sleep(5)
+        since, plc, health = gateway.moment(), gateway.wire("plc"), problems_of(gateway)
+        for force, at in enumerate([now, now + 1, now, now + 1, now]):
+            plc.publish_done("press", json.dumps({"timestamp": at, "force": force}).encode())
+        time.sleep(5)
+        report = gateway.json(f"report --since {since}")
+        (row,) = report["possible_doubles"]
+        assert (row["source"], row["values"]) == ("press", 2) and now <= row["from"] <= row["to"] < now + 60_000
+        assert (report["verdict"], report["gaps"]) == ("complete", [])
+        assert problems_of(gateway) <= health | {"disk_budget"}  # any traffic outgrows the small quota
+        assert gateway.json("report --source oven")["possible_doubles"] == []
+        assert re.search(r"Possible doubles\n.*\npress .* 2\n", gateway.run(f"report --since {since}").out)
+        assert "possible_doubles,,press," in gateway.run(f"report --since {since} --csv").out
 
 
 @pytest.mark.parametrize("fault", ["cut", "missing", "older", "crash"])

@@ -16,7 +16,7 @@ from gateway.broker.core.model.outcomes import (
 )
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.ledger import Ledger
-from gateway.broker.services.report.records import ALL, INTERRUPTIONS
+from gateway.broker.services.report.records import ALL, INTERRUPTIONS, key_of_doubles
 from gateway.broker.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.broker.services.report.state import (
     Destination,
@@ -71,6 +71,8 @@ class OutcomeReader:
         for topics, first, last in outcomes.returned:
             self._ledger.pending.add((INTERRUPTIONS, sources.common(topics), CONNECTION, UNCERTAIN), first, last)
         outcomes.returned = []
+        for topic, (first, last, values) in self._ledger.port.take_possible_doubles().items():
+            self._ledger.pending.add(key_of_doubles(sources.of_topic(topic)), first, last, values)
         self.collected_at = utc
 
     def judge(self, sid: int, topic: bytes, offset: int, utc_ms: int, cause: str) -> int:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, Self, final
 
 from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS, REQUEUED
 from gateway.broker.services.report import sources
-from gateway.common.status.report import GATEWAY_DOWN
+from gateway.common.status.report import GATEWAY_DOWN, POSSIBLE_DOUBLES
 
 # These two stand in place of a destination's id.
 ALL: Final = 0  # for a gap before any queue, which can concern every destination
@@ -214,6 +214,11 @@ class Step(NamedTuple):
             times += [first, min(last, self.earlier_last)]
         times += [edge + self.ms for edge in (self.first, self.last) if first < edge < last]
         return min(times), max(times)
+
+
+def key_of_doubles(source: str) -> Key:
+    """Return the key for values that may have doubled a row. With its kind, no release takes them for a gap."""
+    return INTERRUPTIONS, source, POSSIBLE_DOUBLES, CONFIRMED
 
 
 def join_distance(key: Key, join_ms: int) -> int:

@@ -82,6 +82,7 @@ from gateway.common.status.report import (
     NO_RECORDS,
     NO_SESSION,
     PENDING,
+    POSSIBLE_DOUBLES,
     PROOF_ACKNOWLEDGED,
     PROOF_SENT,
     PROOF_STORED,
@@ -93,6 +94,7 @@ from gateway.common.status.report import (
     UNKNOWN,
     VERDICTS,
     DestinationRow,
+    DoublesRow,
     FilledRow,
     GapRow,
     InterruptionRow,
@@ -591,7 +593,18 @@ class _Summary:
                 self._interruption_row(gap, gap in still)
                 for gap in sorted(interruptions, key=lambda gap: (gap.first, gap))
             ],
+            "possible_doubles": self._possible_doubles(),
         }
+
+    def _possible_doubles(self) -> list[DoublesRow]:
+        rows: list[DoublesRow] = [
+            {"source": _shown(source), "from": first, "to": last, "values": values}
+            for (id, source, cause, _kind), intervals in self._intervals.items()
+            if cause == POSSIBLE_DOUBLES and self._from_source(id, source)
+            for first, last, values, _merged in joined(intervals, JOIN_MS)
+            if self._touches(first, last)
+        ]
+        return sorted(rows, key=lambda row: (row["from"], row["source"]))
 
     def _waits_upstream(self, destination: Destination) -> bool:
         """Tell whether a service or an engine has a backlog that it may pass on to a destination."""

@@ -26,7 +26,7 @@ def berlin():
     times.use_zone("")
 
 
-def shown(row=ROW, gaps=(), oldest=None, counts=()):
+def shown(row=ROW, gaps=(), oldest=None, counts=(), **more):
     found = {
         "verdict": "incomplete",
         "from": 0,
@@ -38,7 +38,7 @@ def shown(row=ROW, gaps=(), oldest=None, counts=()):
         "gaps": list(gaps),
         "interruptions": [],
     }
-    return report(found, 239_999, oldest or {}, counts)
+    return report(found | more, 239_999, oldest or {}, counts)
 
 
 def runs(*spans):
@@ -283,3 +283,10 @@ def test_each_bar_leads_to_its_own_gap_and_an_acknowledged_one_says_by_whom():
 def test_hour_without_deliveries_is_not_drawn_as_delivered(queued, states):
     row = ROW | {"from": 0, "to": 239_999, "backlog": queued, "hours": [TOTALS | {"from": 0, "queued": queued}]}
     assert [bar["state"] for bar in shown(row, oldest={"historian": 5000})["destinations"][0]["bars"]] == states
+
+
+def test_possible_doubles_are_listed_with_the_latest_first():
+    rows = [{"source": f"press{n}", "from": NOON, "to": NOON + 1200, "values": 35} for n in range(ROWS_MAX + 2)]
+    found = shown(possible_doubles=rows)
+    assert found["doubles"][0] == (f"press{ROWS_MAX + 1}", "2026-01-31 12:00:00 to 12:00:02 CET", "35")
+    assert (len(found["doubles"]), found["more_doubles"]) == (ROWS_MAX, 2)
