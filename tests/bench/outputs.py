@@ -1,21 +1,26 @@
-"""Time a backlog into each database: ``python -m tests.bench.outputs [MESSAGES]``. Exits with 1 on a miss.
+"""Time a backlog into each database, beside an earlier release and mosquitto with Telegraf. Exits with 1 on a miss.
+
+The contestants take turns, each with a new database, and each rate is the median of its rounds. A drain is timed from
+the moment that its writer has connected to the broker, until the database has the last value.
 
 "prepared" writes the same rows with the output's own statement or request, over two connections, from batches that
-are already encoded. "telegraf" is mosquitto with Telegraf's JSON parser. Start-up is not timed.
-
-It needs an idle machine. Other load slows "prepared" most, and so flatters the output's share.
+are already encoded. It needs an idle machine: other load slows "prepared" most, and so flatters the output's share.
 """
 
+import argparse
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 from gateway.connectors.outputs import schema
 from gateway.connectors.outputs.rows import Rows
@@ -24,32 +29,43 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
 from sparkplug.topic import NodeId
+from tests.bench import builds
+from tests.bench.goals import Goal, judge
 from tests.support.mqtt.wire import Wire
 from tests.support.peers import telegraf
 from tests.support.peers.databases import PASSWORD, USER, Influx, Postgres
-from tests.support.process.harness import Mosquitto, free_port, process_cpu_s
-from tests.support.process.waiting import wait_for
+from tests.support.process.harness import Mosquitto, process_cpu_s
 from tests.support.sparkplug import messages as sparkplug
-from tests.system.outputs.site import OutputGateway, publish
+from tests.system.outputs.site import SESSION, OutputGateway, publish
 
-MESSAGES, VALUES, MACHINES = int(sys.argv[1]) if sys.argv[1:] else 40_000, 20, 50
-SHARE_MIN, BYTES_MAX, LIVE_S_MAX = 0.5, 60e6, 1.0
+RELEASE_0_6 = "ad2419c3"
+VALUES, MACHINES = 20, 50
 CONNECTIONS, BATCH_POINTS = 2, 5000
-START_MS = time.time_ns() // 10**6 - 10 * MESSAGES
+POLL_S, PATIENCE_S = 0.025, 900
+START_MS = time.time_ns() // 10**6 - 86_400_000
+
+
+class Drain(NamedTuple):
+    rate: float  # values/s
+    # only for an output
+    peak_mb: float = 0
+    live_s: float = 0  # until a live value is stored
+    broker_us: float = 0  # CPU time for each value
+    output_us: float = 0  # likewise, with its start
 
 
 def readings(number):
     return {f"tag{index}": round(20.001 + index + number % 977 / 41, 3) for index in range(VALUES)}
 
 
-def json_messages():
-    for number in range(MESSAGES):
+def json_messages(count):
+    for number in range(count):
         yield f"plant/press{number % MACHINES}/data", readings(number) | {"timestamp": START_MS + 10 * number}
 
 
-def sparkplug_messages():
+def sparkplug_messages(count):
     """Each machine's first message is its birth."""
-    for number in range(MESSAGES):
+    for number in range(count):
         node, time_ms = NodeId("plant", f"press{number % MACHINES}"), START_MS + 10 * number
         is_birth = number < MACHINES
         metrics = [
@@ -63,11 +79,20 @@ def sparkplug_messages():
             yield sparkplug.topic("NDATA", id=node), encode(payload, with_datatypes=False)
 
 
-def prepared(database):
+def moment_of(has_happened):
+    """Poll at a steady pace, which ``wait_for`` does not, and return the monotonic time."""
+    deadline = time.monotonic() + PATIENCE_S
+    while not has_happened():
+        assert time.monotonic() < deadline, "the drain does not go on"
+        time.sleep(POLL_S)
+    return time.monotonic()
+
+
+def prepared(database, count):
     points = [
         f",topic=plant/press{number % MACHINES}/data,metric={name} value={value},quality=192i "
         f"{(START_MS + 10 * number) * 10**6}\n".encode()
-        for number in range(MESSAGES)
+        for number in range(count)
         for name, value in readings(number).items()
     ]
     batches = [points[start : start + BATCH_POINTS] for start in range(0, len(points), BATCH_POINTS)]
@@ -93,38 +118,41 @@ def prepared(database):
     began = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(CONNECTIONS) as pool:
         list(pool.map(write, [batches[lane::CONNECTIONS] for lane in range(CONNECTIONS)]))
-    return len(points) / (time.monotonic() - began)
+    return Drain(len(points) / (time.monotonic() - began))
 
 
-def stored(database):
+def stored_values(database):
     if database.type == "postgresql":
         return database.query("SELECT count(value) FROM forebay_values")[0][0]
+    if database.has_fields:
+        (counts,) = database.query("SELECT count(*) FROM history_fields")
+        return sum(number for column, number in counts.items() if column != "time")
     return sum(row["count"] for row in database.query("SELECT count(value) FROM history_values"))
 
 
-def output(database, messages):
-    """Return values/s, the output's peak RSS, the delay of a live value, and the CPU seconds of both processes."""
-    with tempfile.TemporaryDirectory() as folder, OutputGateway(Path(folder)) as site:
-        site.add_output(database, "-t 'spBv1.0/#' --json", free_port())
-        site.publish(messages)
-        broker_s = site.broker.cpu_s()
-        site.run(f"output set history --url {database.url()} --json")
-        wait_for(lambda: site.queued() < MESSAGES, "the first batch is stored", 90)
-        began, waiting = time.monotonic(), site.queued()
-        while site.queued():
-            time.sleep(0.1)
-        rate = waiting * VALUES / (time.monotonic() - began)
-        pid, broker_s = site.status()["pid"], site.broker.cpu_s() - broker_s
-        assert stored(database) == MESSAGES * VALUES
+def output(database, count, build=None, messages=json_messages, has_fields=False):
+    database.has_fields = has_fields
+    with tempfile.TemporaryDirectory() as folder, OutputGateway(Path(folder), build=build) as site:
+        site.add_output(database, "-t 'spBv1.0/#' --json")
+        site.run("output pause history")
+        site.publish(messages(count))
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:  # the drain may begin before the command has ended
+            resumed = pool.submit(site.run, "output resume history")
+            began = moment_of(lambda: site.ask("session", client_id=SESSION)["inflight"] or site.queued() < count)
+            broker_s = site.broker.cpu_s()
+            seconds = moment_of(lambda: not site.queued()) - began
+            resumed.result()
+        pid, values = site.status()["pid"], count * VALUES
+        broker_s, output_s = site.broker.cpu_s() - broker_s, process_cpu_s(pid)
+        assert stored_values(database) == values
         began = time.monotonic()
         site.publish([("plant/live", {"speed": 1.5})])
-        site.drains()
-        live_s = time.monotonic() - began
-        peak = 1024 * int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
-        return rate, peak, live_s, process_cpu_s(pid), broker_s
+        live_s = moment_of(lambda: not site.queued()) - began
+        peak_kb = int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
+        return Drain(values / seconds, peak_kb * 1024 / 1e6, live_s, broker_s / values * 1e6, output_s / values * 1e6)
 
 
-def through_telegraf(database):
+def through_telegraf(database, count):
     program, missing = telegraf.binary()
     assert not missing, missing
 
@@ -137,7 +165,7 @@ def through_telegraf(database):
         broker = stack.enter_context(Mosquitto(folder / "mosquitto", {"max_inflight_messages": 10_000}))
         with Wire.connect(broker.port, "history", clean=False) as subscriber:
             subscriber.subscribe(("plant/#", 1))
-        publish(broker.port, json_messages())
+        publish(broker.port, json_messages(count))
         (folder / "telegraf.conf").write_text(
             '[agent]\nflush_interval = "1s"\nmetric_batch_size = 5000\nmetric_buffer_limit = 2000000\nquiet = true\n'
             f'[[inputs.mqtt_consumer]]\nservers = ["tcp://127.0.0.1:{broker.port}"]\ntopics = ["plant/#"]\nqos = 1\n'
@@ -148,40 +176,85 @@ def through_telegraf(database):
         )
         process = stack.enter_context(subprocess.Popen([program, "--config", folder / "telegraf.conf"]))
         stack.callback(process.kill)
-        wait_for(written, "the first point is stored", 90)
-        began, first = time.monotonic(), written()
-        while written() < MESSAGES:
-            time.sleep(0.1)
-        return (MESSAGES - first) * VALUES / (time.monotonic() - began)
+        began = moment_of(lambda: broker.log().count(" as history ") > 1)
+        # Telegraf holds an incomplete last batch until its next flush, which would count against it.
+        wanted = count - BATCH_POINTS if count > 2 * BATCH_POINTS else count
+        seconds = moment_of(lambda: written() >= wanted) - began
+        return Drain(min(written(), count) * VALUES / seconds)
 
 
-def main():
-    misses = 0
+def contestants(earlier):
+    """Return the server and the way to fill it, by name."""
+    found = {}
+    for server, title in ((Influx, "InfluxDB"), (Postgres, "PostgreSQL")):
+        found[title] = server, output
+        found[f"{title}, earlier"] = server, functools.partial(output, build=earlier)
+        found[f"{title}, Sparkplug"] = server, functools.partial(output, messages=sparkplug_messages)
+        found[f"{title}, prepared"] = server, prepared
+    found["InfluxDB, fields"] = Influx, functools.partial(output, has_fields=True)
+    found["InfluxDB, Telegraf"] = Influx, through_telegraf
+    return found
+
+
+def measure(ways, count, rounds):
+    """Return the median of each figure, by name."""
+    runs = {name: [] for name in ways}
+    for _ in range(rounds):
+        for name, (server, drain) in ways.items():
+            with server() as database:
+                run = drain(database, count)
+            cpu = f"; CPU µs a value: broker {run.broker_us:.2f}, output {run.output_us:.2f}" if run.peak_mb else ""
+            print(f"  {name}: {run.rate:,.0f} values/s{cpu}", file=sys.stderr, flush=True)
+            runs[name].append(run)
+    return {name: Drain(*map(statistics.median, zip(*found, strict=True))) for name, found in runs.items()}
+
+
+def goals_of(drains, earlier):
+    ratios = [
+        (f"Drain into InfluxDB, over the rate of {earlier}", "InfluxDB", "InfluxDB, earlier", 1.6),
+        ("The same with --layout fields, over mosquitto with Telegraf", "InfluxDB, fields", "InfluxDB, Telegraf", 1.5),
+        (f"Drain into PostgreSQL, over the rate of {earlier}", "PostgreSQL", "PostgreSQL, earlier", 1.3),
+        *(
+            (f"{name}: share of the prepared rate", name, name.partition(",")[0] + ", prepared", 0.5)
+            for name in ("InfluxDB", "InfluxDB, Sparkplug", "PostgreSQL", "PostgreSQL, Sparkplug")
+        ),
+    ]
+    goals = [Goal(f"{name}: values/s", drain.rate) for name, drain in drains.items()]
+    for text, own, other, least in ratios:
+        if own in drains and other in drains:
+            goals.append(Goal(text, drains[own].rate / drains[other].rate, least=least))
+    outputs = [drain for name, drain in drains.items() if drain.peak_mb and not name.endswith("earlier")]
+    if outputs:
+        goals.append(Goal("Peak RSS of an output, MB", max(drain.peak_mb for drain in outputs), most=60))
+        goals.append(Goal("Seconds until a live value is stored", max(drain.live_s for drain in outputs), most=1))
+    return goals
+
+
+def main(arguments):
+    parser = argparse.ArgumentParser(prog="outputs", description=__doc__)
+    parser.add_argument("messages", nargs="?", type=int, default=60_000, help=f"of {VALUES} values (%(default)s)")
+    parser.add_argument("--rounds", type=int, default=3, help="(%(default)s)")
+    parser.add_argument("--beside", default=RELEASE_0_6, metavar="BUILD", help="a git revision or a folder (0.6.0)")
+    parser.add_argument("--all", action="store_true", help="also Sparkplug, and prepared batches")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="of the names, such as 'fields|Telegraf'")
+    options = parser.parse_args(arguments)
+    try:
+        earlier = builds.find(options.beside)
+    except builds.BuildError as error:
+        parser.error(str(error))
     if (load := os.getloadavg()[0]) > 1:
-        print(f"The load average is {load:.1f}, so the shares below are too high.", flush=True)
-    for server in (Influx, Postgres):
-        with server() as database:
-            limit = prepared(database)
-        print(f"{server.type}, prepared: {limit:,.0f} values/s", flush=True)
-        least = SHARE_MIN * limit
-        if server is Influx:
-            with server() as database:
-                rival = through_telegraf(database)
-            print(f"{server.type}, mosquitto and Telegraf: {rival:,.0f} values/s", flush=True)
-            least = max(least, rival)
-        for name, messages in (("JSON", json_messages), ("Sparkplug", sparkplug_messages)):
-            with server() as database:
-                rate, peak, live_s, own_s, broker_s = output(database, messages())
-            is_miss = rate < least or peak > BYTES_MAX or live_s > LIVE_S_MAX
-            misses += is_miss
-            print(
-                f"{server.type}, output, {name}: {rate:,.0f} values/s ({rate / limit:.0%}), {peak / 1e6:.0f} MB, "
-                f"live value in {live_s:.2f} s; CPU: output {own_s:.1f} s, broker {broker_s:.1f} s"
-                f"{'; MISS' if is_miss else ''}",
-                flush=True,
-            )
-    return int(misses > 0)
+        print(f"The load average is {load:.1f}, so the figures below are unreliable.", flush=True)
+    for build in (builds.find(builds.INSTALLED), earlier):
+        if not builds.is_compiled(build):
+            print(f"{build} is INTERPRETED.", flush=True)
+    ways = {
+        name: way
+        for name, way in contestants(earlier).items()
+        if re.search(options.only, name) and (options.all or not name.endswith(("Sparkplug", "prepared")))
+    }
+    drains = measure(ways, options.messages, options.rounds)
+    return judge(goals_of(drains, "0.6.0" if options.beside == RELEASE_0_6 else options.beside))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))
