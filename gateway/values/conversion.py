@@ -1,11 +1,13 @@
 """Convert one message into what a receiver of values gets, in steps."""
 
-from typing import final
+from typing import Final, final
 
 from gateway.common.base.value_options import Options
 from gateway.values import forms
 from gateway.values.model import CHARS_PER_WORK, SteppedReading, Value
 from gateway.values.reader import Reading
+
+_PLANNED_VALUES_PER_WORK: Final = 4
 
 
 @final
@@ -54,6 +56,9 @@ class Conversion:
         reading = self._reading
         if reading is None:
             return True
+        if self.work == 0 and self._write_by_plan(reading):
+            self._reading = None
+            return True
         until = self.work + work
         if not self._is_read:
             before = reading.result.work
@@ -83,6 +88,16 @@ class Conversion:
             self.output = self._joined()
         self._reading = None
         self._pieces = []
+        return True
+
+    def _write_by_plan(self, reading: SteppedReading) -> bool:
+        writer = None if self._points is None or not self.arrived else self._points.writer_for_plan()
+        if writer is None or not reading.write_lines(writer):
+            return False
+        self.output = writer.finish()
+        self.count = writer.count
+        self.has_undated = not self.synchronised and writer.needs_clock
+        self.work = 2 + writer.count // _PLANNED_VALUES_PER_WORK
         return True
 
     def _written(self, values: list[Value]) -> bytes:

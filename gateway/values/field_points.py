@@ -7,7 +7,7 @@ suffix, such as ``running:bool`` or ``speed:quality``. docs/reference/outputs.md
 from typing import Final, final
 
 from gateway.values.forms import PART_CHARS, Points, escaped, fields_of, head_of, prepare_points, quoted, text_lines
-from gateway.values.line_writer import Frame
+from gateway.values.line_writer import Frame, LineWriter
 from gateway.values.model import GOOD, Value
 
 _SUFFIXES: Final = (":number", ":bool", ":text", ":digits", ":quality", ":unit")
@@ -28,6 +28,9 @@ class FieldPoints(Points):
 
     def begin(self, topic: str, values: list[Value]) -> None:
         self._times.begin(topic, values)
+
+    def writer_for_plan(self) -> LineWriter | None:
+        return None if self._times.writer_for_plan() is None else LineWriter(as_fields=True)
 
     def lines(self, topic: str, values: list[Value]) -> bytes:
         prepare_points(topic, values)

@@ -9,6 +9,7 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.values.checksum_ties import NS_PER_MS, ChecksumTies, Origin
+from gateway.values.line_writer import LineWriter
 from gateway.values.model import GOOD, UnreadableError, Value
 from gateway.values.reader import text_of
 from gateway.values.ties.carried import unpack_ties
@@ -74,6 +75,10 @@ class Points:
     def begin(self, topic: str, values: list[Value]) -> None:
         """Take all the values, before the first is written."""
 
+    def writer_for_plan(self) -> LineWriter | None:
+        """Return a writer with which a plan gives the same points, or None unless every tie is known to be 0."""
+        return None
+
     def lines(self, topic: str, values: list[Value]) -> bytes:
         """Return the points of the message's next values. They must not change afterwards."""
         prepare_points(topic, values)
@@ -120,6 +125,9 @@ class ExactPoints(Points):
         if self._ties is None and (self._carried or self._may_be_undecided):
             prepare_points(topic, values)
             self._ties = self._counter.ties_of(self._stream, self._offset, values)
+
+    def writer_for_plan(self) -> LineWriter | None:
+        return None if self._carried or self._may_be_undecided else LineWriter(as_fields=False)
 
     def timestamp(self, value: Value) -> str:
         ties = self._ties

@@ -103,3 +103,22 @@ def test_list_of_good_qualities_waits_for_the_confirmation(released, tmp_path, m
         quality_after_rollback("128,192")
     (tmp_path / TRIAL).unlink()
     assert quality_after_rollback("128,192") == 0
+
+
+@pytest.mark.parametrize("version", ["0.6.0"])
+def test_the_fields_layout_waits_for_the_confirmation(released, tmp_path, monkeypatch):
+    settings = tmp_path / "forebay.toml"
+    settings.write_text('data_dir = "data"\n')
+    output = {"name": "first", "type": "influxdb", "url": "http://127.0.0.1:9", "database": "plant", "topics": ["a"]}
+    with_fields = output | {"name": "wide", "layout": "fields"}
+    gateway_at(settings, None).call(outputs.add, output)
+    monkeypatch.setattr(settings_gate, "ROOT", tmp_path)
+    (tmp_path / TRIAL).parent.mkdir()
+    (tmp_path / TRIAL).touch()
+    with pytest.raises(SettingsError, match=r"output\.layout.*not confirmed yet"):
+        gateway_at(settings, None).call(outputs.add, with_fields)
+    assert "first" in run(released, tmp_path, "-m", "gateway", "output", "list", "-c", str(settings))
+
+    (tmp_path / TRIAL).unlink()
+    gateway_at(settings, None).call(outputs.add, with_fields)
+    assert "output.layout" in settings_gate.new_keys(settings.read_text())

@@ -39,6 +39,7 @@ class Stamp(NamedTuple):
     sparkplug: bool = False  # Sparkplug messages are converted to values too
     exact_times: bool = False  # for LINE_VALUES: new readings get no checksum within their millisecond
     receiver: str = ""  # the name under which changes of ``exact_times`` are stored
+    as_fields: bool = False  # for LINE_VALUES: one point for each message and time, with a field for each value
 
 
 NO_STAMP: Final = Stamp(OFF)
@@ -63,9 +64,9 @@ def with_values(stamp: Stamp, values: Options | None, place: str = JSON_VALUES, 
     return Stamp(place, NO_STAMP.field, UNIX_MS, values, sparkplug or place == LINE_VALUES)
 
 
-def line_values(values: Options, receiver: str, exact_times: bool) -> Stamp:
+def line_values(values: Options, receiver: str, exact_times: bool, as_fields: bool = False) -> Stamp:
     """Return the form for an output, or for Telegraf."""
-    return Stamp(LINE_VALUES, NO_STAMP.field, UNIX_MS, values, True, exact_times, receiver)
+    return Stamp(LINE_VALUES, NO_STAMP.field, UNIX_MS, values, True, exact_times, receiver, as_fields)
 
 
 def is_sparkplug(topic: bytes) -> bool:

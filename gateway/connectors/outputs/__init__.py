@@ -5,5 +5,6 @@ acknowledged. ``database`` is the interface that ``influxdb`` and ``postgresql``
 the database has lost rows, which the broker then resends.
 
 A ``row`` is the output's settings. A point is one value, as a line of InfluxDB's line protocol without its measurement.
+Only in InfluxDB's layout "fields", a point has all values of one message and time (``wide_points``).
 A dead letter is a message that the broker sets aside because the output has rejected it.
 """

@@ -3,6 +3,7 @@
 A message with values that the server refuses is held. It becomes a dead letter if they are refused again after the
 server has accepted others, or at once if they are too old. While the server accepts nothing, the queue waits.
 A message with values for a locked partition waits apart from those, and is never given up.
+In the layout "fields", a refused point is divided into its values first, so that the others are stored.
 
 Only one connection at a time writes held or resent messages, so another is always free for live ones.
 """
@@ -19,6 +20,7 @@ from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesE
 from gateway.connectors.outputs.inbox import Inbox, Message
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.points import name_of
+from gateway.connectors.outputs.wide_points import count_values, first_name_of, single_values
 from gateway.connectors.outputs.writer import Refusals, UndecidedError, Writer
 
 BATCHES_PER_WINDOW: Final = 4
@@ -28,11 +30,22 @@ LOOK_S: Final = 0.5  # the longest wait for messages, before a connection looks 
 NAME_CHARS_SHOWN: Final = 60
 
 
-def _reason_for(points: Sequence[bytes], first_refusal: RefusedValuesError) -> str:
-    """Name the refused values too, since a message can have thousands and the server seldom says which it means."""
-    name = name_of(points[0])[:NAME_CHARS_SHOWN]
-    others = f" and {len(points) - 1} more" if len(points) > 1 else ""
-    return f"{first_refusal} ({name!r}{others})" if name else str(first_refusal)
+def _points_in(batch: list[Message]) -> list[bytes]:
+    return list(itertools.chain.from_iterable(message.points for message in batch))
+
+
+def _divided(batch: list[Message], refusals: Refusals) -> list[Message] | None:
+    """Replace each refused wide point with one point for each value. Return None if that changes nothing."""
+    divided: list[Message] = []
+    start = 0
+    for message in batch:
+        points: list[bytes] = []
+        for at, point in enumerate(message.points, start):
+            may_have_good_values = at in refusals and not refusals[at].is_too_old
+            points += single_values(point) if may_have_good_values else [point]
+        start += len(message.points)
+        divided.append(message._replace(points=points))
+    return divided if sum(len(message.points) for message in divided) > start else None
 
 
 @final
@@ -51,6 +64,7 @@ class Delivery:
         repeatable: Callable[[], Awaitable[object]],
     ) -> None:
         self._inbox, self._watch, self._repeatable = inbox, watch, repeatable
+        self._has_fields = row.has_fields
         self._writers = [Writer(database, watch) for database in connections]
         self._batch_points = row.window // BATCHES_PER_WINDOW
         # A batch ends with a whole message, so it can be larger. Old rows may be harder to write than new ones.
@@ -141,12 +155,12 @@ class Delivery:
             await self._store(writer, held, is_last_chance=True)
 
     async def _write(self, writer: Writer, batch: list[Message], is_resent: bool) -> Refusals:
-        points = list(itertools.chain.from_iterable(message.points for message in batch))
+        points = _points_in(batch)
         originals = [message.original for message in batch if message.original]
         refusals = await writer.store(points, self._resent_size if is_resent else self._live_size, is_resent)
         if len(refusals) < len(points):
-            last_stored = next(index for index in reversed(range(len(points))) if index not in refusals)
-            await self._watch.note_stored(points[last_stored], originals)
+            last_stored = next(points[at] for at in reversed(range(len(points))) if at not in refusals)
+            await self._watch.note_stored(single_values(last_stored)[0] if self._has_fields else last_stored, originals)
             if self._watch.lacks_first_mark():
                 await writer.check_if_due()
         return refusals
@@ -158,9 +172,12 @@ class Delivery:
             losses = self._watch.losses
             batch = [message.after(losses) for message in batch]
             refusals = await self._write(writer, batch, is_resent)
-            if losses == self._watch.losses:
+            if refusals and self._has_fields and (divided := _divided(batch, refusals)):
+                batch = divided
+            elif losses == self._watch.losses:
                 break
-        stored = sum(len(message.points) for message in batch) - len(refusals)
+        points = _points_in(batch)
+        stored = self._count(points) - self._count([points[at] for at in refusals])
         self._values += stored
         if refusals or any(message.is_given_up for message in batch):
             start = 0
@@ -174,6 +191,17 @@ class Delivery:
         if stored and self._held and (not is_resent or all(message.original for message in self._held)):
             self._accepts_others = True
 
+    def _count(self, points: list[bytes]) -> int:
+        """Return the number of their values."""
+        return count_values(points) if self._has_fields else len(points)
+
+    def _reason_for(self, points: list[bytes], first_refusal: RefusedValuesError) -> str:
+        """Name the refused values too, since a message can have thousands and the server seldom says which it means."""
+        name = (first_name_of(points[0]) if self._has_fields else name_of(points[0]))[:NAME_CHARS_SHOWN]
+        count = self._count(points)
+        others = f" and {count - 1} more" if count > 1 else ""
+        return f"{first_refusal} ({name!r}{others})" if name else str(first_refusal)
+
     def _answer_or_hold(
         self, message: Message, refused: list[tuple[bytes, RefusedValuesError]], is_last_chance: bool
     ) -> None:
@@ -185,7 +213,7 @@ class Delivery:
             self._locked.append(message.reduced_to(points, self._watch.losses))
             return
         if refused and not message.is_given_up:
-            message = message._replace(reason=_reason_for(points, refused[0][1]))
+            message = message._replace(reason=self._reason_for(points, refused[0][1]))
         if is_too_old or is_last_chance:
             points = [point for point, error in refused if isinstance(error, UndecidedError)]
             message = message._replace(is_given_up=message.is_given_up or len(points) < len(refused))

@@ -50,7 +50,7 @@ class InfluxDb:
     def __init__(self, row: OutputRow, gateway: str = "") -> None:
         self._row, self._http = row, Http(row)
         self._path = _write_path(row)
-        self._measurement = row.measurement or f"{row.name}_values"  # as for a Telegraf collector of this name
+        self._measurement = row.measurement_name
         self._tags = _common_tags(row.tags, gateway if row.gateway_tag else "")
         self._start = re.sub(r"[ ,]", r"\\\g<0>", self._measurement).encode() + self._tags
         self._is_v3 = row.api_version == 3  # which accepts points beyond its retention, and then hides them
@@ -202,12 +202,14 @@ class InfluxDb:
         return None
 
     def has_row(self, point: bytes) -> bool:
+        first_field, tags = column_of(point)
         conditions = [f"time = {time_of(point)}"]
-        for key, escaped in _TAG.findall((self._tags + column_of(point)[1]).decode()):
+        for key, escaped in _TAG.findall((self._tags + tags).decode()):
             value = escaped.replace("\\", "").replace("'", "\\'")  # a tag has no backslash of its own
             conditions.append(f"\"{key}\" = '{value}'")
         measurement = self._measurement.replace('"', '\\"')
-        return bool(self._query(f'SELECT quality, error FROM "{measurement}" WHERE {" AND ".join(conditions)} LIMIT 1'))
+        fields = '"' + first_field.decode().replace("\\", "") + '"' if self._row.has_fields else "quality, error"
+        return bool(self._query(f'SELECT {fields} FROM "{measurement}" WHERE {" AND ".join(conditions)} LIMIT 1'))
 
     def _query(self, text: str) -> list[dict[str, Any]]:
         policy = {"rp": self._row.retention_policy} if self._row.retention_policy else {}

@@ -11,9 +11,11 @@ _TEXT: Final = rb'"(?:[^"\\]++|\\.)*+"'  # may contain line breaks
 _POINT: Final = re.compile(rb'%b(,%b (?:[^"\n]++|%b)*+\n)' % (_START, _TAGS, _TEXT), re.DOTALL)
 _MAY_BREAK_A_TEXT: Final = re.compile(rb'="[^"\n]*+(?:\n|(?<=\\)")')  # a line break or an escaped quote in a text
 _FIRST: Final = MEASUREMENT.encode() + b","
+_NEXT: Final = b"\n" + _FIRST
+_AFTER_MEASUREMENT: Final = slice(len(MEASUREMENT), None)
 _TAG: Final = re.compile(r",(\w+)=((?:[^,\\]++|\\.)*+)")
 _ESCAPE: Final = re.compile(r"\\(.)|%([0-9A-F]{2})")
-_COLUMN: Final = re.compile(rb"(%b) (\w*)" % _TAGS, re.DOTALL)
+_COLUMN: Final = re.compile(rb"(%b) ((?:[^=\\]++|\\.)*+)" % _TAGS, re.DOTALL)
 
 FIELDS: Final = re.compile(
     rb"(?P<tags>%(tags)b) "
@@ -35,11 +37,11 @@ class Series(NamedTuple):
 
 def points_of(payload: bytes) -> list[bytes]:
     """Split a message into points, without their measurement. Raises ValueError if it is anything else."""
-    may_break_a_text = b'"' in payload and _MAY_BREAK_A_TEXT.search(payload)
+    may_break_a_text = payload.find(b'"') >= 0 and _MAY_BREAK_A_TEXT.search(payload)
     if payload.startswith(_FIRST) and payload.endswith(b"\n") and not may_break_a_text:
-        lines = payload[len(MEASUREMENT) :].replace(b"\n" + _FIRST, b"\n,").splitlines(keepends=True)
-        if len(lines) == payload.count(b"\n" + _FIRST) + 1:  # each line is a point, which is much faster to find
-            return lines
+        lines = payload.splitlines(keepends=True)
+        if len(lines) == payload.count(_NEXT) + 1:  # each line is a point, which is much faster to find
+            return [line[_AFTER_MEASUREMENT] for line in lines]
     points: list[bytes] = _POINT.findall(payload)
     if sum(map(len, points)) + len(points) * len(MEASUREMENT) != len(payload):
         raise ValueError("the message was not converted to values")
@@ -47,7 +49,7 @@ def points_of(payload: bytes) -> list[bytes]:
 
 
 def series_of(tags: bytes) -> Series:
-    found = {key: _ESCAPE.sub(_unescaped, value) for key, value in _TAG.findall(tags.decode())}
+    found = {key: unescaped(value) for key, value in _TAG.findall(tags.decode())}
     return Series(found["topic"], found.get("metric", ""), int(found.get("part", 0)))
 
 
@@ -57,8 +59,9 @@ def name_of(point: bytes) -> str:
     return "" if fields is None else series_of(fields["tags"]).metric
 
 
-def _unescaped(escape: re.Match[str]) -> str:
-    return escape[1] or chr(int(escape[2], 16))
+def unescaped(text: str) -> str:
+    """Return the topic or the name that a tag's value or a field's key stands for."""
+    return _ESCAPE.sub(lambda escape: escape[1] or chr(int(escape[2], 16)), text)
 
 
 def time_of(point: bytes) -> int:

@@ -135,6 +135,8 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
     if changes.get("name", name) != name:
         raise UsageError(f"{name}: an output cannot be renamed; add another, and remove this one")
     row = _usable(_changed(gateway, name, changes))
+    if row.layout != _named(gateway, name).layout:
+        raise UsageError(f"{name}: its layout cannot be changed; add another output, and resend the history to it")
     return _save(gateway, row, with_keys(path, read(path), "output", lambda table: table.get("name") == name, changes))
 
 

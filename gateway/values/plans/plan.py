@@ -11,8 +11,10 @@ from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.value_options import Options
 from gateway.values.field_points import number_frame, whole_frame
+from gateway.values.forms import prepare_points
 from gateway.values.line_writer import Frame, LineWriter
 from gateway.values.model import STEP_WORK, Scalar, SteppedReading, Value
+from gateway.values.ties.readings import SEPARATOR, SeriesSet, TimedReading
 from gateway.values.times import Clock
 
 # the kinds of holes
@@ -56,7 +58,7 @@ class Slot:
         self.hole = hole
         self.time_hole = time_hole
         self._name = sample.name
-        self._series = sample.series
+        self.series = sample.series
         self._reading: Scalar = sample.value
         self._datatype = sample.datatype
         self._quality = sample.quality
@@ -68,12 +70,25 @@ class Slot:
         """Return the value with this text in its hole. Without a text, it has the sample's reading."""
         value = Value(self._name, _parsed(number) if number else self._reading, time, self._quality, self._unit)
         value.datatype = self._datatype
-        value.series = self._series
+        value.series = self.series
         return value
+
+    def content(self, topic: str, number: str) -> bytes:
+        """Return the ``Value.content`` of the value with this text in its hole."""
+        if number:
+            return self.fields(topic, number).encode()
+        fixed = self.value("", 0)
+        prepare_points(topic, [fixed])
+        return fixed.content()
+
+    def fields(self, topic: str, number: str) -> str:
+        """Likewise for its ``Value.fields``."""
+        frame = self.frame(topic, False)
+        return f"{frame.before}{number}{frame.after}"
 
     def text_size(self) -> int:
         """Return the number of characters that it holds, apart from a text that is fixed in the payload."""
-        return len(self._series) + len(self._unit)
+        return len(self.series) + len(self._unit)
 
     def frame(self, topic: str, as_fields: bool) -> Frame:
         frame = self._field_frame if as_fields else self._value_frame
@@ -104,6 +119,12 @@ class Plan:
         self.end: bytes = b""  # the fixed bytes after the last hole
         self.slots: list[Slot] = []
         self.digits_max: i64 = EXACT_DIGITS  # before a number's point
+        self._series: SeriesSet | None = None
+
+    def series(self) -> SeriesSet:
+        if self._series is None:
+            self._series = SeriesSet(self.topic, [slot.series for slot in self.slots])
+        return self._series
 
     def match(self, payload: bytes, arrived: int, synchronised: bool, options: Options) -> "Match | None":
         if synchronised != self.synchronised or abs(arrived - self.arrived) > VALID_MS:
@@ -132,12 +153,11 @@ class Match(SteppedReading):
         if values:
             return True
         for slot in self._plan.slots:
-            number = "" if slot.hole == NO_HOLE else self._texts[slot.hole]
+            number = self._number_of(slot)
             value = slot.value(number, 0 if slot.time_hole == NO_HOLE else self._times[slot.time_hole])
             value.time = value.time or self._arrived
             if number:
-                frame = slot.frame(self._plan.topic, False)
-                value.fields = f"{frame.before}{number}{frame.after}"
+                value.fields = slot.fields(self._plan.topic, number)
             values.append(value)
         self.result.work += 1 + len(values)
         return True
@@ -148,12 +168,31 @@ class Match(SteppedReading):
         for slot in self._plan.slots:
             if slot.time_hole != time_hole:
                 time_hole = slot.time_hole
-                time = self._arrived if time_hole == NO_HOLE else self._times[time_hole]
+                time = self._time_in(time_hole)
             if time_hole == NO_HOLE:
                 writer.needs_clock = True
-            number = "" if slot.hole == NO_HOLE else self._texts[slot.hole]
-            writer.add_text(slot.frame(self._plan.topic, writer.as_fields), number, time)
+            writer.add_text(slot.frame(self._plan.topic, writer.as_fields), self._number_of(slot), time)
         return True
+
+    def only_reading(self) -> TimedReading | None:
+        """Return what the rule of ties needs, without making values. Return None if they have several times."""
+        plan = self._plan
+        time_hole = plan.slots[0].time_hole
+        time = self._time_in(time_hole)
+        is_dated = False
+        contents: list[bytes] = []
+        for slot in plan.slots:
+            if slot.time_hole != time_hole and self._time_in(slot.time_hole) != time:
+                return None
+            is_dated = is_dated or slot.time_hole != NO_HOLE
+            contents.append(slot.content(plan.topic, self._number_of(slot)))
+        return TimedReading(plan.series(), time, SEPARATOR.join(contents), is_dated)
+
+    def _number_of(self, slot: Slot) -> str:
+        return "" if slot.hole == NO_HOLE else self._texts[slot.hole]
+
+    def _time_in(self, hole: i64) -> int:
+        return self._arrived if hole == NO_HOLE else self._times[hole]
 
     def fill(self, payload: bytes) -> bool:
         """Take the contents of the holes, and tell whether the payload matches. It must have the plan's end."""

@@ -151,7 +151,7 @@ FORMS: Final = (
         operation=outputs.set_,
         edits=True,
         load=_output,
-        fields=_FIELDS,
+        fields=tuple(field for field in _FIELDS if field.name != "layout"),
         arguments=lambda job: {"name": job.name, "changes": _changes(job)},
         preview=_test,
         steps=_TEST,

@@ -114,6 +114,5 @@ def database_help(output: OutputRow) -> Values:
             "WHERE time > now() - interval '1 hour' ORDER BY time DESC LIMIT 100;"
         )
     else:
-        measurement = output.measurement or f"{output.name}_values"
-        query = f'SELECT * FROM "{measurement}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100'
+        query = f'SELECT * FROM "{output.measurement_name}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100'
     return {"query": query, "growth": growth_of(output), "layout": layout_of(output)}

@@ -16,6 +16,7 @@ from tests.system.outputs.site import DEAD_LETTERS
 
 SEEDS = range(int(os.environ.get("FOREBAY_OUTPUT_SEEDS", "2")))
 MESSAGES, VALUES = 40, 10
+FLAGS = [f"flag{number}" for number in range(1000)]
 pytestmark = pytest.mark.timeout(900)
 
 
@@ -33,7 +34,7 @@ class Campaign:
         self.has_crashed = False
         self.expected, self.messages, self.refused = [], 0, set()
         self.began_ms = time.time_ns() // 10**6
-        database.refuse_booleans(self.began_ms)
+        database.refuse_booleans(self.began_ms, ["running", *FLAGS] if self.has_burst else ["running"])
         site.add_output(database, "--timeout 2s --json", self.link.port)
 
     def send(self, refused=0):
@@ -76,7 +77,7 @@ class Campaign:
 
     def refuse_burst(self):
         """More values than the output may have inflight."""
-        flags = {f"flag{number}": True for number in range(1000)}
+        flags = dict.fromkeys(FLAGS, True)
         burst = [flags | {"timestamp": self.began_ms - number} for number in range(22)]
         self.refused |= set(map(json.dumps, burst))
         self.site.publish(("plant/logger", payload) for payload in burst)
@@ -184,10 +185,19 @@ class Campaign:
         assert (report["verdict"] == "complete") == (not report["gaps"])
 
 
-@pytest.mark.parametrize(
-    ("database", "seed"), [((Influx, Postgres)[seed % 2], seed) for seed in SEEDS], indirect=["database"]
-)
-def test_each_value_is_stored_once_or_is_a_dead_letter(site, database, seed):
+def cases():
+    """Each seed of InfluxDB runs in both layouts."""
+    for seed in SEEDS:
+        if seed % 2:
+            yield pytest.param(Postgres, False, seed, id=f"postgresql-{seed}")
+        else:
+            yield pytest.param(Influx, False, seed, id=f"influxdb-{seed}")
+            yield pytest.param(Influx, True, seed, id=f"fields-{seed}")
+
+
+@pytest.mark.parametrize(("database", "has_fields", "seed"), list(cases()), indirect=["database"])
+def test_each_value_is_stored_once_or_is_a_dead_letter(site, database, has_fields, seed):
+    database.has_fields = has_fields
     campaign = Campaign(site, database, seed)
     campaign.run()
     campaign.check()

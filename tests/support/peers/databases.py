@@ -7,6 +7,7 @@ Tests get them from the fixtures in shared_databases.py.
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -35,6 +36,7 @@ class Row(NamedTuple):
 class Database(contextlib.ExitStack):
     type = ""
     run_as = None
+    has_fields = False  # its output has the layout "fields"
 
     def __init__(self):
         super().__init__()
@@ -110,6 +112,7 @@ class Influx(Database):
         self.query("CREATE USER admin WITH PASSWORD 'admin' WITH ALL PRIVILEGES")
 
     def reset(self):
+        self.has_fields = False
         for database in self.query("SHOW DATABASES"):
             self.query(f'DROP DATABASE "{database["name"]}"')
         for user in self.query("SHOW USERS"):
@@ -163,6 +166,8 @@ class Influx(Database):
         return [dict(zip(table["columns"], row, strict=True)) for table in series for row in table.get("values", ())]
 
     def rows(self):
+        if self.has_fields:
+            return [row for point in self.query("SELECT * FROM history_fields") for row in _rows_in_fields(point)]
         found = []
         for point in self.query("SELECT * FROM history_values"):
             fields = (point.get(field) for field in ("value", "value_bool", "value_string", "payload"))
@@ -174,12 +179,28 @@ class Influx(Database):
     def set_password(self, password):
         self.query(f"SET PASSWORD FOR {USER} = '{password}'")
 
-    def refuse_booleans(self, time_ms):
-        """Give their field another type. That holds for the week of this time."""
-        self.write(f"history_values,topic=conflict value_bool=1i {time_ms * 10**6}")
+    def refuse_booleans(self, time_ms, names=("running",)):
+        """Give their field another type, for the week of this time. In the layout "fields", each name has a field."""
+        if self.has_fields:
+            fields = ",".join(f"{name}:bool=1i" for name in names)
+            self.write(f"history_fields,topic=conflict {fields} {time_ms * 10**6}")
+        else:
+            self.write(f"history_values,topic=conflict value_bool=1i {time_ms * 10**6}")
 
     def write(self, line):
         assert self.request("/write", line.encode(), db="plant")[0] == 204
+
+
+def _rows_in_fields(point):
+    fields_by_name = {}
+    for key, content in point.items():
+        if content is not None and key not in ("time", "topic", "gateway", "part", "error"):
+            name, kind = re.fullmatch(r"(.*?)(?::(number|bool|text|digits|quality|unit))?", key).groups("number")
+            fields_by_name.setdefault("" if key == "payload" else urllib.parse.unquote(name), {})[kind] = content
+    for name, fields in fields_by_name.items():
+        value = next((fields[kind] for kind in ("number", "bool", "text") if kind in fields), None)
+        value = int(fields["digits"]) if "digits" in fields else value
+        yield Row(point["topic"], name, point["time"], value, fields.get("unit"))
 
 
 class Postgres(Database):
@@ -270,7 +291,7 @@ class Postgres(Database):
         self.query(f"ALTER USER {USER} PASSWORD '{password}'")
         self.query(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{USER}'")
 
-    def refuse_booleans(self, time_ms):
+    def refuse_booleans(self, time_ms, names=()):
         from gateway.connectors.outputs.schema import Names, create_partitioned
 
         self.query(f"SET ROLE {USER}; {create_partitioned(Names('forebay_values'))}")

@@ -14,13 +14,17 @@ DEAD_LETTERS = "$dead/$collector/output:history"
 
 
 class OutputGateway(ConfiguredGateway):
-    def __init__(self, folder, existing=False):
+    def __init__(self, folder, existing=False, build=None):
+        """``build`` is another folder from which the broker and its outputs import ``gateway``."""
         super().__init__(folder, existing)
+        self.broker.root = build or self.broker.root
         (folder / "password").write_text(PASSWORD + "\n")
         self.start_with_child_processes()
 
     def add_output(self, database, options="", port=None):
         login = f"--database plant --user {USER} --password-file password"
+        if database.has_fields:
+            options += " --layout fields"
         return self.run(f"output add {database.type} history {database.url(port)} {login} -t 'plant/#' {options}")
 
     def status(self):

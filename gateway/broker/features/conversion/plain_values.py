@@ -20,16 +20,16 @@ from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message
 from gateway.broker.core.model.session import Connection, Session
-from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
+from gateway.broker.features.conversion.sparkplug_values import MetricReading, read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.carried_decisions import original_in, ties_in
 from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
 from gateway.common.base.value_options import Options
 from gateway.values.checksum_ties import Origin
 from gateway.values.conversion import Conversion
+from gateway.values.field_points import FieldPoints
 from gateway.values.forms import ChecksumPoints, ExactPoints, Points
 from gateway.values.model import STEP_WORK, SteppedReading
-from gateway.values.reader import Reading
 
 LARGE_BYTES: Final = 2048  # a smaller payload is converted at once
 UNSENT_MAX: Final = 2  # conversions per connection; a message of a higher priority may overtake one
@@ -210,6 +210,8 @@ def _take_or_begin(
     else:
         is_named = False
         reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
+    if points is not None and connection.stamping.stamp.as_fields:
+        points = FieldPoints(points, reading.layout.base if isinstance(reading, MetricReading) else topic)
     conversion = Conversion(
         topic,
         message.payload,
@@ -231,6 +233,6 @@ def plain_reading(
     state = conversion_of(core)
     reading = state.shared_readings.find(inputs)
     if reading is None:
-        reading = Reading(topic, payload, arrived, synchronised, options)
+        reading = state.plans.reading(topic, payload, arrived, synchronised, options)
         state.shared_readings.add(inputs, reading, len(topic) + len(payload))
     return reading

@@ -36,6 +36,7 @@ from gateway.common.base.decoded_topics import source_topic
 from gateway.common.base.ingest_properties import UNKNOWN, is_late
 from gateway.common.base.topics import overlap
 from gateway.common.base.value_options import Options
+from gateway.values.line_writer import LineWriter
 from gateway.values.model import STEP_WORK, Result, SteppedReading, Value
 from gateway.values.shared_readings import BYTES_PER_WORK
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
@@ -123,7 +124,7 @@ class MetricReading(SteppedReading):
         self._core = core
         self._session = session
         self._message = message
-        self._layout = layout
+        self.layout = layout
         self._arrived = arrived
         self._synchronised = synchronised
         self._options = options
@@ -144,12 +145,16 @@ class MetricReading(SteppedReading):
             self.result = Result()
             self.result.work = spent
             clock = Clock(self._arrived, self._synchronised, self._options, self.result)
-            _decode_in_full(self._core, self._session, self._message, self._layout, clock, self.result)
+            _decode_in_full(self._core, self._session, self._message, self.layout, clock, self.result)
         for value in self.result.values:
             value.time = value.time or self._arrived
             value.historical = value.historical or self.is_historical
-        _apply_denials(self._session, self._layout.base, self.result)
+        _apply_denials(self._session, self.layout.base, self.result)
         return True
+
+    def write_lines(self, writer: LineWriter) -> bool:
+        usual = self.usual
+        return usual is not None and not _denials(self._session, self.layout.base) and usual.write_lines(writer)
 
 
 def must_await_birth(core: Core, session: Session, message: Message, now: i64) -> bool:
@@ -205,13 +210,18 @@ def _decode_in_full(
 
 def _apply_denials(session: Session | None, base: str, result: Result) -> None:
     """Leave out the values whose decoded topics the ACL denies, and the payload that could contain such a value."""
-    permissions = None if session is None else session.permissions
-    if permissions is None or not permissions.unreadable:
-        return
-    denials = [denied for denied in permissions.unreadable if overlap(denied, base + "/#")]
+    denials = _denials(session, base)
     if denials:
         result.values = [value for value in result.values if not _is_denied(value, denials)]
         result.withholds_payload = True
+
+
+def _denials(session: Session | None, base: str) -> list[str]:
+    """Return the filters with which the ACL denies some decoded topics of a node or device."""
+    permissions = None if session is None else session.permissions
+    if permissions is None:
+        return []
+    return [denied for denied in permissions.unreadable if overlap(denied, base + "/#")]
 
 
 def _is_denied(value: Value, denials: list[str]) -> bool:

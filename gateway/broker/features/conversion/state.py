@@ -6,6 +6,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.features.conversion.exact_times import ExactTimes
 from gateway.broker.features.conversion.metric_naming import MetricNaming
 from gateway.values.checksum_ties import ChecksumTies
+from gateway.values.plans.cache import Plans
 from gateway.values.samples import Samples
 from gateway.values.shared_readings import SharedReadings
 
@@ -14,6 +15,7 @@ from gateway.values.shared_readings import SharedReadings
 class ConversionState:
     def __init__(self) -> None:
         self.naming = MetricNaming()  # names Sparkplug metrics for destinations of values
+        self.plans = Plans()  # for the shapes of plain messages
         self.shared_readings = SharedReadings()  # of the last messages, for several destinations of values
         self.checksum_ties = ChecksumTies()  # for receivers without exact times
         self.exact_times = ExactTimes()

@@ -22,7 +22,8 @@ from gateway.common.base.stamp import LINE_VALUES, RECEIVED_KEY, is_sparkplug
 from gateway.common.base.store_batch import FROM_BACKUP, Snapshot
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.values.forms import prepare_points
-from gateway.values.model import STEP_WORK, Result
+from gateway.values.model import STEP_WORK, Result, SteppedReading
+from gateway.values.plans.plan import Match
 from gateway.values.ties.carried import UNDECIDED, pack_ties
 from gateway.values.ties.readings import TimedReading, readings_in
 from gateway.values.ties.rule import Arrival
@@ -110,7 +111,16 @@ def decide_ties(
     if connection is not None and connection.stamping.takes_decisions:
         return  # its first gateway has decided
     options = core.limits.source_options.for_topic(route.name, options)
-    result = _read(core, route.name, message, options)
+    reading = _begin_reading(core, route.name, message, options)
+    only = reading.only_reading() if isinstance(reading, Match) else None
+    if reading is not None and only is not None:  # the usual case, which needs no values
+        message.is_timely = options == DEFAULTS and -NEAR_MS <= only.time - message.arrived_utc <= NEAR_MS
+        if decide_readings(core, connection, route.name, message, [only], is_retransmitted, now):
+            _finish(core, reading)
+            planned = reading.result.values
+            message.add_property(encode_ties(pack_ties(planned, [only.tie] * len(planned))))
+        return
+    result = None if reading is None else _finish(core, reading)
     if result is None:
         message.add_property(encode_ties(UNDECIDED))
         return
@@ -170,16 +180,19 @@ def _is_timely(result: Result, arrived: int) -> bool:
     return all(arrived - NEAR_MS <= value.time <= arrived + NEAR_MS for value in result.values)
 
 
-def _read(core: Core, topic: str, message: Message, options: Options) -> Result | None:
+def _begin_reading(core: Core, topic: str, message: Message, options: Options) -> SteppedReading | None:
     """Return None if the message is too large. Receivers that keep up share this reading."""
     if len(message.payload) > PAYLOAD_BYTES_MAX:
         return None
     arrived: int = message.arrived_utc
     synchronised = message.clock_state == SYNCHRONISED
     if message.is_sparkplug:
-        reading = read_sparkplug(core, None, message, arrived, synchronised, options)
-    else:
-        reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
+        return read_sparkplug(core, None, message, arrived, synchronised, options)
+    return plain_reading(core, topic, message.payload, arrived, synchronised, options)
+
+
+def _finish(core: Core, reading: SteppedReading) -> Result | None:
+    """Return None if there are too many values."""
     is_read = False
     while not is_read and reading.result.work < _WORK_MAX:
         is_read = reading.advance()

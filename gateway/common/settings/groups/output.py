@@ -28,6 +28,8 @@ FOR_POSTGRESQL: Final = "PostgreSQL"
 OUTPUTS_MAX: Final = 16
 WINDOW: Final = 20_000  # the most messages, and the most values, that an output has inflight
 DEFAULT_TABLE: Final = "forebay_values"
+VALUES_LAYOUT: Final = "values"
+FIELDS_LAYOUT: Final = "fields"
 
 
 class DatabaseType(NamedTuple):
@@ -154,10 +156,24 @@ class OutputRow:
         option=Option("NAME"),
         form=FormField(section=_OTHER_SECTION),
     )
+    layout: str = row_key(
+        Choice(VALUES_LAYOUT, FIELDS_LAYOUT),
+        VALUES_LAYOUT,
+        "`values` writes one point for each value. `fields` writes one for each message and time, with a field for "
+        "each tag, as Telegraf does. It is chosen when the output is added.",
+        only_for=FOR_INFLUXDB,
+        option=Option("values|fields"),
+        form=FormField(
+            hint="Choose a field for each tag if your dashboards were made for Telegraf's JSON parser, or if InfluxDB "
+            "is short of CPU time. It helps only if the tags of a message share their time. The choice is final.",
+            choices={"": "One point for each value", FIELDS_LAYOUT: "One point for each message, a field for each tag"},
+        ),
+        since="0.7.0",
+    )
     measurement: str = row_key(
         Text("a name that begins with a letter or digit, without a backslash", re.compile(r"([^\W_][^\\]{0,127})?")),
         "",
-        "The measurement; `NAME_values` if empty.",
+        "The measurement; if empty, `NAME_values`, or `NAME_fields` with that layout.",
         only_for=FOR_INFLUXDB,
         option=Option("NAME"),
         form=FormField(section=_OTHER_SECTION),
@@ -297,8 +313,22 @@ class OutputRow:
             keep_queue=True,
             grow_window=True,
             sparkplug_values=True,
-            exact_times=self.exact_times,
+            exact_times=self.has_exact_times,
         )
+
+    @property
+    def has_fields(self) -> bool:
+        return self.layout == FIELDS_LAYOUT
+
+    @property
+    def has_exact_times(self) -> bool:
+        """A checksum in the time would give each field a point of its own."""
+        return self.exact_times or self.has_fields
+
+    @property
+    def measurement_name(self) -> str:
+        """In the layout "values", the default is that of a Telegraf collector of this name."""
+        return self.measurement or f"{self.name}_{self.layout}"
 
     @property
     def login(self) -> str:
@@ -313,7 +343,8 @@ class OutputRow:
     def place(self) -> str:
         """Where its values are stored. Another place lacks the earlier ones."""
         parts = (self.url, self.org, self.database, self.retention_policy, self.measurement, self.table)
-        return "\n".join((*parts, self.gateway_name, str(self.gateway_tag), *sorted(self.tags)))
+        layout = [self.layout] if self.has_fields else []  # the places of earlier releases are stored without one
+        return "\n".join((*parts, self.gateway_name, str(self.gateway_tag), *sorted(self.tags), *layout))
 
     @property
     def uses_tls(self) -> bool:
@@ -420,7 +451,7 @@ class OutputSettings:
                 row.client_id,
                 row.client_id,
                 row.topics,
-                stamp=line_values(row.values, row.client_id, row.exact_times),
+                stamp=line_values(row.values, row.client_id, row.has_exact_times, row.has_fields),
                 queue_qos0=True,
                 keep_queue=True,
                 is_output=True,

@@ -17,6 +17,7 @@ from gateway.values.plans import cache, learning
 from gateway.values.plans.plan import VALID_MS, Match
 from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader
+from gateway.values.ties.readings import readings_in
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.unit.gateway.values.test_shapes import ARRIVED, SHAPES
 
@@ -131,12 +132,18 @@ def varied(payload, chance):
     return data
 
 
+def for_ties(reading):
+    return reading.series.source, reading.series.names, reading.time, reading.content, reading.is_dated
+
+
 def matches_as_the_reader_reads(plan, payload, arrived):
     match = plan.match(payload, arrived, plan.synchronised, plan.options)
     if match is None:
         return False
     result = read(plan.topic, payload, arrived, plan.synchronised, plan.options)
     assert assert_same_lines(match, plan.topic, result), payload
+    readings, only = readings_in(plan.topic, result.values).readings, match.only_reading()
+    assert (only is None) if len(readings) > 1 else (for_ties(only) == for_ties(readings[0]))
     assert match.advance()
     assert forms.as_json(match.result.values, arrived) == forms.as_json(result.values, arrived), payload
     assert general_lines(plan.topic, match.result.values, False) == general_lines(plan.topic, result.values, False)

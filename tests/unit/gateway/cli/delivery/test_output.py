@@ -48,6 +48,13 @@ def test_the_login_for_a_proxy_is_stored_and_removed_with_it(output):
     assert "proxy" not in str(saved())
 
 
+def test_the_layout_is_only_for_a_new_influxdb_output(output):
+    assert "only for InfluxDB" in output("add", *POSTGRESQL, "--layout", "fields").err
+    assert output("add", *INFLUXDB, "--layout", "fields").code == 0
+    assert "add another output" in output("set", "history", "--layout", "values").err
+    assert saved()[0]["layout"] == "fields"
+
+
 def test_set_changes_only_what_is_named(output):
     output("add", *INFLUXDB, "--token-file", "secret", "--tag", "site=north", "--decimal-comma")
     login = ("--user", "plc", "--password-file", "secret")

@@ -20,3 +20,12 @@ async def test_token_and_user_replace_each_other_in_the_test_and_in_the_change(t
     await site.open("/outputs/edit", typed, name="db")
     assert site.calls(outputs.try_) == [{"name": "db", "output": changes}]
     assert site.calls(outputs.set_) == [{"name": "db", "changes": changes}]
+
+
+async def test_the_layout_is_chosen_only_when_an_output_is_added():
+    site = Site((outputs.show, {"settings": {"layout": "fields"}}))
+    typed = {"name": "db", "type": "influxdb", "url": "http://127.0.0.1", "topics": "a/#", "layout": "fields"}
+    await site.open("/outputs/add", typed | {"preview": "test="})
+    assert site.calls(outputs.try_)[0]["output"]["layout"] == "fields"
+    await site.open("/outputs/edit", typed | {"layout": ""}, name="db")
+    assert "layout" not in site.calls(outputs.set_)[0]["changes"]

@@ -1,0 +1,51 @@
+"""Read the points of the layout "fields", which have several values each. ``gateway.values.field_points`` writes them.
+
+InfluxDB merges the points of one series and time. So the values of a point can also be written one by one.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from gateway.connectors.outputs.points import column_of, unescaped
+
+_KEY: Final = rb"(?:[^=\\ \n]++|\\.)++"
+_FIELD: Final = re.compile(rb'(%b)=(?:"(?:[^"\\]++|\\.)*+"|[^, \n]++)' % _KEY, re.DOTALL)
+_SUFFIX: Final = re.compile(rb":(?:number|bool|text|digits|quality|unit)$")
+_OF_UNREADABLE_PAYLOAD: Final = (b"payload", b"payload_base64", b"error")
+
+
+def single_values(point: bytes) -> list[bytes]:
+    """Return one point for each value, with the fields that belong to the value, such as its quality."""
+    tags = column_of(point)[1]
+    fields_by_name: dict[bytes, list[bytes]] = {}
+    at = len(tags)
+    while field := _FIELD.match(point, at + 1):
+        fields_by_name.setdefault(_name_in(field[1]), []).append(field[0])
+        at = field.end()
+    time = point[at:]
+    return [tags + b" " + b",".join(fields) + time for fields in fields_by_name.values()]
+
+
+def first_name_of(point: bytes) -> str:
+    """Return the name of a point's first value, or "" for an unreadable payload."""
+    return unescaped(_name_in(column_of(point)[0]).decode())
+
+
+def count_values(points: Iterable[bytes]) -> int:
+    count = 0
+    for point in points:
+        if _needs_parsing(point):
+            count += len(single_values(point))
+        else:  # each quoted field is a unit, or repeats a number
+            count += point.count(b"=") - point.count(b"\\=") - point.count(b'="') - 1  # the last is the topic's
+    return count
+
+
+def _needs_parsing(point: bytes) -> bool:
+    """Tell whether counting the equals signs, which is much faster, would give a wrong number of values."""
+    return point.find(b':text="') >= 0 or point.find(b":quality=") >= 0 or point.find(b',error="') >= 0
+
+
+def _name_in(key: bytes) -> bytes:
+    return b"" if key in _OF_UNREADABLE_PAYLOAD else _SUFFIX.sub(b"", key)
