@@ -1,4 +1,4 @@
-"""The steps of docs/connect/plc.md and write-to-database.md, for a gateway that a laptop has logged in to."""
+"""The steps of the manual's pages on PLCs and databases, for a gateway that a laptop has logged in to."""
 
 import csv
 import json

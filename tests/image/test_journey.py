@@ -1,4 +1,4 @@
-"""Follow docs/install/first-gateway.md on the unmodified image, using only the card, the console and forwarded ports.
+"""Install, use, update and replace the unmodified image, using only the card, the console and forwarded ports.
 
 The tests are steps: each continues where the previous one ended.
 """

@@ -12,10 +12,14 @@ from gateway.cli import command_reference
 from gateway.cli.main import app
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.web import manual
+from gateway.web.forms.routes import FORMS
+from gateway.web.navigation import TABS
 from tests.support.process.harness import REPO
 
 DOCS = REPO / "docs"
 PAGES = [REPO / "README.md", REPO / "CHANGELOG.md", REPO / "SECURITY.md", *sorted(DOCS.rglob("*.md"))]
+GUIDE = [page for page in DOCS.rglob("*.md") if page.parent.name not in ("reference", "design", "advanced", "docs")]
+GUIDE.append(DOCS / "what-happens.md")
 FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "tools")
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 
@@ -72,6 +76,31 @@ def test_each_link_of_the_web_ui_has_a_target() -> None:
         page, _, anchor = address.removeprefix("/manual/").partition("#")
         headings = anchors((DOCS / page).with_suffix(".md"))
         assert not anchor or anchor in headings, address
+
+
+def test_each_page_of_the_web_ui_has_a_section() -> None:
+    paths = {form.path for form in FORMS} | {path for tab in TABS for path in (tab.path, *dict(tab.within))}
+    assert {path for path in paths if manual.for_page(path) == manual.for_page("/")} == {"/"}
+
+
+def test_the_labels_in_the_guide_exist_in_the_web_ui() -> None:
+    """In the guide, bold words without a closing mark are a label."""
+    folders = ("gateway/web", "gateway/common/problems")
+    files = [path for folder in folders for path in (REPO / folder).rglob("*")]
+    source = "".join(path.read_text() for path in files if path.suffix in (".py", ".html", ".js"))
+    source += " ".join(field.label for form in FORMS for field in form.fields)
+    written = {label for page in GUIDE for label in re.findall(r"\*\*(.+?)\*\*", " ".join(prose(page).split()))}
+    labels = {label for label in written if label[-1] not in ".,:?"} - {"bold"}
+    assert len(labels) > 50
+    assert sorted(label for label in labels if label not in source) == []
+
+
+def test_each_entry_of_what_happens_when_names_tests_that_exist() -> None:
+    table = (DOCS / "design/scenario-tests.md").read_text()
+    rows = re.findall(r"(?m)^\| \[.+\]\(\.\./what-happens\.md#(.+?)\) \|.+\| `(.+?)::(\w+)` \|$", table)
+    assert {entry for entry, _, _ in rows} == anchors(DOCS / "what-happens.md") - {"what-happens-when-"}
+    assert len(rows) == table.count("::")
+    assert [test for _, file, test in rows if f"def {test}(" not in (REPO / file).read_text()] == []
 
 
 def test_the_index_links_every_page() -> None:

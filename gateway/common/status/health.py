@@ -1,4 +1,4 @@
-"""The health verdict, which ``gateway.manage.doctor.health`` derives. See docs/go-live/alarms.md."""
+"""The health verdict, which ``gateway.manage.doctor.health`` derives. See docs/every-day/health.md."""
 
 from typing import Any, Final, NotRequired, TypedDict
 

@@ -1,4 +1,4 @@
-"""Run the commands of the README and of the tutorial that it links to, on free loopback ports."""
+"""Run the commands of the README and of two tutorials, on free loopback ports."""
 
 import os
 import re
@@ -54,9 +54,10 @@ def command_line(printed: str) -> list[str]:
     return [sys.executable, "-P", "-m", "gateway", *shlex.split(printed)[1:]]
 
 
-def test_demo_prints_what_the_readme_shows_and_ignores_another_gateway(tmp_path: Path) -> None:
-    (printed,) = re.findall(r"(?m)^forebay demo$", README)
-    (shown,) = re.findall(r"(?ms)^```text\n(1\. .*?)^```", README)
+def test_demo_prints_what_the_manual_shows_and_ignores_another_gateway(tmp_path: Path) -> None:
+    page = (REPO / "docs/start/try-it.md").read_text()
+    (printed,) = re.findall(r"(?m)^forebay demo$", page)
+    (shown,) = re.findall(r"(?ms)^```text\n(1\. .*?)^```", page)
     (tmp_path / "forebay.toml").write_text("not TOML")
     other = {"FOREBAY_DATA_DIR": "other", "FOREBAY_CONFIG": "none.toml", "FOREBAY_LISTEN": "nonsense"}
     own = dict.fromkeys(("TMPDIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME"), str(tmp_path))

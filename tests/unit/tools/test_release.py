@@ -75,7 +75,7 @@ def test_complete_release_passes_the_documented_check(parts):
     publishing.require_complete(out)
 
     page = (ROOT / "docs/install/choose.md").read_text()
-    verify = " && ".join(row for row in page.splitlines() if row.startswith(("    openssl", "    sha256sum")))
+    verify = " && ".join(row for row in page.splitlines() if row.startswith(("openssl", "sha256sum")))
     assert "SHA256SUMS.sig" in verify and subprocess.run(verify, shell=True, cwd=out).returncode == 0
     for name in (f"{STEM}-rpi.raucb", "SHA256SUMS"):
         original = (out / name).read_bytes()

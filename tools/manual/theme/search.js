@@ -5,6 +5,11 @@ const RESULTS_MAX = 20;
 const EXCERPT_CHARS = 220;
 const GUIDE_BOOST = 2.5; // the user's guide answers an everyday question better than the reference does
 const OUTSIDE_THE_GUIDE = /^(reference|design|advanced)\/|^(contributing|index|change\/upgrade-notes)\./;
+// What people type, and what the manual calls it
+const SYNONYMS = new Map(Object.entries({
+  alert: "alarm", alerts: "alarm", buffer: "queue", docker: "container", email: "mail", excel: "spreadsheet", firmware: "update",
+  forgot: "forgotten", graph: "trend", postgres: "postgresql", rockwell: "bradley", ssl: "tls", static: "fixed", wifi: "wi",
+}));
 
 // The index has an entry for each whole page, and then one for each of its sections.
 const pageTitles = new Map(SECTIONS.filter((one) => !one.location.includes("#")).map((one) => [one.location, one.title]));
@@ -12,7 +17,7 @@ const sections = SECTIONS.filter((one) => one.location.includes("#"));
 const pageTitle = (section) => pageTitles.get(section.location.split("#")[0]);
 
 function buildIndex() {
-  lunr.tokenizer.separator = /[\s\-/.,:;()"]+/;
+  lunr.tokenizer.separator = /['’\s\-/.,:;()"]+/;
   return lunr(function () {
     this.field("title", { boost: 4 });
     this.field("page");
@@ -26,7 +31,14 @@ function buildIndex() {
 
 // Returns the words of a question as the index has them. Unlike lunr's own syntax, this accepts any text.
 function stemsOf(question) {
-  return lunr.tokenizer(question).map(lunr.trimmer).filter(lunr.stopWordFilter).map(lunr.stemmer).map(String).filter(Boolean);
+  const words = lunr.tokenizer(question).map(lunr.trimmer).filter(lunr.stopWordFilter).map(String);
+  const withSynonyms = words.flatMap((word) => [word, SYNONYMS.get(word) ?? ""]).filter((word) => word.length > 1);
+  return withSynonyms.map((word) => String(lunr.stemmer(new lunr.Token(word))));
+}
+
+function ranked(index, stems) {
+  const matches = stems.length ? index.query((query) => query.term(stems, { usePipeline: false })) : [];
+  return matches.slice(0, RESULTS_MAX).map((match) => sections[match.ref]);
 }
 
 function excerpt(text, stems) {
@@ -50,10 +62,8 @@ function resultItem(section, stems) {
 }
 
 function search(question) {
-  const index = buildIndex();
   const stems = stemsOf(question);
-  const found = stems.length ? index.query((query) => query.term(stems, { usePipeline: false })) : [];
-  const items = found.slice(0, RESULTS_MAX).map((match) => resultItem(sections[match.ref], stems));
+  const items = ranked(buildIndex(), stems).map((section) => resultItem(section, stems));
   document.getElementById("results").replaceChildren(...items);
   document.getElementById("outcome").textContent = items.length
     ? `These sections match "${question}" best:`

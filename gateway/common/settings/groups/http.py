@@ -1,4 +1,4 @@
-"""The settings of the HTTP listener: metrics, health and the status page (docs/go-live/alarms.md)."""
+"""The settings of the HTTP listener: metrics, health and the status page (docs/reference/monitoring.md)."""
 
 from gateway.common.settings.entry import group, setting
 from gateway.common.settings.kinds import Address, Addresses, Boolean, Choice, Duration, Integer

@@ -16,7 +16,7 @@ from tests.unit.gateway.web.reports import report
 HEAD = """# Metrics
 
 Generated from `gateway/web/metrics.py` by `make docs`; do not edit.
-[Monitor a gateway](../go-live/alarms.md#watch-from-outside) sets up Prometheus.
+[Monitor with Nagios or Prometheus](../advanced/monitoring-systems.md) sets up Prometheus.
 
 | Metric | Labels | Meaning |
 |---|---|---|

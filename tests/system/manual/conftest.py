@@ -1,0 +1,1 @@
+from tests.system.management.conftest import own_logins as own_logins
