@@ -56,7 +56,7 @@ function resultItem(section, stems) {
   const page = pageTitle(section);
   link.href = section.location;
   link.textContent = plain(page === section.title ? page : `${page} > ${section.title}`);
-  text.textContent = plain(excerpt(section.text, stems));
+  text.textContent = plain(excerpt(section.text, stems)).replace(/ ([.,])(?= |$)/g, "$1");
   item.append(link, text);
   return item;
 }
