@@ -49,6 +49,7 @@ class _Topic:
 class Plans:
     def __init__(self, bytes_max: int = BYTES_MAX, sweep_messages: int = SWEEP_MESSAGES) -> None:
         self.size: int = 0
+        self.learning_steps: int = 0  # so far
         self._bytes_max = bytes_max
         self._sweep_messages = sweep_messages
         self._topics: dict[str, _Topic] = {}
@@ -95,6 +96,7 @@ class Plans:
         learner = self._learner
         if learner is None:
             return
+        self.learning_steps += 1
         self._learner = None  # so that a defect in it does not recur with every message
         if not learner.advance():
             self._learner = learner

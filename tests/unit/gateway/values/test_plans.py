@@ -18,6 +18,7 @@ from gateway.values.plans.plan import VALID_MS, Match
 from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader
 from gateway.values.ties.readings import readings_in
+from gateway.values.ties.undecided import DeliveryCounter
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.unit.gateway.values.test_shapes import ARRIVED, SHAPES
 
@@ -56,13 +57,10 @@ ODD_NUMBERS = (
 CHANGING = re.compile(r'"\d{4}-\d\d-\d\d[^"]*"|"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false')
 
 
-class UntiedPoints(forms.Points):
-    def timestamp(self, value):
-        return f" {value.time}000000"
-
-
 def general_lines(topic, values, as_fields):
-    return (FieldPoints(UntiedPoints(), topic) if as_fields else UntiedPoints()).lines(topic, values)
+    """Return the points of a message that carries no ties."""
+    points = forms.ExactPoints(b"", False, DeliveryCounter(), "", 0)
+    return (FieldPoints(points, topic) if as_fields else points).lines(topic, values)
 
 
 def assert_same_lines(planned, topic, result):
@@ -220,11 +218,10 @@ def test_a_topic_can_have_several_shapes():
     assert all(planned[-3:])
 
 
-def test_a_device_that_always_changes_its_shape_causes_few_further_readings(monkeypatch):
-    readings, plans, messages = [], cache.Plans(), 3 * cache.LEARNING_PRICE
-    monkeypatch.setattr(learning, "read", lambda *arguments: readings.append(1) or read(*arguments))
+def test_a_device_that_always_changes_its_shape_causes_few_further_readings():
+    plans, messages = cache.Plans(), 3 * cache.LEARNING_PRICE
     assert not any(is_planned(plans, flat(number, f"name{number}")) for number in range(messages))
-    assert 0 < len(readings) < messages / 50
+    assert 0 < plans.learning_steps < messages / 50
     assert plans.size < 1000  # its useless plans are gone
 
 

@@ -5,16 +5,15 @@ import pytest
 from gateway.connectors.outputs.points import points_of
 from gateway.connectors.outputs.wide_points import count_values, first_name_of, single_values
 from gateway.values import forms
-from gateway.values.field_points import FieldPoints
 from gateway.values.model import BAD, GOOD, Value
-from tests.unit.gateway.values.test_plans import UntiedPoints
+from tests.unit.gateway.values.test_plans import general_lines
 
 NAMES = ["speed", "time", "error", "a:text", "a=b, c", 'say "x"', "back\\slash\n", "%41"]
 READINGS = [1.5, -7, True, 2**63, None, "", 'a=1, "b"\nvalues,topic=t c=2 3\n\\']
 
 
 def points_for(*values):
-    return points_of(FieldPoints(UntiedPoints(), "hall 1/a=b").lines("t", list(values)))
+    return points_of(general_lines("hall 1/a=b", list(values), as_fields=True))
 
 
 def test_values_of_one_time_share_a_point():
