@@ -53,7 +53,7 @@ _RESERVED: Final = (  # the first match counts
 class Description(NamedTuple):
     kind: str
     name: str  # as its owner gave it: "central" for $uplink/central. It is the client id if there is no other.
-    label: str  # for a sentence or a table: "uplink central"
+    label: str  # for a sentence or a table: "broker central"
     dead_queue: str  # the client id of its dead-letter queue; "" = it cannot have one
 
 
@@ -62,7 +62,7 @@ def describe(client_id: str, declared_as: str = "") -> Description:
     reserved = _reserved_by(client_id)
     if reserved is None:
         if output := output_name(client_id):
-            return Description(SESSION, output, "output " + output, dead_queue_of(client_id))
+            return Description(SESSION, output, "database " + output, dead_queue_of(client_id))
         name = declared_as or client_id
         return Description(SESSION, name, name, "")
     name = client_id[len(reserved.start) :]

@@ -514,7 +514,7 @@ VALUES_MISREAD: Final = _surveyed(
     link=Link(
         "Review the fix",
         "/sources/fix?topic={subject}",
-        "Apply the fix, so that new values are stored rightly. Stored rows stay as they are.",
+        "Apply the fix, so that new values are stored correctly.",
         True,
     ),
     diagnosis=Diagnosis(
@@ -902,7 +902,7 @@ SUBSCRIPTION_MISSING: Final = _surveyed(
 SUBSCRIPTION_REFUSED: Final = _surveyed(
     name="subscription_refused",
     level=FAILING,
-    message="{subject} was refused {topics}",
+    message="{subject} may not subscribe to {topics}, so it misses these values",
     step="{fix}",
     general_step="correct its filter, or allow it: `forebay acl allow read FILTER --user NAME`; if it has too many, "
     "raise `mqtt.max_subscriptions`",
@@ -910,7 +910,9 @@ SUBSCRIPTION_REFUSED: Final = _surveyed(
     ends="when it subscribes again with success",
     link=_explained("Correct its topic filters, or the ACL rule or limit that refuses them."),
     diagnosis=Diagnosis(
-        "SUBACK returned 0x{code:02X}: no messages are delivered, and many clients ignore this code", loses=(ALWAYS,)
+        "SUBACK returned 0x{code:02X}, which many clients ignore. An ACL rule that denies a topic overrides one "
+        "that allows it, and must be removed",
+        loses=(ALWAYS,),
     ),
 )
 SUBSCRIPTION_QOS0: Final = _surveyed(

@@ -17,7 +17,8 @@ REJECTS: Final = "check the login's rights on that broker, and this destination'
 UNKNOWN: Final = "check the server, its network and the login"
 
 _BY_WORDS: Final = (  # the first match counts
-    (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|server certificate|root certificate"),
+    (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|(server|root|issuer|signed) certificate"),
+    (UNTRUSTED, r"certificate is not valid for"),
     (DISK_FULL, r"no space left|disk full|disk quota|could not extend file"),
     (LACKS_RIGHT, r"permission|not authorized to|http 403|cannot be created|cannot see the table|pg_hba"),
     (WRONG_LOGIN, r"password|authoriz(ation|ed)|http 401|authenticat"),

@@ -37,5 +37,5 @@ def layout_of(row: OutputRow) -> str:
         f"Unless a table of that name existed, {row.table} is a view over compact tables. "
         f"Back up the whole database, because pg_dump -t {row.table} saves no rows. "
         f"The last value of each tag is in {row.table}_last. "
-        "For a plain table instead, add an output with --no-partitioned and a new --table."
+        "For a plain table instead, add the database with --no-partitioned and a new --table."
     )

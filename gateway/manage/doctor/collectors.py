@@ -282,6 +282,8 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
         return
     product, machine = case.product(session.client_id), case.machine(session.client_id)
     refused = [name for name, code in client.asked.items() if code >= REFUSED]
+    if session.keeps_queue:  # the gateway restores its subscriptions once they are allowed again
+        refused = [name for name in refused if name not in session.subscriptions]
     if refused:
         code = client.asked[refused[0]]
         setting, where = _grant(refused[0], code, client.user, product.word(TOPICS))

@@ -98,7 +98,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
 
 def _in_transit(finding: Finding) -> Finding:
     """Narrow a finding about QoS 0 to the loss on the way to the gateway."""
-    return dataclasses.replace(finding, loses=(GATEWAY_DOWN, DEAD_LINK), only_while="the publisher is connected")
+    return dataclasses.replace(finding, loses=(GATEWAY_DOWN, DEAD_LINK), only_while="the source is connected")
 
 
 @final

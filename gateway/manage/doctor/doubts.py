@@ -19,8 +19,8 @@ from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
 from gateway.manage.doctor.finding import Finding, finding_of
 from gateway.manage.value_review.fields import Parsed
-from gateway.manage.value_review.harm import may_show_harm
 from gateway.manage.value_review.review import explain
+from gateway.manage.value_review.screening import may_show_harm
 from gateway.values.doubts import Doubt, flags_of
 from gateway.values.reader import read
 from gateway.values.recent import Message

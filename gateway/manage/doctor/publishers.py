@@ -99,7 +99,7 @@ def _published(
             machine,
             topic=_topics(low),
             loses=(GATEWAY_DOWN, DEAD_LINK),
-            only_while="the publisher is connected",
+            only_while="the source is connected",
             **common,
         )
     elif low:
@@ -154,7 +154,7 @@ def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict
         publisher=client.client_id,
         topic=_topics(routes),
         loses=() if safe else (GATEWAY_DOWN, DEAD_LINK),
-        only_while="the publisher is connected",
+        only_while="the source is connected",
     )
 
 
@@ -174,7 +174,7 @@ def _sparkplug_unbuffered(case: Case, client: Client, routes: list[Route], known
                 publisher=client.client_id,
                 topic=_topics([route for route in routes if _node_of(route) == node["node"]]),
                 loses=(GATEWAY_DOWN, DEAD_LINK),
-                only_while="the publisher is connected",
+                only_while="the source is connected",
             )
 
 
@@ -204,7 +204,7 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             PUBLISHER,
             machine,
             loses=(GATEWAY_DOWN,),
-            only_while="the publisher is connected",
+            only_while="the source is connected",
             **common,
         )
     elif product.offline == KEEPS or case.speaks_sparkplug(client.client_id):
@@ -223,7 +223,7 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             PUBLISHER,
             machine,
             loses=(GATEWAY_DOWN,),
-            only_while="the publisher is connected",
+            only_while="the source is connected",
             **common,
         )
     elif case.is_random(client.client_id):

@@ -4,16 +4,13 @@ There are two kinds of harm: devices that share a series, and quality codes that
 the field's name and from its contents, so that a batch number or a percentage of good parts raises no alarm.
 """
 
-import json
 import re
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.manage.value_review.fields import ASSET_WORDS, DEVICE_WORDS, THING_WORDS, Leaf, Parsed, readings_beside
+from gateway.manage.value_review.fields import ASSET_WORDS, DEVICE_WORDS, THING_WORDS, Leaf, readings_beside
 from gateway.values import roles
-from gateway.values.recent import Message
 from gateway.values.roles import DEVICE, ID, NAME, QUALITY, words_of
-from gateway.values.scalars import is_number
 
 NUMBERING_WORDS: Final = frozenset("id uid uuid name no nr num number code tag label serial sn address addr".split())
 _EQUIPMENT_WORDS: Final = frozenset(
@@ -84,26 +81,3 @@ def _is_ua_failure(spelling: str) -> bool:
     """An OPC UA status code has its severity in the highest bits, and no bits between its two halves."""
     is_code = spelling.isascii() and spelling.isdigit() and len(spelling) == 10
     return is_code and int(spelling) >> 28 in (4, 8) and int(spelling) & 0xF000 == 0
-
-
-def may_show_harm(own: Parsed, others: Sequence[Message]) -> bool:
-    """Tell cheaply whether a topic is worth a review. The health asks this for hundreds of topics."""
-    contents: dict[str, object] = {}
-    for leaf in own.leaves:
-        if may_be_quality(leaf) and (is_number(leaf.content) or _has_failure_name([own.message, *others])):
-            return True
-        if leaf.is_value and type(leaf.content) in (int, str) and leaf.words and is_id_or_name(leaf):
-            if contents.setdefault(leaf.path, leaf.content) != leaf.content or _changes(leaf, own, others):
-                return True
-    return False
-
-
-def _has_failure_name(messages: Sequence[Message]) -> bool:
-    return any(b'"Bad' in message.payload or b'"Uncertain' in message.payload for message in messages)
-
-
-def _changes(leaf: Leaf, own: Parsed, others: Sequence[Message]) -> bool:
-    """Tell whether another message spells the field differently, without parsing any."""
-    key, content = (re.escape(json.dumps(part).encode()) for part in (leaf.key, leaf.content))
-    spelled = re.search(key + rb"\s*:\s*" + content + rb"\s*[,}]", own.message.payload)
-    return spelled is None or any(spelled[0] not in other.payload for other in others)

@@ -52,7 +52,7 @@ _NUMBERED_WORDS: Final = frozenset(
 
 def review_series(own: Parsed, trial: Trial) -> None:
     result = own.result
-    labels = {leaf.path: leaf for leaf in own.leaves if _may_identify(leaf)}
+    labels = {leaf.path: leaf for leaf in own.leaves if may_identify(leaf)}
     by_key: dict[str, dict[str, list[Value]]] = {leaf.key: {} for leaf in labels.values()}  # and by the value's name
     for parsed in trial.messages:
         for value in parsed.result.values[:LEAVES_MAX]:
@@ -104,7 +104,7 @@ def _shows_devices(label: Leaf, series: list[Value]) -> bool:
     return has_returns and _is_simultaneous(series) and 3 * len(times) <= 2 * len(series)
 
 
-def _may_identify(leaf: Leaf) -> bool:
+def may_identify(leaf: Leaf) -> bool:
     if not leaf.is_value or leaf.is_transient or type(leaf.content) not in (int, str) or leaf.role.kind == VALUE:
         return False
     words = words_of(leaf.path)[-2:]

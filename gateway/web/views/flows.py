@@ -148,10 +148,19 @@ def _kind(alike: list[Finding], is_admin: bool) -> Values:
         "lost": _either(LOSSES[when] for when in first.loses if when in LOSSES),
         "machine": first.machine,
         "step": step,
-        "link": link if link is not None and link.href and (is_admin or not link.needs_admin) else None,
-        "others": [(other.what, other.machine, _step(other).text) for other in alike[1:ALIKE_MAX]],
+        "link": _allowed(link, is_admin),
+        "others": [_other(other, is_admin) for other in alike[1:ALIKE_MAX]],
         "other_count": len(alike) - 1,
     }
+
+
+def _other(finding: Finding, is_admin: bool) -> tuple[str, str, str, Link | None]:
+    step, link = _step(finding)
+    return finding.what, finding.machine, step, _allowed(link, is_admin)
+
+
+def _allowed(link: Link | None, is_admin: bool) -> Link | None:
+    return link if link is not None and link.href and (is_admin or not link.needs_admin) else None
 
 
 def _step(finding: Finding) -> Step:

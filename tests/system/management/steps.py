@@ -217,6 +217,7 @@ TRIALS = (
         before=lambda operator: operator.run("source add press --topic other/press"),
         typed=lambda operator, line: operator.run(f"{line} --yes"),
     ),
+    Trial("source add hall", sets='device_field = "id"'),
     Trial("source add", sets="arrival_time = true"),
     Trial("input test press", "connection refused", before=_add_input("press"), codes=(1,)),
     Trial("input remove", ends="input_uncollected"),

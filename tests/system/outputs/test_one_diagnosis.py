@@ -3,6 +3,7 @@
 import contextlib
 import html
 import re
+import shlex
 import shutil
 import ssl
 import threading
@@ -21,6 +22,7 @@ from tests.support.process.configured_gateway import ConfiguredGateway
 from tests.support.process.harness import free_port
 from tests.support.process.status_page import Page
 from tests.support.process.webhook import webhook
+from tests.system.outputs.broker_relay import BrokerRelay
 from tests.system.outputs.site import OutputGateway
 
 
@@ -42,6 +44,10 @@ class Plant(OutputGateway):
     def printed(self, line):
         return " ".join(self.forebay(line, "--config", str(self.config)).out.split())
 
+    def do(self, line):
+        done = self.forebay(*shlex.split(line), "--config", str(self.config))
+        assert done.code == 0, done.err
+
     def active(self, name):
         """Return the last notice of each alarm of a destination, unless it is a recovery."""
         last = {notice["alarm"]: notice for notice in self.notices if notice["subject"] == name}
@@ -57,8 +63,12 @@ class Plant(OutputGateway):
         if has_notice:
             views = {"the notice": lambda: " ".join(self.active(name)), **views}
         for place, view in views.items():
-            self.shows(place, view, cause, step)
+            self.shows(place, view, cause, step, name)
         assert "Values arrive" not in self.text_of(f"/destination?name={name}")
+
+    def tell_everywhere(self, names, cause, step, has_notice=True):
+        for name in names:
+            self.tells_everywhere(name, cause, step, has_notice)
 
     def shows(self, place, view, *words):
         def has_all():
@@ -210,55 +220,103 @@ def connect(plant, name, password):
     return connections
 
 
-def test_programs(plant):
-    passwords, connections = {}, {}
-    for name in PRODUCTS:
+def in_threes(names):
+    """The health lists only three problems that are alike."""
+    names = list(names)
+    return pytest.mark.parametrize("names", [names[at : at + 3] for at in range(0, len(names), 3)], ids=",".join)
+
+
+@in_threes(PRODUCTS)
+def test_programs(plant, names):
+    """A program that distrusts the gateway's certificate never tells its name, so it only counts as offline."""
+    passwords = {}
+    for name in names:
         sparkplug = "-t 'spBv1.0/#'" if name == "ignition" else ""
         added = plant.json(f"collector add {name} {name} --client-id {name} -t 'plant/#' {sparkplug} --no-tls")
         passwords[name] = added["password"]
-        connections[name] = connect(plant, name, passwords[name])
-    plant.is_clear(*PRODUCTS)
 
-    for name in PRODUCTS:
-        for connection in connections[name]:
-            connection.close()
-        plant.publish([("plant/a", {"speed": 1})])
-        for other in connections.keys() - {name}:
-            acknowledge(connections[other][0])
-        plant.tells_everywhere(name, "offline", "start that program")
+    def connect_all():
+        return {name: connect(plant, name, passwords[name]) for name in names}
+
+    def close_all():
+        for name in names:
+            for connection in connections[name]:
+                connection.close()
+
+    def catch_up():
+        for name in names:
+            acknowledge(connections[name][0])
+        plant.is_clear(*names)
+
+    connections = connect_all()
+    plant.is_clear(*names)
+
+    # Its own database has a full disk, so it acknowledges nothing.
+    plant.publish([("plant/a", {"speed": 1})])
+    plant.tell_everywhere(names, "acknowledged nothing", "check its database")
+    catch_up()
+
+    close_all()
+    plant.publish([("plant/a", {"speed": 2})])
+    plant.tell_everywhere(names, "offline", "start that program")
+    for name in names:
         Wire.connect(plant.broker.port, name, username=name, password="wrong-one", code=4, timeout=WAIT_S).close()
-        plant.tells_everywhere(name, "wrong password", "correct its password", has_notice=False)  # due after 5 min
-        connections[name] = connect(plant, name, passwords[name])
-        acknowledge(connections[name][0])
-        plant.is_clear(name)
+    plant.tell_everywhere(names, "wrong password", "correct its password", has_notice=False)  # due after 5 min
+    connections = connect_all()
+    catch_up()
+
+    for name in names:
+        plant.do(f"acl deny read 'plant/#' --user {name}")
+    plant.tell_everywhere(names, "may not subscribe to plant/#", "acl", has_notice=False)
+    for rule in reversed(plant.json("acl list")):
+        if "deny" in rule and "number" in rule:
+            plant.do(f"acl remove {rule['number']}")
+    close_all()
+    connections = connect_all()  # the rule has ended their subscriptions
+    plant.publish([("plant/a", {"speed": 3})])
+    for name in names:
+        plant.do(f"report --acknowledge 'the rule is removed' --gap acl@{name}")
+    catch_up()
 
 
-def test_brokers(plant, tmp_path):
-    """Another gateway stands in for each service."""
+@in_threes(PRESETS)
+def test_brokers(plant, tmp_path, names):
+    """Another gateway stands in for each service, behind a relay that has its certificate."""
     (tmp_path / "remote").mkdir()
     remote = plant.enter_context(ConfiguredGateway(tmp_path / "remote"))
     remote.run("user add gw --password-file ../password")
     remote.broker.start()
-    address, login = f"mqtt://127.0.0.1:{remote.broker.port}", "--user gw --password-file password"
-    for name in PRESETS:
-        plant.run(f"uplink add {name} {address} --preset {name} --client-id {name} --out 'plant/#' {login}")
-    plant.is_clear(*PRESETS)
+    relay = plant.enter_context(BrokerRelay(remote.broker.port))
+    relay.authority.cert_pem.write_to_path(plant.folder / "ca.pem")
+    for name in names:
+        login = f"--client-id {name} --user gw --password-file password --tls-ca ca.pem"
+        plant.run(f"uplink add {name} mqtts://127.0.0.1:{relay.port} --preset {name} --out 'plant/#' {login}")
+    plant.is_clear(*names)
 
-    name, *others = PRESETS
-    for other in others:  # the health lists only three alike
-        plant.run(f"uplink remove {other}")
-    remote.broker.kill9()
-    plant.tells_everywhere(name, "connection refused", remedies.UNREACHABLE)
-    remote.broker.start()
-    plant.is_clear(name)
+    def reconnect():
+        """This also ends the pause between two attempts."""
+        for name in names:
+            plant.do(f"uplink pause {name}")
+            plant.do(f"uplink resume {name}")
+
+    def fails(change, repair, cause, step, broken=names):
+        change()
+        reconnect()
+        plant.publish([(f"plant/{number}", {"speed": number}) for number in range(3)])
+        plant.tell_everywhere(broken, cause, step)
+        for name in broken:
+            assert "none is lost" in plant.text_of(f"/destination?name={name}")
+        repair()
+        reconnect()
+        plant.is_clear(*names)
 
     def give_password(file):
-        remote.run(f"user add gw --password-file ../{file}")
-        plant.run(f"uplink pause {name}")
-        plant.run(f"uplink resume {name}")
+        return lambda: remote.run(f"user add gw --password-file ../{file}")
 
     (plant.folder / "another").write_text("another-one\n")
-    give_password("another")
-    plant.tells_everywhere(name, "password", remedies.WRONG_LOGIN)
-    give_password("password")
-    plant.is_clear(name)
+    fails(relay.stop, relay.start, "connection refused", remedies.UNREACHABLE)
+    fails(give_password("another"), give_password("password"), "password", remedies.WRONG_LOGIN)
+    fails(relay.show_another_certificate, relay.repair, "issuer certificate", remedies.UNTRUSTED)
+    with_reasons = [name for name in names if PRESETS[name].defaults().get("version") != "3.1.1"]
+    fails(lambda: relay.refuse(0x87), relay.repair, "not authorized", remedies.LACKS_RIGHT, with_reasons)
+    fails(lambda: relay.refuse(0x97), relay.repair, "quota exceeded", remedies.AT_LIMIT, with_reasons)

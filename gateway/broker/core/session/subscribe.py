@@ -333,6 +333,9 @@ def withdraw_from(core: Core, session: Session, permissions: Permissions, now: i
             )
         elif unsubscribe(core, session, filter, now):
             ended.append(filter)
+            record = core.client_records.get(session.client_id)
+            if record is not None and session in core.collectors:  # so that its health names the cause
+                record.subscribed(filter, NOT_AUTHORIZED, names_per_client(core.client_records))
             if session.durable:
                 outcomes.withdrawn(core, session.sid if group is None else group.sid, plain_filter)
     if ended:

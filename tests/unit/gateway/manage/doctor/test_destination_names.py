@@ -8,7 +8,7 @@ from tests.unit.gateway.manage.doctor.scene import report, scene
 
 @pytest.mark.parametrize(
     ("client_id", "pattern", "name"),
-    [("3f2a", "3f2a", "archive"), ("uuid-1", "*uuid*", "archive (uuid-1)"), ("output:db", "3f2a", "output db")],
+    [("3f2a", "3f2a", "archive"), ("uuid-1", "*uuid*", "archive (uuid-1)"), ("output:db", "3f2a", "database db")],
 )
 def test_findings_have_the_name_and_keep_the_client_id_as_their_subject(client_id, pattern, name):
     rule = Collectors().row({"name": "archive", "client_id": pattern, "product": "other", "topics": ["line/#"]}, "")

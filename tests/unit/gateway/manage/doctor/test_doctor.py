@@ -37,7 +37,7 @@ def test_correct_plant_has_no_findings() -> None:
         (
             {"publisher": {"clean": True}, "gateway": {"durability": "os"}},
             "only_while",
-            "only while the machine has power, and the publisher is connected",
+            "only while the machine has power, and the source is connected",
         ),
         ({"collector": {"keep_alive_s": 0}}, "yes", "the queue covers the outage"),
     ],
