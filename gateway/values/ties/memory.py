@@ -4,7 +4,6 @@ Each source has its recent readings, and each of its series the last value that 
 add. A crash loses all of this except the ``reservations``.
 """
 
-from collections import deque
 from typing import Final, final
 
 from gateway.values.ties.readings import TimedReading
@@ -14,7 +13,6 @@ from gateway.values.ties.reservations import Reservations, digest_of
 SERIES_MAX: Final = 50_000  # a source counts as one more, and a long name as several
 READINGS_MAX: Final = 250_000  # of all sources
 SOURCE_READINGS_MAX: Final = 65_536  # so that a late reading is inserted quickly
-_SHARE_MIN: Final = 4  # readings of a source
 _CHARS_PER_SERIES: Final = 256
 _BITS: Final = 62  # in a mask; the further series of a source share them
 
@@ -72,7 +70,6 @@ class Source:
         self.recent = RecentReadings()
         self.series: dict[str, Series] = {}
         self.size: int = _size_of(name)  # towards SERIES_MAX
-        self.was_heard: bool = False  # again, since the memory last looked for a source to forget
         # While the same series advance in time, they are not told of each reading. This is the last, with its mask.
         self.steady: TimedReading | None = None
         self.steady_mask: int = 0
@@ -94,7 +91,7 @@ class Source:
 @final
 class TieMemory:
     def __init__(self, readings_max: int = READINGS_MAX, series_max: int = SERIES_MAX) -> None:
-        self.sources: dict[str, Source] = {}
+        self.sources: dict[str, Source] = {}  # the one that has been silent for the longest time comes first
         self.reservations = Reservations(series_max)
         self.inherited: dict[int, Series] = {}  # from the file of 0.6.0, by digest, until their sources send
         self.unknown_until: int = 0  # a source that is not remembered may have sent readings up to this time
@@ -103,7 +100,6 @@ class TieMemory:
         self.size: int = 0  # towards ``series_max``
         self._readings_max = readings_max
         self._series_max = series_max
-        self._rotation: deque[Source] = deque()  # the order in which sources are examined when room is needed
 
     def assume_lost(self, until: int) -> None:
         """Note that readings up to this time may have rows, although the memory has nothing of their series."""
@@ -114,9 +110,9 @@ class TieMemory:
         """Return the source of an arriving reading. This may forget other sources."""
         while self.size > self._series_max:
             self._forget_silent_source(now)
-        source = self.sources.get(reading.series.source)
+        source = self.sources.pop(reading.series.source, None)
         if source is not None:
-            source.was_heard = True
+            self.sources[source.name] = source
             return source
         # A device whose clock is ahead may have used any time before its first one.
         known_after = max(self.unknown_until, reading.time - 1) if self.unknown_until else 0
@@ -126,7 +122,6 @@ class TieMemory:
 
     def add_source(self, source: Source) -> None:
         self.sources[source.name] = source
-        self._rotation.append(source)
         self.size += source.size
         self.reading_count += source.recent.count
 
@@ -145,25 +140,19 @@ class TieMemory:
         if source.recent.count >= SOURCE_READINGS_MAX:
             self._shrink(source)
         elif self.reading_count >= self._readings_max:
-            self._rotation.rotate(-1)
-            examined = self._rotation[0]
-            if examined.recent.count >= max(self._readings_max // len(self._rotation), _SHARE_MIN):
-                self._shrink(examined)
+            for each in self.sources.values():
+                self._shrink(each)
         source.recent.add(reading.time, mask, reading.fingerprint(), reading.tie)
         self.reading_count += 1
 
     def _shrink(self, source: Source) -> None:
         count = source.recent.count // 4
-        source.known_after = max(source.known_after, source.recent.forget_oldest(count))
-        self.reading_count -= count
+        if count > 0:
+            source.known_after = max(source.known_after, source.recent.forget_oldest(count))
+            self.reading_count -= count
 
     def _forget_silent_source(self, now: int) -> None:
-        source = self._rotation.popleft()
-        while source.was_heard:
-            source.was_heard = False
-            self._rotation.append(source)
-            source = self._rotation.popleft()
-        del self.sources[source.name]
+        source = self.sources.pop(next(iter(self.sources)))
         self.size -= source.size
         self.reading_count -= source.recent.count
         self.assume_lost(min(source.recent.newest, now))

@@ -143,10 +143,12 @@ def points_for(core: Core, connection: Connection, message: Message, arrived: in
 def may_be_undecided(core: Core, connection: Connection, message: Message) -> bool:
     """Tell whether a message may lack ties because none were decided. Otherwise, no ties means that each is 0."""
     session = connection.session
-    is_logged_on_arrival = message.offset != 0 and not message.is_copy and session is not None and session.durable
+    if session is None or not session.durable or message.offset == 0 or message.is_copy:
+        return True  # it was not put into this queue at its arrival
+    permissions = session.permissions
     return (
-        not is_logged_on_arrival
-        or conversion_of(core).exact_times.has_mixed_options
+        conversion_of(core).exact_times.may_read_otherwise(message.offset)
+        or (message.is_sparkplug and permissions is not None and len(permissions.unreadable) > 0)  # hides some values
         or (len(message.props) > 0 and original_in(message.props) is not None)  # it is from another gateway
     )
 

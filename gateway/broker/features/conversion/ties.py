@@ -79,8 +79,8 @@ def configure_exact_times(core: Core, is_synchronised: bool, now: i64) -> None:
     for collector in receivers:
         has_session = collector.user in users or collector.client_id in core.sessions
         state.exact_times.configure(collector.stamp.receiver, collector.stamp.exact_times, has_session, after)
-    options = {collector.stamp.values for collector in receivers if collector.stamp.exact_times}
-    state.exact_times.has_mixed_options = len(options) > 1
+    options = {collector.stamp.values or DEFAULTS for collector in receivers if collector.stamp.exact_times}
+    state.exact_times.note_options(options, core.limits.source_options, core.log.next_offset)
     _save_switches(core, before)
 
 

@@ -131,16 +131,16 @@ def test_recent_readings_are_bounded_in_all_and_for_one_source(monkeypatch):
         for second in range(200):
             for source in range(sources):
                 rig.decide(values_of(1000 * sources + second, a=1), T, topic=str(source))
-                assert rig.memory.reading_count <= 120 and rig.memory.sources["0"].recent.count <= 60
+                assert rig.memory.reading_count <= 100 and rig.memory.sources["0"].recent.count <= 60
     assert rig.memory.reading_count == sum(source.recent.count for source in rig.memory.sources.values())
 
 
 def test_silent_sources_are_forgotten_first_and_their_rows_are_not_replaced():
-    rig = TieRig(series_max=20)
+    rig = TieRig(offset=200, series_max=20)
     play(rig, "1a 1b", topic="silent")
     for number in range(100):
-        play(rig, "1a", topic=f"passing/{number}")
-        assert play(rig, f"{number}a") == [0]
+        assert play(rig, f"{number + 5}a {number + 5}b", topic=f"passing/{number}") == [0, 1]
+        assert play(rig, f"{number + 5}a") == [0]
     assert rig.memory.size <= 22 and "silent" not in rig.memory.sources
     assert play(rig, "1c", topic="silent")[0] > 1
 

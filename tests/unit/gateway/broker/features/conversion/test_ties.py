@@ -10,6 +10,7 @@ from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.features.conversion import exact_times, ties
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.ties import decide_ties
+from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
@@ -154,6 +155,22 @@ def test_a_destination_with_other_options_keeps_the_readings_of_one_millisecond_
     lines = [line for packet in late.take_all() for line in packet.payload.splitlines() if b"metric=part" in line]
     assert len({line.split()[-1] for line in lines}) == 3
     assert plant.keys() == [(STOPPED + part, 0) for part in range(3)]
+
+
+def test_a_backlog_that_is_read_with_new_options_keeps_a_row_for_each_message():
+    plant = Plant()
+    for part in range(3):
+        plant.plc.put("press", json.dumps({"part": part, "timestamp": STOPPED}).encode())
+    plant.b.limits.source_options = SourceOptions([("press", Options(arrival_time=True))])
+    plant.b.router.reload(plant.b.limits, plant.b.now)
+    assert len(set(plant.keys())) == 3
+
+
+def test_a_sparkplug_metric_keeps_its_rows_beside_one_that_the_destination_may_not_read():
+    plant = Plant(acl=Acl([Rule(True, READ | WRITE, "#"), Rule(False, READ, "uns/+/+/_/Secret")], [], {}))
+    for force in range(3):
+        plant.plc.put(*nbirth(T0, bd_seq=force, metrics=[metric("Force", 1, force), metric("Secret", 2, 7)]))
+    assert plant.keys() == [(T0, tie) for tie in range(3)]
 
 
 def test_a_large_message_is_numbered_at_delivery():
