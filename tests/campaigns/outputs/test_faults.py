@@ -12,6 +12,7 @@ from tests.campaigns.outputs import link as modes
 from tests.campaigns.outputs.link import Link
 from tests.support.peers.databases import PASSWORD, Influx, PgBouncer, Postgres, Row, Standby
 from tests.support.peers.required import require
+from tests.support.process.waiting import wait_for
 from tests.system.outputs.site import DEAD_LETTERS
 
 SEEDS = range(int(os.environ.get("FOREBAY_OUTPUT_SEEDS", "2")))
@@ -38,13 +39,16 @@ class Campaign:
         site.add_output(database, "--timeout 2s --json", self.link.port)
 
     def send(self, refused=0):
-        """Two readings of each name share a millisecond. A refused one also has values that must be stored."""
+        """Two readings of each name share a millisecond. A refused one also has values that must be stored.
+
+        Each call has names of its own: no rule can keep the rows of a clock that goes back during a crash.
+        """
         batch = []
         for index in range(MESSAGES):
             self.messages += 1
             topic, time_ms = f"plant/press{self.messages % 3}", self.began_ms - self.messages // 6 % 2
             readings = {f"tag{number}": self.messages + number / 16 + 0.01 for number in range(VALUES)}
-            readings = {f"{name}_{self.messages // 12}": value for name, value in readings.items()}
+            readings = {f"{name}_{(self.messages - 1) // 10}": value for name, value in readings.items()}
             self.expected += [Row(topic, name, time_ms, value) for name, value in readings.items()]
             batch.append((topic, readings | {"timestamp": time_ms} | ({"running": True} if index < refused else {})))
         self.refused |= {json.dumps(payload) for _, payload in batch[:refused]}
@@ -173,7 +177,11 @@ class Campaign:
             is_idle = not self.site.queued() and self.site.status()["repairing_since"] is None
             return is_idle and len(stored()) >= len(self.expected)
 
-        self.site.until(is_whole, "the database has all rows")
+        def diagnosis():
+            missing = sorted(set(self.expected) - set(stored()), key=lambda row: row.value)
+            return f"{len(missing)} rows are missing: {missing[::VALUES][:20]}\n{self.site.diagnosis()}"
+
+        wait_for(is_whole, diagnosis)
         assert sorted(stored()) == sorted(self.expected)
         self.site.until(is_whole, "the repair has ended")
         assert self.dead_letters() == self.refused
