@@ -50,7 +50,7 @@ LIMITS: Final = (
     _entries("values.samples.SAMPLES_MAX", 16),
     Limit("values.shared_readings.WORK_MAX", 100),
     _entries("values.ties.memory.SERIES_MAX", 100),
-    Limit("values.ties.memory.READINGS_MAX", 500, 4),
+    Limit("values.ties.memory.READINGS_MAX", 120, 4),
     _entries("connectors.outputs.expected.SAMPLES_MAX", 10),
     _entries("connectors.outputs.expected.RESENDS_MAX", 3),
 )
