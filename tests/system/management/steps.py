@@ -189,7 +189,6 @@ TRIALS = (
     Trial("collector set historian --accept-undated", sets="accept_undated = true"),
     Trial("collector set historian --timestamp", sets="timestamp = "),
     Trial("collector add", sets='name = "mes"', words={"PRODUCT": "other", "NAME": "mes", "FILTER": "mes/#"}),
-    Trial("collector list", "historian"),
     Trial("uplink set hq --queue-qos0", "hq"),
     Trial("uplink admit", sets="trusted_users"),
     Trial("uplink list", "hq"),

@@ -35,7 +35,7 @@ def test_findings_are_reported_as_text_json_and_exit_code(forebay: Forebay, tmp_
             code, out, _ = forebay("doctor", *data, "--outage", "2d")
             assert code == 4
             assert "error: plc publishes line/2 at QoS 0 [publish_qos0]" in out
-            assert "fix: QoS = 1" in out and "publisher, plc at 127.0.0.1" in out
+            assert "fix: QoS = 1" in out and "source, plc at 127.0.0.1" in out
             assert "outage of 2 d" in out
             report = json.loads(forebay("doctor", *data, "--json").out)
             assert report["counts"]["error"] == 1
@@ -147,7 +147,7 @@ def test_collector_has_its_name_in_the_text_and_its_client_id_in_json(forebay: F
         plc.publish_done("line/1", b"x", qos=1)
         data = ("--data-dir", str(tmp_path / "var"))
         out = forebay("doctor", *data).out
-        assert re.search(r"line/1 +historian ", out) and "collector, historian at 127.0.0.1" in out
+        assert re.search(r"line/1 +historian ", out) and "destination, historian at 127.0.0.1" in out
         assert json.loads(forebay("doctor", *data, "--json").out)["flows"][0]["collector"] == "3f2a"
 
 
