@@ -10,8 +10,8 @@ import json
 from bisect import bisect_right
 from typing import Final, final
 
+from gateway.broker.features.conversion.options_in_force import OptionsInForce
 from gateway.broker.features.conversion.possible_doubles import PossibleDoubles
-from gateway.common.base.value_options import Options, SourceOptions
 from gateway.values.ties.memory import TieMemory
 from gateway.values.ties.undecided import DeliveryCounter
 
@@ -27,6 +27,7 @@ class ExactTimes:
     def __init__(self) -> None:
         self.memory = TieMemory()
         self.counter = DeliveryCounter()
+        self.options = OptionsInForce()
         self.mark_at_start: str = ""  # of the file that has the memory of the last run; "" if none has
         self.is_mark_stored: bool = False
         self.possible_doubles = PossibleDoubles()
@@ -35,21 +36,6 @@ class ExactTimes:
         self.latest_arrival: int = 0  # among the points of this run; a line gateway's clock may be ahead
         # By the destination's name: the UTC ms at which exact times began, ended, began again and so on.
         self._switches: dict[str, list[int]] = {}
-        # how messages are read, and the log offset from which that has applied in this run
-        self._options: set[Options] = set()
-        self._source_options = SourceOptions([])
-        self._options_since: int = 0
-
-    def note_options(self, options: set[Options], source_options: SourceOptions, next_offset: int) -> None:
-        """Take the reading options of the destinations with exact times, and those of the sources."""
-        if self._options and (options != self._options or source_options != self._source_options):
-            self._options_since = next_offset
-        self._options = options
-        self._source_options = source_options
-
-    def may_read_otherwise(self, offset: int) -> bool:
-        """Tell whether a destination may find other values in a message than those whose ties were decided."""
-        return len(self._options) > 1 or offset < self._options_since
 
     def applies(self, name: str, arrived: int) -> bool:
         switches = self._switches.get(name)

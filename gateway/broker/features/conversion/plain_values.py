@@ -130,7 +130,8 @@ def points_for(core: Core, connection: Connection, message: Message, arrived: in
     if state.exact_times.applies(connection.stamping.stamp.receiver, arrived):
         receiver = connection.stamping.stamp.receiver
         stream = f"{receiver} resent" if original.is_resent else receiver
-        is_unsure = may_be_undecided(core, connection, message)
+        is_imported = arrived == 0  # from another broker's queue, so it never had an arrival here
+        is_unsure = is_imported or may_be_undecided(core, connection, message)
         return ExactPoints(ties_in(message.props), is_unsure, state.exact_times.counter, stream, original.offset)
     return ChecksumPoints(
         message.serial(),
@@ -147,7 +148,7 @@ def may_be_undecided(core: Core, connection: Connection, message: Message) -> bo
         return True  # it was not put into this queue at its arrival
     permissions = session.permissions
     return (
-        conversion_of(core).exact_times.may_read_otherwise(message.offset)
+        conversion_of(core).exact_times.options.may_read_otherwise(message.offset)
         or (message.is_sparkplug and permissions is not None and len(permissions.unreadable) > 0)  # hides some values
         or (len(message.props) > 0 and original_in(message.props) is not None)  # it is from another gateway
     )

@@ -14,6 +14,7 @@ from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.core.model.session import Connection, Route
 from gateway.broker.features.conversion.exact_times import MARK_KEY, META_KEY
+from gateway.broker.features.conversion.options_in_force import OPTIONS_KEY
 from gateway.broker.features.conversion.plain_values import plain_reading, put_rows
 from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
@@ -41,6 +42,7 @@ def restore(core: Core, snapshot: Snapshot, now: int) -> None:
     state = conversion_of(core)
     exact_times = state.exact_times
     exact_times.load(str(snapshot.meta.get(META_KEY, "")))
+    exact_times.options.load(str(snapshot.meta.get(OPTIONS_KEY, "")))
     last_run_end = snapshot.meta.get("clock.wall_ms")
     exact_times.last_run_end = last_run_end if isinstance(last_run_end, int) else 0
     reservations = exact_times.memory.reservations
@@ -80,7 +82,8 @@ def configure_exact_times(core: Core, is_synchronised: bool, now: i64) -> None:
         has_session = collector.user in users or collector.client_id in core.sessions
         state.exact_times.configure(collector.stamp.receiver, collector.stamp.exact_times, has_session, after)
     options = {collector.stamp.values or DEFAULTS for collector in receivers if collector.stamp.exact_times}
-    state.exact_times.note_options(options, core.limits.source_options, core.log.next_offset)
+    if state.exact_times.options.note(options, core.limits.source_options, core.log.next_offset):
+        core.open_commit.put_meta(OPTIONS_KEY, state.exact_times.options.pack())  # the next commit is soon enough
     _save_switches(core, before)
 
 

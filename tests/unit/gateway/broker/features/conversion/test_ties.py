@@ -5,11 +5,13 @@ import json
 import pytest
 
 from gateway.broker.core.model.history_record import NEAR_MS
+from gateway.broker.core.model.message import Message
 from gateway.broker.core.routing.history_intake import take_records
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.features.conversion import exact_times, ties
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.ties import decide_ties
+from gateway.broker.features.import_port import ImportPort, Recipient
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.limits import Collector
@@ -297,3 +299,39 @@ def test_history_must_read_a_message_again_that_was_dated_by_other_options():
     )
     decide_ties(core, None, route_of(core, "t"), message, False, START)
     assert not message.is_timely
+
+
+@pytest.mark.parametrize("is_reloaded_first", [False, True])
+def test_a_backlog_keeps_its_rows_if_its_options_change_before_a_restart(is_reloaded_first):
+    plant = Plant()
+    for part in range(3):
+        plant.plc.put("press", json.dumps({"part": part, "sent": STOPPED}).encode())
+        plant.b.advance(5)
+    plant.b.limits.source_options = SourceOptions([("press", Options(time_field="sent"))])
+    if is_reloaded_first:
+        plant.b.router.reload(plant.b.limits, plant.b.now)
+        plant.b.advance(5)
+    plant.restart()
+    assert plant.keys() == [(STOPPED, tie) for tie in range(3)]
+
+
+def test_a_restart_with_the_same_options_trusts_the_ties_of_the_backlog():
+    plant = Plant(source_options=SourceOptions([("press", Options(time_zone="UTC", zone=lambda local: local))]))
+    offset = core_of(plant.b).log.next_offset
+    plant.send(0)
+    plant.b.limits.source_options = SourceOptions([("press", Options(time_zone="UTC", zone=lambda local: local))])
+    plant.restart()
+    assert not conversion_of(core_of(plant.b)).exact_times.options.may_read_otherwise(offset)
+
+
+def test_an_imported_queue_keeps_a_row_for_each_message():
+    plant = Plant()
+    core = core_of(plant.b)
+    port = plant.b.router.port(ImportPort).at(plant.b.now)
+    for part in range(3):
+        payload = json.dumps({"part": part, "timestamp": STOPPED}).encode()
+        port.enqueue(Message(b"press", payload, 1, False), [Recipient(core.sessions["db"], 1, False, None, 0)])
+    port.request_commit()
+    plant.b.advance(5)
+    plant.restart()
+    assert plant.keys() == [(STOPPED, tie) for tie in range(3)]
