@@ -144,9 +144,9 @@ def check_ties(topic: str) -> Iterator[Finding]:
         yield Finding(
             "ties_guessed",
             NOTE,
-            f"since the gateway started, some rows may have been doubled or replaced, most recently on {topic}",
+            f"since the gateway started, some rows may have been doubled, most recently on {topic}",
             "readings could not be told from earlier ones of the same time: the device's clock is coarse or was set "
-            "back, it repeats old data, or there are too many series",
+            "back, or the device has repeated old data. `forebay report` lists the sources and periods",
             "let the device send timestamps in milliseconds, and synchronise its clock",
             PUBLISHER,
             topic,
