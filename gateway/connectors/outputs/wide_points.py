@@ -37,8 +37,10 @@ def count_values(points: Iterable[bytes]) -> int:
     for point in points:
         if _needs_parsing(point):
             count += len(single_values(point))
-        else:  # each quoted field is a unit, or repeats a number
-            count += point.count(b"=") - point.count(b"\\=") - point.count(b'="') - 1  # the last is the topic's
+        else:
+            tags_and_fields = point.count(b"=") - point.count(b"\\=")
+            quoted_fields = point.count(b'="')  # each is a unit, or repeats a number
+            count += tags_and_fields - quoted_fields - 1  # the only tag is the topic
     return count
 
 

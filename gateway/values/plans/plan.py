@@ -82,7 +82,7 @@ class Slot:
         return fixed.content()
 
     def fields(self, topic: str, number: str) -> str:
-        """Likewise for its ``Value.fields``."""
+        """Return the ``Value.fields`` of the value with this text in its hole."""
         frame = self.frame(topic, False)
         return f"{frame.before}{number}{frame.after}"
 

@@ -17,7 +17,7 @@ from typing import Final, final
 from gateway.values.ties.memory import NO_VISIT, Series, Source, TieMemory, Visit
 from gateway.values.ties.readings import TimedReading
 from gateway.values.ties.recent import NONE, Earlier
-from gateway.values.ties.reservations import BLOCK
+from gateway.values.ties.reservations import BLOCK, Reservation
 
 SPARE_FIRST: Final = 500_000
 _SPARE_COUNT: Final = 400_000  # leaves room to count on within the millisecond
@@ -67,7 +67,7 @@ class Arrival:
 
     def _decide(self, source: Source, reading: TimedReading) -> None:
         known = _Known(reading, [self._memory.series_of(source, name) for name in reading.series.names])
-        if known.is_late or (known.top != NONE and (known.last < known.top or self._may_overlap(reading))):
+        if self._needs_search(reading, known):
             known.add(source.recent.under(reading.time, known.mask, reading.fingerprint()))
         if reading.time != self._time:
             self._time = reading.time
@@ -91,7 +91,8 @@ class Arrival:
             if reading.tie < known.doubtful_below or self._overlaps_earlier_batch(reading, known):
                 self.possible_doubles += len(known.series)
         self._memory.remember(source, reading, known.mask)
-        if known.is_newest and known.is_certain and reading.tie == 0 and _is_small(reading):
+        begins_steady_run = known.is_newest and known.is_certain and reading.tie == 0 and _is_small(reading)
+        if begins_steady_run:
             source.steady = reading
             source.steady_mask = known.mask
         else:
@@ -101,8 +102,14 @@ class Arrival:
         """A reading that this gateway has dated is always a new one."""
         return reading.is_dated or self.is_dated_by_sender
 
-    def _may_overlap(self, reading: TimedReading) -> bool:
-        return self.is_retransmitted or reading.is_in_batch
+    def _needs_search(self, reading: TimedReading, known: "_Known") -> bool:
+        """Tell whether the reading may meet an earlier one than the last of its series."""
+        if known.is_late:
+            return True
+        if known.top == NONE:  # the time is new
+            return False
+        is_within_replay = known.last < known.top
+        return is_within_replay or self.is_retransmitted or reading.is_in_batch
 
     def _overlaps_earlier_batch(self, reading: TimedReading, known: "_Known") -> bool:
         """Batches may overlap within one time, or a value may have returned. Both look the same."""
@@ -114,12 +121,12 @@ class Arrival:
         """Rules 2 to 4."""
         if not self._is_cut_by_crash(reading, known):
             if known.top != NONE and known.is_complete:
-                return known.top + 1
+                return known.top + 1  # rule 2
             if known.is_complete and not self._is_forgotten(source, reading, known):
-                return 0
+                return 0  # rule 3
             known.is_certain = False
             if known.top == NONE and self._is_replay(source, reading) and not self._shares_times(known):
-                return 0
+                return 0  # the exception of rule 4
         tie = max(known.top + 1, self._spare_tie(reading, known))
         known.doubtful_below = tie + _DOUBTFUL_READINGS
         return tie
@@ -167,17 +174,7 @@ class Arrival:
         """Save what the series need after a crash. A steady device needs that once, a stopped clock for each block."""
         reservations = self._memory.reservations
         for series in known.series:
-            visit = series.visit_at(reading.time)
-            reservation = reservations.by_digest.get(series.digest)
-            if reservation is None:
-                is_needed = visit is not NO_VISIT
-            elif reservation.time == reading.time:
-                is_needed = reading.tie > reservation.top
-            elif visit is NO_VISIT:
-                is_needed = series.live is NO_VISIT and reading.time > reservation.time
-            else:
-                is_needed = reading.tie // BLOCK != visit.top // BLOCK
-            if is_needed:
+            if _needs_reservation(series, reading, reservations.by_digest.get(series.digest)):
                 reservations.reserve(series.digest, reading.time, reading.tie, self._offset)
 
 
@@ -187,12 +184,12 @@ class _Known:
 
     def __init__(self, reading: TimedReading, all_series: list[Series]) -> None:
         self.series = all_series
-        self.mask: int = 0
+        self.mask: int = 0  # has the ``Series.bit`` of each
         self.is_newest: bool = True  # the time is later than any that the series have had
         self.is_late: bool = False  # a series has had a later time, and comes back to this one
         self.last: int = NONE  # the tie of their last reading under this time
         self.top: int = NONE  # the highest tie there
-        self.doubtful_below: int = 0
+        self.doubtful_below: int = 0  # a new reading with a lower tie is counted as a possible double
         self.equal_ties: list[int] = []  # of the remembered readings that equal this one, if they were searched
         self.is_complete: bool = True  # ``top`` is certain if the time is remembered at all
         self.is_certain: bool = True  # the tie is no guess
@@ -207,6 +204,7 @@ class _Known:
             self.doubtful_below = max(self.doubtful_below, visit.doubtful_below)
 
     def add(self, earlier: Earlier) -> None:
+        """Add the result of a search in the source's recent readings."""
         self.equal_ties = earlier.equal_ties
         if self.is_late:
             self.top = max(self.top, earlier.top)
@@ -239,6 +237,18 @@ class _Known:
         visit = Visit(reading.time, reading.tie, max(self.top, reading.tie), self.doubtful_below)
         for series, checksum in zip(self.series, reading.checksums(), strict=True):
             series.note(visit, checksum, is_repeat)
+
+
+def _needs_reservation(series: Series, reading: TimedReading, reservation: Reservation | None) -> bool:
+    """The reading has a tie above 0, and the series has not been told of it yet."""
+    visit = series.visit_at(reading.time)
+    if reservation is None:
+        return visit is not NO_VISIT  # the series shares a time for the first time
+    if reservation.time == reading.time:
+        return reading.tie > reservation.top  # its block is used up
+    if visit is NO_VISIT:  # its first reading after a crash: the clock may have stopped at this newer time
+        return series.live is NO_VISIT and reading.time > reservation.time
+    return reading.tie // BLOCK != visit.top // BLOCK  # so many ties show a clock that has stopped at another time
 
 
 def _is_small(reading: TimedReading) -> bool:
