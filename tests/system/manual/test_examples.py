@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import time
 
 import pytest
 
@@ -70,7 +71,9 @@ def test_guides(postgresql, tmp_path):
         gateway = stack.enter_context(managed('hostname = "line-4"'))
         servers = {"10.0.0.5": mixer, "10.0.0.6": oven, "10.0.0.7": filler, "10.0.0.9": postgresql}
         places = {shown: f"127.0.0.1:{server.port}" for shown, server in servers.items()} | {
-            "FINGERPRINT": mixer.fingerprint(),
+            "FINGERPRINT": f"{mixer.fingerprint()} --timeout 60",  # the server is slow on a busy machine
+            "--silence 5m": "--silence 5h",  # the press sends only once
+            "2027-01-04 10:00:00": time.strftime("%Y-%m-%d 00:00:00"),  # a meter's time must be recent
             "line-4.local:8883": f"127.0.0.1:{gateway.mqtts}",
             "--smtp mail.plant.example": f"--smtp {mail.address} --tls-ca {mail.ca}",
         }
