@@ -159,12 +159,22 @@ def _version(path: Path) -> list[int]:
 
 
 def removable() -> list[tuple[str, list[str]]]:
-    """List the file systems on removable disks, and where each is mounted. Raises SourceError."""
+    """List the file systems on removable disks, and where each is mounted. Raises SourceError.
+
+    Of the disk that the system runs from, only the mounted ones count. Its other partitions are the second system slot
+    and a pair's replicated partition, and an attempt to mount them puts the kernel's errors on the console.
+    """
     try:
         found = ask_lsblk()
     except DiskError as error:
         raise SourceError(str(error)) from None
-    return [(str(part.path), part.mounts) for disk in found if disk.removable for part in disk.parts or [disk]]
+    searched = []
+    for disk in found:
+        if not disk.removable:
+            continue
+        is_boot_disk = "/" in disk.mounts
+        searched += [(str(part.path), part.mounts) for part in disk.parts or [disk] if part.mounts or not is_boot_disk]
+    return searched
 
 
 @contextmanager

@@ -159,3 +159,16 @@ def test_a_stream_beyond_the_size_limit_leaves_the_earlier_bundle(tmp_path, monk
     with pytest.raises(SourceError, match="not a bundle"):
         receive(b"7 bytes")
     assert [path.read_bytes() for path in tmp_path.glob("copy*")] == [b"bundle"]
+
+
+def test_no_partition_of_the_boot_disk_is_mounted(tmp_path, monkeypatch):
+    own = [
+        part("sda1", "sda", mountpoints=["/boot"]),
+        part("sda2", "sda", mountpoints=["/"]),
+        part("sda3", "sda"),  # the other system slot
+        part("sda4", "sda", mountpoints=["/settings"]),
+    ]
+    lsblk_says(monkeypatch, tmp_path, row("sda", children=own), row("sdb", children=[part("sdb1", "sdb")]))
+    searched = dict(removable())
+    assert [device for device, mounts in searched.items() if not mounts] == ["/dev/sdb1"]
+    assert searched["/dev/sda4"] == ["/settings"]
