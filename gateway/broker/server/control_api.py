@@ -178,7 +178,7 @@ class Commands:
 
     def _doctor(self, request: Request) -> Any:
         """``brief`` leaves out the sessions that only publish, and ``errors_only`` the observations of edge nodes."""
-        from gateway.broker.server.diagnostics import collect
+        from gateway.broker.server.diagnostics import collect, unreadable_filters
 
         now = self._turn.now()
         known: Iterable[NodeRow | NodeIdentity] = ()
@@ -191,6 +191,7 @@ class Commands:
         router = self._turn.router
         of_core = with_stream_rates(router.facts(now, collector_ids), router.all_sessions(), now)
         facts = collect(of_core, status, self.settings, known, alarms, ignored)
+        facts["unreadable"] = unreadable_filters(router.all_sessions())
         if not request.get("errors_only"):
             facts["sampled_topics_at_limit"] = topics_at_limit(
                 self._turn.router.port(ConversionPort).value_samples, now

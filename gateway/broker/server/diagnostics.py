@@ -4,7 +4,7 @@ It only gathers data: analysing thousands of flows would block the event loop.
 """
 
 import base64
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import fields, replace
 from typing import Any, Final
 
@@ -111,6 +111,13 @@ def with_stream_rates(facts: CoreFacts, sessions: Iterable[Session], now: int) -
     rates = {session.client_id: uplink_rate(session, now) for session in limited}
     rows = (replace(row, rate=rates[row.client_id]) if row.client_id in rates else row for row in facts.sessions)
     return facts._replace(sessions=rows)
+
+
+def unreadable_filters(sessions: Iterable[Session]) -> Iterator[dict[str, Any]]:
+    """Yield the filters that deny rules keep each session from reading."""
+    for session in sessions:
+        if session.permissions is not None and session.permissions.unreadable:
+            yield {"client_id": session.client_id, "filters": session.permissions.unreadable}
 
 
 def collect(

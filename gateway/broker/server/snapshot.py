@@ -1,6 +1,6 @@
 """Everything that the doctor's checks read: the core's facts, the settings and the status."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypedDict, final
 
@@ -73,6 +73,7 @@ class Snapshot:
     routes: tuple[Route, ...] = ()
     routes_left_out: int = 0
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
+    unreadable: Mapping[str, Sequence[str]] = field(default_factory=dict)  # client id -> filters of its deny rules
     refused_logins: tuple[RefusedLogin, ...] = ()
     ignored: frozenset[str] = frozenset()  # the client ids that the report leaves out of its verdict
     nodes: tuple[Node, ...] = ()

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
+from gateway.common.base.acl import covers, overlaps_denial
 from gateway.common.base.destinations import OUTPUT_PREFIX, describe, output_name, uplink_name
 from gateway.common.base.limits import WINDOW_MAX
 from gateway.common.base.stamp import LINE_VALUES
@@ -280,13 +281,13 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
     """Compare the requested subscriptions with the actual ones."""
     if client is None:
         return
-    product, machine = case.product(session.client_id), case.machine(session.client_id)
+    machine = case.machine(session.client_id)
     refused = [name for name, code in client.asked.items() if code >= REFUSED]
     if session.keeps_queue:  # the gateway restores its subscriptions once they are allowed again
         refused = [name for name in refused if name not in session.subscriptions]
     if refused:
         code = client.asked[refused[0]]
-        setting, where = _grant(refused[0], code, client.user, product.word(TOPICS))
+        setting, where = _fix_for_refusal(case, client, refused[0])
         yield finding_of(
             case.found(
                 catalogue.SUBSCRIPTION_REFUSED, session.client_id, topics=_some(refused), code=code, fix=setting
@@ -312,18 +313,21 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
         )
 
 
-def _grant(name: str, code: int, user: str, topics: str) -> tuple[str, str]:
+def _fix_for_refusal(case: Case, client: Client, name: str) -> tuple[str, str]:
     """Return the fix for a refused filter and where to apply it."""
     try:
-        good = check_filter(without_share(name), 0)
+        share, plain = split_share(name)
     except ValueError:
-        good = False
-    if not good:
-        return topics, COLLECTOR
-    if code == QUOTA_EXCEEDED:
+        share = plain = ""
+    if not check_filter(plain, 0):
+        return case.product(client.client_id).word(TOPICS), COLLECTOR
+    if client.asked[name] == QUOTA_EXCEEDED:
         return "mqtt.max_subscriptions", GATEWAY
-    who = f"--user {shlex.quote(user)} " if user else ""
-    return f"forebay acl allow {who}read {argument(name)}", GATEWAY
+    for denied in case.snapshot.unreadable.get(client.client_id, ()):  # no allow rule would override it
+        if covers(denied, plain) or (share and overlaps_denial([denied], plain)):
+            return f"remove the rule that denies {shlex.quote(denied)}: forebay acl list shows it", GATEWAY
+    who = f"--user {shlex.quote(client.user)} " if client.user else ""
+    return f"forebay acl allow {who}read {argument(plain)}", GATEWAY
 
 
 def _remove(client_id: str) -> str:

@@ -35,6 +35,7 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
         nodes=nodes,
         duplicate_nodes={row["node"]: row["rival_clients"] for row in facts["nodes"] if row.get("rival_clients")},
         revoked={row["client_id"]: row["user"] for row in facts.get("revoked", ())},
+        unreadable={row["client_id"]: row["filters"] for row in facts.get("unreadable", ())},
         refused_logins=tuple(facts.get("refused_logins", ())),
         ignored=frozenset(facts.get("ignored", ())),
         certificates=tuple(facts.get("certificates", ())),

@@ -70,6 +70,21 @@ def test_non_persistent_collector_session_is_reported(
     assert found.machine in ("this gateway", f"{found.collector} at 10.0.0.2")
 
 
+@pytest.mark.parametrize(
+    ("asked", "denied", "step"),
+    [
+        ("line/#", "#", "remove the rule that denies '#': forebay acl list shows it"),
+        ("$share/g/line/#", "line/secret", "remove the rule that denies line/secret: forebay acl list shows it"),
+        ("line/#", "line/secret", "forebay acl allow read 'line/#'"),  # only that topic would be withheld
+        ("$share/g/line/#", "other", "forebay acl allow read 'line/#'"),  # a rule cannot have $share
+    ],
+)
+def test_an_allow_rule_is_offered_only_if_no_deny_rule_overrides_it(asked, denied, step):
+    refused = scene(collector={"asked": {"line/#": 1, asked: 0x87}})
+    found = only(dataclasses.replace(refused, unreadable={HISTORIAN: [denied]}))
+    assert (found.code, found.setting) == ("subscription_refused", step)
+
+
 def test_early_acknowledging_collector_is_reported_as_safe_only_while_it_runs() -> None:
     for drain_rate, severity in ((0, "warning"), (100, "note")):
         found = report(scene(collector={"client_id": "node-red-line"}, session={"drain_rate": drain_rate}))
