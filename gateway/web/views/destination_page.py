@@ -1,6 +1,6 @@
 """The template values of a destination's own page."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from gateway.common.problems import catalogue, remedies, states
@@ -14,11 +14,12 @@ from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING
 from gateway.web.render import Values
 from gateway.web.views import advice, replays
 from gateway.web.views.destinations import Shown
-from gateway.web.views.rows import Queue, link
+from gateway.web.views.rows import link
 from gateway.web.views.sources import ago
 
 _STORAGE_FAULTS: Final = (catalogue.STORE_FULL.name, catalogue.READ_ONLY.name, catalogue.STORE_FAILS.name)
 _ONLY_DELAYS: Final = (states.PAUSED, states.OFFLINE, states.REFUSED, "failing", "stalled", "not fetching")
+_NOT_YET_FULL: Final = (catalogue.UPLINK_BUFFER_FILLING.name, catalogue.COLLECTOR_BUFFER_FILLING.name)
 
 
 class Button(NamedTuple):
@@ -43,7 +44,7 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
     ]
     host = shown.destination.host
     listed = [advice.reason_of(reason, is_admin) for reason in own]
-    buttons = [button for button in _buttons(state, row.queues) if is_admin or not button.needs_admin]
+    buttons = [button for button in _buttons(shown) if is_admin or not button.needs_admin]
     offered = {one["href"] for one in listed}
     return {
         "row": row,
@@ -57,7 +58,8 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
 
 def _headline(state: DestinationState, reasons: list[Reason], has_delivered: bool) -> str:
     """Say what happens to the values."""
-    if reasons and all(states.OF_DESTINATIONS.get(reason["problem"]) in _ONLY_DELAYS for reason in reasons):
+    problems = [reason["problem"] for reason in reasons if reason["problem"] not in _NOT_YET_FULL]
+    if problems and all(states.OF_DESTINATIONS.get(problem) in _ONLY_DELAYS for problem in problems):
         return "No values arrive. They wait on the gateway, and none is lost"
     if any(reason["level"] == FAILING for reason in reasons):
         return "Values are missing, or are being lost"
@@ -81,9 +83,11 @@ def _last_value(output: OutputStatus, now: int) -> str:
     return ago(max(now - stored_at, 0)) if stored_at else "none since the gateway's start"
 
 
-def _buttons(state: DestinationState, queues: Sequence[Queue]) -> Iterator[Button]:
+def _buttons(shown: Shown) -> Iterator[Button]:
+    state, queues = shown.state, shown.row.queues
     name, kind = state["name"], state["kind"]
-    pause = "resume" if state["state"] == states.PAUSED else "pause"
+    is_paused = states.PAUSED in (state["state"], shown.destination.activity)  # its state may still be "offline"
+    pause = "resume" if is_paused else "pause"
     if kind == OUTPUT:
         lacks_right = any(reason["fields"].get("fix") == remedies.LACKS_RIGHT for reason in state["reasons"])
         has_upkeep = any(reason["problem"] == catalogue.OUTPUT_UPKEEP.name for reason in state["reasons"])

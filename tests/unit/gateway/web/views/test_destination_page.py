@@ -1,0 +1,48 @@
+"""A destination's own page says what happens to its values, and has the button that helps."""
+
+import pytest
+
+from gateway.broker.services.alarms import faults
+from gateway.common.problems import catalogue
+from gateway.manage.destination_states import UPLINK, Destination, state_of
+from gateway.web.views import destination_page
+from gateway.web.views.destinations import Shown
+from gateway.web.views.rows import WARN, Row
+
+REJECTED = catalogue.UPLINK_REJECTED.found("cloud", cause="not authorized", fix="allow it")
+FILLING = catalogue.UPLINK_BUFFER_FILLING.found("$uplink/cloud", name="cloud", percent=80, limit="1 GB")
+FULL = catalogue.STORE_FULL.found(outcome="the oldest messages are deleted", queues="cloud")
+
+
+@pytest.fixture(autouse=True)
+def without_room(monkeypatch):
+    monkeypatch.setattr(destination_page, "room_for_outage", lambda _status: None)
+
+
+def page(activity, *problems):
+    destination = Destination("cloud", UPLINK, "MQTT broker", activity)
+    reasons = [found.as_reason() for found in problems]
+    state = state_of(destination, reasons)
+    shown = Shown(destination, state, Row("cloud", "MQTT broker", state["state"], WARN))
+    return destination_page.page(shown, {}, reasons, True, 0)
+
+
+@pytest.mark.parametrize(
+    ("problems", "headline"),
+    [
+        ([REJECTED], "none is lost"),
+        ([REJECTED, FILLING], "none is lost"),
+        ([REJECTED, FULL], "are being lost"),
+        ([FILLING], "needs your attention"),
+    ],
+)
+def test_a_queue_loses_nothing_until_it_is_full(problems, headline):
+    assert page("forwarding", *problems)["headline"].endswith(headline)
+
+
+def test_a_broker_that_was_paused_during_an_outage_can_be_resumed():
+    offline = faults.of_offline_uplink({"name": "cloud", "state": "paused", "last_error": "Connection refused"})
+    shown = page("paused", offline)
+    labels = [button.label for button in shown["buttons"]]
+    assert "Resume" in labels and "Pause" not in labels
+    assert "resume" in shown["reasons"][0]["step"].lower()
