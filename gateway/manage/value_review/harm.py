@@ -22,6 +22,7 @@ _ACTUATOR_WORDS: Final = frozenset(
     "controller plc battery charger inverter turbine".split()
 )
 _LASTING_WORDS: Final = (THING_WORDS | ASSET_WORDS | DEVICE_WORDS | _EQUIPMENT_WORDS) - {"target", "client", "vehicle"}
+_CHOICE_WORDS: Final = frozenset("active current selected target next last previous lead duty standby".split())
 
 _QUALITY_WORDS: Final = frozenset("quality qual qly qlty qc".split())
 _VAGUE_QUALITY_WORDS: Final = frozenset("q status statuscode sts stat".split())  # also a flow, or a machine's state
@@ -33,6 +34,8 @@ _UA_FAILURE_NAME: Final = re.compile(r"(Bad|Uncertain)_?[A-Z]\w+")
 
 def names_equipment(label: Leaf) -> bool:
     """Tell whether a key such as "sensor_id", "meter" or "name" says which lasting thing a reading is from."""
+    if len(label.words) > 1 and label.words[0] in _CHOICE_WORDS:  # "active_pump" is a state of one machine
+        return False
     owners = [word for word in label.words if word not in NUMBERING_WORDS]
     if not owners and label.path != label.key and not label.in_list:  # as in "pallet/id"
         owners = [word for word in words_of(label.path)[-2:] if word not in (*NUMBERING_WORDS, "data", "payload")]
