@@ -40,7 +40,7 @@ def brief(history: HistoryStatus) -> str:
     """Return the summary without the size, and without the cause of a short reach."""
     if history["state"] in _STATES or history["reach_s"] is None:
         return lines(history)[0]
-    return f"reaches back {span(1000 * history['reach_s'])}"
+    return f"keeps the last {span(1000 * history['reach_s'])} for resends"
 
 
 def hole_cause(period: Period, holes: Iterable[Hole], found: Resend) -> str:
@@ -61,7 +61,9 @@ def hole_cause(period: Period, holes: Iterable[Hole], found: Resend) -> str:
 
 def _reach(history: HistoryStatus) -> str:
     reach_s = history["reach_s"]
-    text = "empty" if reach_s is None else f"reaches back {span(1000 * reach_s)}, {size(history['bytes'])}"
+    text = (
+        "empty" if reach_s is None else f"keeps the last {span(1000 * reach_s)} for resends, {size(history['bytes'])}"
+    )
     if reach_s is None or reach_s < DAY_S:
         text += f" ({_cause(history['limited_by'])})"
     return text

@@ -6,6 +6,7 @@ With FOREBAY_PICTURES set, all pages are visited, and their screenshots are save
 import base64
 import contextlib
 import os
+import re
 from pathlib import Path
 from typing import Any, Final
 
@@ -113,7 +114,7 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
             wait_for(lambda: len(backlog_log.read(plotted).queues.get("historian", [])) > 2, "no backlog is recorded")
             control(broker, "discard", client_id="historian")
             page.goto(address)
-            see(page, "Data is missing or at risk")
+            see(page, re.compile("Data is missing|earlier values are missing"))
             look(page, address, "failing")
             page.goto(address)
             page.get_by_role("link", name="Show the gaps").click()

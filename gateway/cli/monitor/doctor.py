@@ -58,29 +58,29 @@ def doctor(
     )
     report = report_of(cli.call(broker.facts), wanted)
     if not cli.printed_json(report.as_dict()):
-        _print_health(cli, report)
-        _print(report)
+        _print(report, _print_health(cli, report))
     code = next((code for severity, code in CODES.items() if report.counts()[severity]), 0)
     if code:
         raise typer.Exit(code)
 
 
-def _print_health(cli: Invocation, report: Report) -> None:
-    """Begin with what is wrong now, unless a finding says the same."""
+def _print_health(cli: Invocation, report: Report) -> str:
+    """Begin with what is wrong now, unless a finding says the same. Return the verdict, if a reason was printed."""
     try:
         found = cli.call(health.health)
     except (RefusedError, UsageError):  # by a gateway of an earlier release
-        return
+        return ""
     console, told = stdout(), {finding.what for finding in report.findings}
     console.print(f"Health: {found['verdict']}")
-    for reason in found["reasons"]:
-        if reason["text"] not in told:
-            console.print(f"  {reason['level']}: {shown(reason['text'])}")
-            console.print(f"    next: {shown(for_target(reason['next_step']))}")
+    untold = [reason for reason in found["reasons"] if reason["text"] not in told]
+    for reason in untold:
+        console.print(f"  {reason['level']}: {shown(reason['text'])}")
+        console.print(f"    next: {shown(for_target(reason['next_step']))}")
     console.print()
+    return found["verdict"] if untold else ""
 
 
-def _print(report: Report) -> None:
+def _print(report: Report, verdict: str = "") -> None:
     console = stdout()
     if report.flows:
         headings = ("source", "topics", "destination", "QoS", "safe", "because")
@@ -100,12 +100,17 @@ def _print(report: Report) -> None:
         console.print(f"  on:  {ROLES.get(finding.where, finding.where)}, {shown(finding.machine)}")
     counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report.counts().items())
     console.print()
+    if verdict:
+        console.print(f"Health: {verdict}, for the reasons at the top. These counts cover only the other findings:")
     console.print(f"For an outage of {span(report.outage_s * 1000)}: {counts}.")
 
 
 def _flow(flow: Flow, report: Report) -> list[str]:
     topics = flow.topics[0] if flow.topic_count == 1 else f"{flow.topics[0]} and {flow.topic_count - 1} others"
     published = "/".join(map(str, flow.publish_qos))
+    qos = str(flow.qos)
+    if not published == str(flow.subscription_qos) == qos:
+        qos += f" (source {published}, destination {flow.subscription_qos})"
     destination = report.labels.get(flow.collector, flow.collector)
     if uplink_name(flow.collector) and destination != flow.collector:
         destination += f" ({flow.collector})"  # scripts look for the id, which earlier releases showed here
@@ -113,7 +118,7 @@ def _flow(flow: Flow, report: Report) -> list[str]:
         flow.publisher,
         topics,
         destination,
-        f"{published} -> {flow.subscription_qos} = {flow.qos}",
+        qos,
         BUFFERED[flow.buffered],
         flow.condition or flow.because,
     ]

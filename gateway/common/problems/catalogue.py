@@ -71,12 +71,13 @@ _RENEW_FILE: Final = (
 _REPLACE_TRUST_FILE: Final = (
     "get a current file from the CA, upload it with `forebay cert upload FILE`, and run `forebay config check`"
 )
+NOTHING_LOST: Final = "(nothing is lost while the queue has room)"  # wherever values wait
 
 
 # Missing data
 
-_GAP_MESSAGE: Final = "{amount} missing{whose}{since}: {why} ({causes})"
-_ACKNOWLEDGE: Final = "accept them: `forebay report --acknowledge NOTE --gap {kind}`"
+_GAP_MESSAGE: Final = "{amount} missing{whose}{since}: {why} ({causes}){outlook}"
+_ACKNOWLEDGE: Final = "accept the loss: `forebay report --acknowledge YOUR_COMMENT --gap {kind}`"
 _gap: Final = functools.partial(
     Problem,
     surveyed=True,
@@ -97,10 +98,15 @@ GAP: Final = _gap(
 GAP_RESENDABLE: Final = _gap(
     name="gap_resendable",
     level=FAILING,
-    step="read the gaps in `forebay report`; fill them with `forebay resend --since {start} {arg}`, or " + _ACKNOWLEDGE,
+    step="read the gaps in `forebay report`; a resend brings back the messages that the history still has: "
+    "`forebay resend --since {start} {arg}`; or " + _ACKNOWLEDGE,
     begins="the same, while there is a history",
     ends="when it is filled or acknowledged, or seven days old",
-    link=Link("Show the gaps", "/report#gaps", "Resend the missing messages, or acknowledge the gap."),
+    link=Link(
+        "Show the gaps",
+        "/report#gaps",
+        "Resend the period: that brings back the messages that the history still has. Or acknowledge the gap.",
+    ),
 )
 GAP_UNDECLARED: Final = _gap(
     name="gap_undeclared",
@@ -146,7 +152,8 @@ GAP_TABLE_LOST: Final = _gap(
     name="gap_table_lost",
     step="wait while `forebay output list` shows that the rows are being written again. What that leaves is not in "
     "the history, so no resend brings it back. Only if the repair has failed or auto_resend is off, use "
-    "`forebay resend --since {start} {arg}`. Then close the gap: `forebay report --acknowledge NOTE --gap {kind}`",
+    "`forebay resend --since {start} {arg}`. Then close the gap: "
+    "`forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
     begins="an output's database has lost rows, and there is a history",
     ends="when the gateway has written them again, or it is acknowledged, or seven days old",
     link=Link(
@@ -164,14 +171,15 @@ _misdated: Final = functools.partial(
 )
 MISDATED: Final = _misdated(
     name="misdated",
-    step="correct the times of these rows in the database, or " + _ACKNOWLEDGE,
+    step="correct the times of these rows in the database, or accept them: `forebay report --acknowledge "
+    "YOUR_COMMENT --gap {kind}`",
     begins="the clock is set by 2 s or more after it has [dated delivered values](values.md#a-wrong-clock)",
     link=Link("Show the gaps", "/report#gaps", "Correct these rows in the database. Then acknowledge the gap."),
 )
 MISDATED_RESENDABLE: Final = _misdated(
     name="misdated_resendable",
     step="delete these rows, and write them again with `forebay resend --correct-times --since {earliest} {arg}`; "
-    "then, or to keep them as they are: `forebay report --acknowledge NOTE --gap {kind}`",
+    "then, or to keep them as they are: `forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
     begins="the same, if the history can correct them",
     link=Link(
         "Show the gaps",
@@ -505,7 +513,7 @@ NUMBER_BECAME_TEXT: Final = _of_values(
 )
 VALUES_MISREAD: Final = _surveyed(
     name="values_misread",
-    message="the values on {subject} are stored wrongly: {harm}",
+    message="the values on {subject} are stored wrongly, although none is lost: {harm}",
     step="`{command}`",
     general_step="apply the fix that `forebay doctor` prints for the topic",
     ends="when the fix is applied, or an hour after the last such message",
@@ -621,7 +629,7 @@ PUBLISHER_STUCK: Final = _surveyed(
     link=_setting("mqtt.max_packet_size"),
     diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
 )
-NO_VALUES_ARRIVE: Final = "its values do not arrive, and are lost unless it keeps them"  # the effect on a source
+NO_VALUES_ARRIVE: Final = "its values are being lost now, unless the device has a buffer of its own"
 LOGIN_REFUSED: Final = _surveyed(
     name="login_refused",
     message="the login of {subject} from {host} is refused, so {effect}: {cause}",
@@ -677,19 +685,25 @@ DUPLICATE_NODE_ID: Final = _surveyed(
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
     delay_s=OFFLINE_AFTER,
-    message="{subject} is offline, so its messages wait on the gateway",
-    step="start that program, or restore its connection",
+    message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
+    step="start the program {subject} on its computer, or restore its connection to the gateway",
+    general_step="start the destination's program on its computer, or restore its connection to the gateway",
     ends="when it connects",
     begins="a [collector](../deliver/collector.md) or a Sparkplug primary host is offline; before "
     "the alarm, the health counts that only while messages wait",
-    alarm_message="{subject} has been offline for at least {lasted}, so its messages wait on the gateway",
+    alarm_message="{subject} has been offline for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST,
     recovery="{subject} is no longer offline",
-    link=_destination("Start that program, or restore its connection. It then catches up by itself."),
+    link=_destination(
+        "Start the program of this destination on its computer, or restore its connection to the gateway. The program "
+        "then catches up by itself."
+    ),
 )
 COLLECTOR_UNDRAINED: Final = Problem(
     name="collector_undrained",
     delay_s=OFFLINE_AFTER,
-    message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway",
+    message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
+    + NOTHING_LOST,
     step="set its client id to {queue}; or, if it must keep its own: `forebay collector set --client-id {client_id} "
     "{arg}`",
     begins="nobody reads a collector's queue, although its login is connected under another client id",
@@ -723,8 +737,8 @@ COLLECTOR_REPLACED: Final = Problem(
 OUTPUT_FAILING: Final = Problem(
     name="output_failing",
     delay_s=OFFLINE_AFTER,
-    message="the database {subject} cannot store values, so they wait on the gateway: {reason}",
-    step="{fix}; `forebay output test {arg}` tries it again",
+    message="the database {subject} cannot store values, so they wait on the gateway " + NOTHING_LOST + ": {reason}",
+    step="{fix}{command}; `forebay output test {arg}` tries it again",
     ends="when the database accepts its values",
     begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
     recovery="the database {subject} stores values again",
@@ -737,7 +751,7 @@ OUTPUT_FAILING: Final = Problem(
 OUTPUT_PAUSED: Final = Problem(
     name="output_paused",
     delay_s=OFFLINE_AFTER,
-    message="the database {subject} is paused, so its values wait on the gateway",
+    message="the database {subject} is paused, so its values wait on the gateway " + NOTHING_LOST,
     step="when the database is ready: `forebay output resume {arg}`",
     begins="an output is paused, so its messages are queued",
     ends="when it is resumed",
@@ -780,18 +794,25 @@ OUTPUT_REPAIRED: Final = Problem(
 COLLECTOR_STALLED: Final = Problem(
     name="collector_stalled",
     delay_s=OFFLINE_AFTER,
-    message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway: {cause}",
-    step="read its log, and check its database; or restart it",
+    message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
+    + NOTHING_LOST
+    + ": {cause}",
+    step="read the log of the program {subject}, and check its database; if the database works, restart {subject}",
+    general_step="read the log of the destination's program, and check its database; if the database works, restart "
+    "the program",
     ends="at its next acknowledgement",
     begins="a connected collector acknowledges none of its inflight messages; the health waits for the alarm",
     recovery="{subject} acknowledges messages again",
-    link=_destination("Read its log, and check its database; or restart it."),
+    link=_destination(
+        "Read the log of this destination's program, and check its database. If the database works, restart the "
+        "program."
+    ),
 )
 COLLECTOR_SKIPS: Final = Problem(
     name="collector_skips",
     delay_s=60,
     message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
-    step="read that program's log, since its database may reject these values",
+    step="read the log of the destination's program, since its database may reject these values",
     ends="when it acknowledges them, or they become dead letters",
     begins="the gateway has closed a collector's connection to [send skipped messages again]"
     "(collectors.md#skipped-messages)",
@@ -825,7 +846,7 @@ _behind: Final = functools.partial(
 COLLECTOR_BEHIND: Final = _behind(
     name="collector_behind",
     message="the destination {subject} falls further and further behind, with {queued} messages queued: {cause}",
-    step="check the load of that program and its database, its drain rate and its max_inflight",
+    step="check the load of the destination's program and its database, its drain rate and its max_inflight",
     begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
 )
 COLLECTOR_WINDOW_FULL: Final = _behind(
@@ -919,7 +940,7 @@ SUBSCRIPTION_QOS0: Final = _surveyed(
     name="subscription_qos0",
     message="{subject} subscribes to {topics} at QoS 0",
     step="{fix}",
-    general_step="in that program, set the QoS of its subscriptions to 1",
+    general_step="in the destination's program, set the QoS of its subscriptions to 1",
     begins="a collector subscribes at QoS 0, so nothing is queued for it",
     ends="when it subscribes at QoS 1",
     diagnosis=Diagnosis(
@@ -946,7 +967,7 @@ COLLECTOR_WRONG_USER: Final = _surveyed(
     name="collector_wrong_user",
     message="{subject} does not log in as the user {user}",
     step="the user name {user} and its password",
-    general_step="in that program, enter its user name and password",
+    general_step="in the destination's program, enter its user name and password",
     begins="a collector does not log in as its user",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -975,7 +996,7 @@ COLLECTOR_CLEAN_SESSION: Final = _surveyed(
     name="collector_clean_session",
     message="{subject} connects with {flag}",
     step="{fix}",
-    general_step="in that program, turn clean session off, or persistent session on",
+    general_step="in the destination's program, turn clean session off, or persistent session on",
     begins="a collector's session ends with its connection",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -986,7 +1007,7 @@ COLLECTOR_CLEAN_START: Final = _surveyed(
     name="collector_clean_start",
     message="{subject} connects with clean start = 1",
     step="clean start = 0",
-    general_step="in that program, turn clean start off",
+    general_step="in the destination's program, turn clean start off",
     begins="a collector discards its queue with a clean start",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -1027,7 +1048,7 @@ COLLECTOR_MAX_PACKET: Final = _surveyed(
     level=FAILING,
     message="{subject} accepts packets of at most {limit} bytes, {publisher} sends {size}",
     step="maximum packet size = {needed} or more",
-    general_step="in that program, raise the maximum packet size, or remove that limit",
+    general_step="in the destination's program, raise the maximum packet size, or remove that limit",
     begins="messages are larger than a collector accepts",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
@@ -1236,13 +1257,14 @@ DISK_FREE: Final = _surveyed(
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
     delay_s=OFFLINE_AFTER,
-    message="the broker {subject} is {state}, so its messages wait on the gateway: {cause}",
+    message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
     step="{fix}; `forebay uplink test {arg}` names the step that fails",
     general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
     ends="at its next progress",
     begins="an uplink makes no [progress](uplinks.md#progress), also if safe mode or a read-only disk holds it",
-    alarm_message="the broker {subject} has been offline for at least {lasted}, so its messages wait on the gateway: "
-    "{cause}",
+    alarm_message="the broker {subject} has been offline for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST
+    + ": {cause}",
     recovery="the broker {subject} is no longer offline",
     link=Link("Test the connection", "/uplinks/test?name={subject}", "{fix}. Forebay then catches up by itself."),
 )
@@ -1251,11 +1273,12 @@ UPLINK_PAUSED: Final = Problem(
     health_code="uplink_offline",
     alarm_name="uplink_paused",
     delay_s=OFFLINE_AFTER,
-    message="the broker {subject} is paused, so its messages wait on the gateway",
+    message="the broker {subject} is paused, so its messages wait on the gateway " + NOTHING_LOST,
     step="`forebay uplink resume {arg}`, before its queue is full",
     ends="when it is resumed",
     begins="an uplink is paused; that neither raises nor ends `uplink_offline`",
-    alarm_message="the broker {subject} has been paused for at least {lasted}, so its messages wait on the gateway",
+    alarm_message="the broker {subject} has been paused for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST,
     recovery="the broker {subject} is no longer paused",
     link=Link("Resume", "/uplinks/resume?name={subject}", "Resume it before its queue is full."),
 )
@@ -1290,7 +1313,7 @@ _PERMISSIONS: Final = "the user's publish and subscribe permissions on the remot
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
     level=FAILING,
-    message="the broker {subject} accepts no messages, so they wait on the gateway: {cause}",
+    message="the broker {subject} accepts no messages, so they wait on the gateway " + NOTHING_LOST + ": {cause}",
     step="{fix}",
     general_step="check the user's permissions and limits there, and the destination's `remote_prefix`, `qos` "
     "and `preset`",

@@ -3,10 +3,14 @@
 import re
 from typing import Final
 
+from gateway.common.problems.problem import argument
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED, WRONG_PASSWORD
 
-UNTRUSTED: Final = "give Forebay the certificate of the server's CA, and check that the address has the server's name"
-WRONG_LOGIN: Final = "enter the right user and password, or the right token"
+UNTRUSTED: Final = (
+    "add the certificate of the server's CA to this destination with the button Change on its page, and check that "
+    "the address has the server's name"
+)
+WRONG_LOGIN: Final = "enter the right user and password, or token, with the button Change on this destination's page"
 LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
 DISK_FULL: Final = "make room on the server's disk"
 AT_LIMIT: Final = "make room on the server's disk, or raise its limits"
@@ -27,14 +31,25 @@ _BY_WORDS: Final = (  # the first match counts
     (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|resolve|name or service|shutting"),
 )
 _FOR_CLIENTS: Final = {
-    WRONG_PASSWORD: "correct its password, or give its account a new one",
+    WRONG_PASSWORD: "correct its password in the MQTT settings of the device or program; if nobody knows the "
+    "password, first give its account on the gateway a new one",
     TLS_FAILED: "correct its certificate or its TLS settings",
     NOT_ADMITTED: "correct its client id, login or will, or the gateway's rules",
 }
+_OUTPUT_OPTIONS: Final = {UNTRUSTED: "--tls-ca FILE", WRONG_LOGIN: "--password-file FILE"}
 
 
 def remedy_for(cause: str) -> str:
     return next((remedy for remedy, words in _BY_WORDS if re.search(words, cause.lower())), UNKNOWN)
+
+
+def command_for_output(remedy: str, name: str) -> str:
+    """Return what follows a remedy in a terminal: the command that does the same as its button, if there is one."""
+    options = _OUTPUT_OPTIONS.get(remedy)
+    if options is None:
+        return ""
+    other = " (for a token, use --token-file)" if remedy == WRONG_LOGIN else ""
+    return f"; in a terminal{other}: forebay output set {options} {argument(name)}"
 
 
 def remedy_for_rejection(cause: str) -> str:

@@ -171,4 +171,6 @@ def _cause_of(error: BaseException) -> str:
     """Return the system's reason, which urllib3 wraps in the descriptions of its objects."""
     while inner := error.__cause__ or next((part for part in error.args if isinstance(part, BaseException)), None):
         error = inner
+    if isinstance(error, ssl.SSLCertVerificationError):  # its own text names a line of Python's source
+        return f"certificate verify failed: {error.verify_message}"
     return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__

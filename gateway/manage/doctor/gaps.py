@@ -10,12 +10,13 @@ from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, 
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
-from gateway.common.status.report import MISDATED, RESTORE, TABLE_LOST, GapRow
+from gateway.common.status.report import CRASH, MISDATED, RESTORE, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.gap_ids import gap_kind
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
+SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE})  # causes that are over once their gap is recorded
 
 
 def check(
@@ -56,17 +57,31 @@ def check(
         else:
             problem = catalogue.GAP_RESENDABLE if client_id and log_is_kept else catalogue.GAP
         first, causes = min(gap["from"] for gap in own), sorted({gap["cause"] for gap in own})
+        has_ended = SINGLE_EVENTS.issuperset(causes)
         yield problem.found(
             client_id,
             amount=_amount(missing),
             whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else "",
-            since=f" since {utc_text(first)}" if first else "",
+            since=_period(first, max(gap["to"] for gap in own) if has_ended else None),
+            has_ended=has_ended,
+            outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept),
             start=utc_text(first),
             causes=", ".join(causes),
             why="; ".join(map(report.describe, causes[:CAUSES_DESCRIBED])),
             count=missing,
             kind=_kinds(own),
         )
+
+
+def _period(first: int, last: int | None) -> str:
+    if not first:
+        return ""
+    return f" since {utc_text(first)}" if last is None else f" from {utc_text(first)} to {utc_text(last)}"
+
+
+def _outlook(has_ended: bool, is_final: bool) -> str:
+    ended = ". This loss has ended" if has_ended else ""
+    return ended + (". There is no history, so no resend can bring the messages back" if is_final else "")
 
 
 def _is_kept(gap: GapRow, kept_since: int | None) -> bool:

@@ -47,7 +47,9 @@ def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
 def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
     user, host, why = login["user"], login["host"], login["why"]
     fix = remedy_for_client(login.get("code", NOT_ADMITTED))
-    effect = "its messages wait on the gateway" if is_collector else catalogue.NO_VALUES_ARRIVE
+    effect = (
+        f"its messages wait on the gateway {catalogue.NOTHING_LOST}" if is_collector else catalogue.NO_VALUES_ARRIVE
+    )
     found = catalogue.LOGIN_REFUSED.found(
         user, label=describe(user).label, host=host, effect=effect, cause=why, fix=fix
     )

@@ -20,6 +20,7 @@ HEADLINES: Final = {
     ATTENTION: "Attention needed",
     FAILING: "Data is missing or at risk",
 }
+PAST_LOSS: Final = "Some earlier values are missing, but that loss has ended"
 CHECKING: Final = "Checking the health"
 
 
@@ -54,7 +55,17 @@ def verdict(health: Health | None, is_admin: bool, is_being_set_up: bool = False
     if is_being_set_up:
         health = _without_first_steps(health)
     reasons = [reason_of(reason, is_admin) for reason in health["reasons"]]
-    return {"level": LEVELS[health["verdict"]], "headline": HEADLINES[health["verdict"]], "reasons": reasons}
+    return {"level": LEVELS[health["verdict"]], "headline": _headline(health), "reasons": reasons}
+
+
+def _headline(health: Health) -> str:
+    return PAST_LOSS if is_past_loss(health["reasons"]) else HEADLINES[health["verdict"]]
+
+
+def is_past_loss(reasons: Sequence[Reason]) -> bool:
+    """Tell whether the health fails only for gaps whose cause is over."""
+    failing = [reason for reason in reasons if reason["level"] == FAILING]
+    return bool(failing) and all(reason["fields"].get("has_ended") for reason in failing)
 
 
 def reason_of(reason: Reason, is_admin: bool) -> Values:

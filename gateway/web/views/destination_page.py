@@ -61,6 +61,8 @@ def _headline(state: DestinationState, reasons: list[Reason], has_delivered: boo
     problems = [reason["problem"] for reason in reasons if reason["problem"] not in _NOT_YET_FULL]
     if problems and all(states.OF_DESTINATIONS.get(problem) in _ONLY_DELAYS for problem in problems):
         return "No values arrive. They wait on the gateway, and none is lost"
+    if advice.is_past_loss(reasons):
+        return advice.PAST_LOSS
     if any(reason["level"] == FAILING for reason in reasons):
         return "Values are missing, or are being lost"
     if reasons:

@@ -44,7 +44,7 @@ def test_an_outage_is_mailed_once_although_the_server_is_down_and_the_gateway_re
             wait(gateway, 3)
     text = "".join(message.get_content() for message in server.received)
     assert text.count(f"alarm: {life.ARCHIVE} has been offline") == 1
-    assert "Next step: start that program" in text
+    assert "Next step: start the program" in text
 
 
 @only_new

@@ -205,7 +205,7 @@ TRIALS = (
     Trial("sessions ignore", ends="gap_undeclared", before=_lose_message_of_laptop),
     Trial("sessions reassign", ends="session_user_removed", before=_orphan_session, words={"USER": "admin"}),
     Trial("sessions remove", "-old one"),
-    Trial("report --acknowledge NOTE --gap rejected", ends="gap_uncertain", before=_refuse_topic),
+    Trial("report --acknowledge YOUR_COMMENT --gap rejected", ends="gap_uncertain", before=_refuse_topic),
     Trial("report --acknowledge", prints="gap"),  # of kinds that this gateway does not have
     Trial("report", "historian"),
     Trial("source list --suggest", "line"),

@@ -409,8 +409,8 @@ def test_new_gateway_has_a_history_that_backups_leave_out_and_one_command_erases
     assert site.resend("historian")["not_stored"] == []
     assert [packet["payload"] for packet in historian.take(30)] == payloads
     site.drained("historian")
-    assert "reaches back" in forebay("status", *where).out
-    assert "History: reaches back" in forebay("report", *where).out
+    assert "keeps the last" in forebay("status", *where).out
+    assert "History: keeps the last" in forebay("report", *where).out
     site.broker.sigterm()
     plain, whole = site.folder / "plain.backup", site.folder / "whole.backup"
     assert forebay("backup", str(plain), *where).code == 0

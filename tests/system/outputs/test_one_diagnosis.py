@@ -258,7 +258,7 @@ def test_programs(plant, names):
 
     close_all()
     plant.publish([("plant/a", {"speed": 2})])
-    plant.tell_everywhere(names, "offline", "start that program")
+    plant.tell_everywhere(names, "offline", "start the program")
     for name in names:
         Wire.connect(plant.broker.port, name, username=name, password="wrong-one", code=4, timeout=WAIT_S).close()
     plant.tell_everywhere(names, "wrong password", "correct its password", has_notice=False)  # due after 5 min

@@ -180,7 +180,7 @@ class DeliveryWatch:
         if after_ms and (health.stuck_ms >= after_ms or (key in active and not health.has_progressed)):
             cause = "its database may be down or reject the values"
             if rule.product == "telegraf":
-                cause += ", and Telegraf 1.32 to 1.37 needs a restart after an outage"
+                cause += "; it is a Telegraf, whose versions 1.32 to 1.37 need a restart after an outage"
             stuck_ms = max(health.stuck_ms, after_ms)
             yield catalogue.COLLECTOR_STALLED.found(rule.name, duration=span(stuck_ms), cause=cause).lasting(stuck_ms)
 

@@ -10,7 +10,7 @@ from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.base.destinations import COLLECTOR_PREFIX, describe, source_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
-from gateway.common.problems.remedies import remedy_for, remedy_for_rejection
+from gateway.common.problems.remedies import command_for_output, remedy_for, remedy_for_rejection
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
 from gateway.common.status.outputs import OutputStatus
@@ -140,7 +140,8 @@ def of_offline_uplink(uplink: UplinkStatus) -> Found:
 
 def of_failing_output(output: OutputStatus) -> Found:
     reason = output["error"] or "it is starting"
-    return catalogue.OUTPUT_FAILING.found(output["name"], reason=reason, fix=remedy_for(reason))
+    name, fix = output["name"], remedy_for(reason)
+    return catalogue.OUTPUT_FAILING.found(name, reason=reason, fix=fix, command=command_for_output(fix, name))
 
 
 def of_webhook(webhook: WebhookStatus | None) -> Iterator[Found]:

@@ -7,7 +7,7 @@ from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, Destina
 from tests.unit.gateway.web.reports import session
 
 DATABASE = Destination("db", OUTPUT, "PostgreSQL", "connected", [session("output:db")])
-DOWN = catalogue.OUTPUT_FAILING.found("db", reason="Connection refused", fix="start it").as_reason()
+DOWN = catalogue.OUTPUT_FAILING.found("db", reason="Connection refused", fix="start it", command="").as_reason()
 
 
 def reason(problem, subject):

@@ -22,10 +22,13 @@ def test_summary_explains_only_a_short_reach_and_lists_the_latest_holes():
         "holes": [],
         "without": [],
     }
-    assert (lines(history), brief(history)) == (["reaches back 1 d 0 h, 2.0 KiB"], "reaches back 1 d 0 h")
+    assert (lines(history), brief(history)) == (
+        ["keeps the last 1 d 0 h for resends, 2.0 KiB"],
+        "keeps the last 1 d 0 h for resends",
+    )
     holes = [CRASH, CRASH, {"from": 1_200_000, "to": 1_260_000, "cause": "unheard of"}]
     assert lines(history | {"reach_s": 120, "stopped_by": "disk", "holes": holes}, 1) == [
-        "reaches back 2 min, 2.0 KiB (it was erased)",
+        "keeps the last 2 min for resends, 2.0 KiB (it was erased)",
         "stopped, because the file system is filling",
         "earlier holes: 2",
         "hole from 1970-01-01T00:20:00.000Z to 1970-01-01T00:21:00.000Z: unheard of",

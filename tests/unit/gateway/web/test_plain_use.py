@@ -32,7 +32,7 @@ def test_settings_begin_with_the_everyday_ones_and_have_each_once():
 
 def test_text_of_a_driver_stands_below_the_headline():
     cause = "connection failed: port 5432: Connection refused"
-    health = judge([catalogue.OUTPUT_FAILING.found("plant", reason=cause, fix="start it")], [])
+    health = judge([catalogue.OUTPUT_FAILING.found("plant", reason=cause, fix="start it", command="")], [])
     (reason,) = advice.verdict(health, True)["reasons"]
     assert reason["cause"] == cause and "5432" not in reason["text"] + advice.header(health, "")["text"]
 

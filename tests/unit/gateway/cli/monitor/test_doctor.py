@@ -29,7 +29,7 @@ def test_findings_are_reported_as_text_json_and_exit_code(forebay: Forebay, tmp_
             plc.publish_done("line/1", b"x", qos=1)
             code, out, err = forebay("doctor", *data)
             assert (code, err) == (0, "")
-            assert "line/1" in out and "1 -> 1 = 1" in out
+            assert re.search(r"line/1 +historian +1 +yes", out)
             plc.publish("line/2", b"x")
             plc.ping()
             code, out, _ = forebay("doctor", *data, "--outage", "2d")

@@ -88,3 +88,11 @@ def test_alarm_never_has_half_a_command_nor_a_problem_that_the_broker_watches():
 def test_nothing_is_counted_as_more_while_all_cases_are_shown():
     assert "more like this" not in str(judge(map(silent, "abc"), []))
     assert "more like this" not in str(for_alarms(map(catalogue.COLLECTOR_CLEAN_START.found, "abcdefghijk")))
+
+
+def test_a_gap_says_that_it_has_ended_only_if_its_cause_is_a_single_event():
+    (ended,) = gaps.check([gap(3) | {"cause": "discarded", "to": 10**8}], [], False)
+    assert " from 1970-01-02" in ended.text
+    assert ended.text.endswith("This loss has ended. There is no history, so no resend can bring the messages back")
+    (open_ended,) = gaps.check([gap(3) | {"cause": "discarded"}, gap(3) | {"cause": "evicted"}], [], True)
+    assert " since 1970-01-02" in open_ended.text and "has ended" not in open_ended.text

@@ -12,7 +12,10 @@ UPLINK = {"name": "hq", "state": "waiting", "no_progress_s": 60, "last_error": "
 
 def test_uplink_without_progress_is_reported_after_a_minute():
     found = only(scene(uplinks=[UPLINK]))
-    assert (found.what, found.why) == ("the broker hq is offline, so its messages wait on the gateway", "timed out")
+    assert (found.what, found.why) == (
+        "the broker hq is offline, so its messages wait on the gateway (nothing is lost while the queue has room)",
+        "timed out",
+    )
     assert codes(scene(uplinks=[UPLINK | {"no_progress_s": 59}])) == []
 
 
