@@ -12,6 +12,7 @@ UNTRUSTED: Final = (
 )
 WRONG_LOGIN: Final = "enter the right user and password, or token, with the button Change on this destination's page"
 LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
+HOST_NOT_ALLOWED: Final = "ask the server's administrator to allow the gateway's address in its pg_hba.conf"
 DISK_FULL: Final = "make room on the server's disk"
 AT_LIMIT: Final = "make room on the server's disk, or raise its limits"
 NO_DATABASE: Final = "create the database, or correct its name"
@@ -24,11 +25,13 @@ _BY_WORDS: Final = (  # the first match counts
     (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|(server|root|issuer|signed) certificate"),
     (UNTRUSTED, r"certificate is not valid for"),
     (DISK_FULL, r"no space left|disk full|disk quota|could not extend file"),
-    (LACKS_RIGHT, r"permission|not authorized to|http 403|cannot be created|cannot see the table|pg_hba"),
-    (WRONG_LOGIN, r"password|authoriz(ation|ed)|http 401|authenticat"),
+    (LACKS_RIGHT, r"permission|not authorized to|http 403|cannot be created|cannot see the table"),
+    (WRONG_LOGIN, r"password|authoriz(ation|ed)|http 401|authenticat|role \S+ does not exist"),
+    (HOST_NOT_ALLOWED, r"pg_hba"),
     (NO_DATABASE, r"(database|bucket)\b.*(not found|does not exist)"),
     (RESTORING, r"restore"),
-    (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|resolve|name or service|shutting"),
+    (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|shutting"),
+    (UNREACHABLE, r"resolve|name resolution|name or service"),
 )
 _FOR_CLIENTS: Final = {
     WRONG_PASSWORD: "correct its password in the MQTT settings of the device or program; if nobody knows the "

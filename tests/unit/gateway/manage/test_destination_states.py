@@ -64,6 +64,10 @@ def test_the_states_are_those_of_known_problems():
         ('could not extend file "base/1/2": No space left on device', remedies.DISK_FULL),
         ('FATAL: database "plant" does not exist', remedies.NO_DATABASE),
         ("the database is being restored", remedies.RESTORING),
+        ('FATAL: no pg_hba.conf entry for host "10.0.0.5", user "w", database "plant"', remedies.HOST_NOT_ALLOWED),
+        ('FATAL: password authentication failed for user "w"; FATAL: no pg_hba.conf entry', remedies.WRONG_LOGIN),
+        ('FATAL: role "writer" does not exist', remedies.WRONG_LOGIN),
+        ("Temporary failure in name resolution", remedies.UNREACHABLE),
         ("something new", remedies.UNKNOWN),
     ],
 )
