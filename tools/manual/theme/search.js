@@ -7,8 +7,11 @@ const GUIDE_BOOST = 2.5; // the user's guide answers an everyday question better
 const OUTSIDE_THE_GUIDE = /^(reference|design|advanced)\/|^(contributing|index|change\/upgrade-notes)\./;
 // What people type, and what the manual calls it
 const SYNONYMS = new Map(Object.entries({
-  alert: "alarm", alerts: "alarm", buffer: "queue", docker: "container", email: "mail", excel: "spreadsheet", firmware: "update",
-  forgot: "forgotten", graph: "trend", postgres: "postgresql", rockwell: "bradley", ssl: "tls", static: "fixed", wifi: "wi",
+  alert: "alarm", alerts: "alarm", auditor: "audit", broke: "dead", broken: "dead", buffer: "queue",
+  configuration: "settings", display: "screen", docker: "container", email: "mail", excel: "spreadsheet",
+  firmware: "update", forgot: "forgotten", graph: "trend", latest: "last", overnight: "night", postgres: "postgresql",
+  redundancy: "standby", redundant: "standby", rockwell: "bradley", ssl: "tls", static: "fixed", undo: "roll",
+  wifi: "wi",
 }));
 
 // The index has an entry for each whole page, and then one for each of its sections.
@@ -38,6 +41,9 @@ function stemsOf(question) {
 
 function ranked(index, stems) {
   const matches = stems.length ? index.query((query) => query.term(stems, { usePipeline: false })) : [];
+  // A section that has most of the words beats a section that has one of them in its heading.
+  const score = (match) => match.score * Object.keys(match.matchData.metadata).length;
+  matches.sort((one, other) => score(other) - score(one));
   return matches.slice(0, RESULTS_MAX).map((match) => sections[match.ref]);
 }
 
