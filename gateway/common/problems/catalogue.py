@@ -71,7 +71,7 @@ _RENEW_FILE: Final = (
 _REPLACE_TRUST_FILE: Final = (
     "get a current file from the CA, upload it with `forebay cert upload FILE`, and run `forebay config check`"
 )
-NOTHING_LOST: Final = "(nothing is lost while the queue has room)"  # wherever values wait
+NOTHING_LOST: Final = "(nothing is lost; a separate alarm comes before the queue is full)"  # wherever values wait
 
 
 # Missing data
@@ -743,9 +743,7 @@ OUTPUT_FAILING: Final = Problem(
     begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
     recovery="the database {subject} stores values again",
     link=_destination("{fix}. Forebay then catches up by itself."),
-    diagnosis=Diagnosis(
-        "nothing is lost while the queue has room, and the values keep their times", where=COLLECTOR, severity=WARNING
-    ),
+    diagnosis=Diagnosis("the values wait with their original times", where=COLLECTOR, severity=WARNING),
     general_step="check the database, its network and the login; `forebay output test NAME` tries it again",
 )
 OUTPUT_PAUSED: Final = Problem(
@@ -1320,7 +1318,7 @@ UPLINK_REJECTED: Final = _surveyed(
     begins="the remote broker accepts no message from an uplink",
     ends="when it accepts one",
     link=_destination("{fix}. Forebay then catches up by itself."),
-    diagnosis=Diagnosis("nothing is lost while the queue has room", where=COLLECTOR),
+    diagnosis=Diagnosis("the messages wait in their order", where=COLLECTOR),
 )
 UPLINK_DENIED: Final = _surveyed(
     name="uplink_denied",

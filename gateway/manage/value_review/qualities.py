@@ -102,7 +102,7 @@ def review_ignored_codes(own: Parsed, messages: list[Parsed], options: Options) 
         doubt = doubt or own.result.doubt("status_field").concerns(leaf.path).suggest("quality_field", leaf.key)
         if good and not options.good_quality:
             doubt.options["good_quality"] = good
-        doubt.observed = f"the quality codes in the field {leaf.path} are ignored, so failed readings count as good"
+        doubt.observed = f'the quality codes in the field "{leaf.path}" are ignored, so failed readings count as good'
         return
 
 

@@ -70,7 +70,7 @@ def review_series(own: Parsed, trial: Trial) -> None:
     naming = [doubt for doubt in result.doubts.values() if not _NAMING_OPTIONS.isdisjoint(doubt.options)]
     for leaf in proven[:_CANDIDATES_MAX]:
         if doubt := _doubt_that_separates(leaf, naming, trial) or _add_doubt(leaf, own, trial):
-            doubt.observed = f"several devices, which differ in the field {leaf.path}, are mixed in one series"
+            doubt.observed = f'several devices, which differ in the field "{leaf.path}", are mixed in one series'
             return
     for leaf in [] if naming else guessed[:_CANDIDATES_MAX]:
         if _add_doubt(leaf, own, trial):

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
-from gateway.common.problems.catalogue import PROBLEMS
+from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
 from gateway.common.problems.problem import Link
 from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason
 from gateway.manage import headline
@@ -21,6 +21,7 @@ HEADLINES: Final = {
     FAILING: "Data is missing or at risk",
 }
 PAST_LOSS: Final = "Some earlier values are missing, but that loss has ended"
+ONLY_WAITING: Final = "Values cannot be delivered, but nothing is lost"
 CHECKING: Final = "Checking the health"
 
 
@@ -59,6 +60,9 @@ def verdict(health: Health | None, is_admin: bool, is_being_set_up: bool = False
 
 
 def _headline(health: Health) -> str:
+    failing = [PROBLEMS[reason["problem"]] for reason in health["reasons"] if reason["level"] == FAILING]
+    if failing and all(NOTHING_LOST in problem.message for problem in failing):
+        return ONLY_WAITING
     return PAST_LOSS if is_past_loss(health["reasons"]) else HEADLINES[health["verdict"]]
 
 

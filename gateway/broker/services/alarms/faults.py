@@ -131,7 +131,7 @@ def of_uplink_session(uplink: UplinkStatus) -> Iterator[Found]:
 
 def of_offline_uplink(uplink: UplinkStatus) -> Found:
     cause = uplink.get("error") or uplink.get("last_error") or "it makes no progress"
-    state = {"refused": "refusing the gateway", "stalled": "stalled"}.get(uplink["state"], "offline")
+    state = {"refused": "not connected", "stalled": "stalled"}.get(uplink["state"], "offline")
     fix = remedy_for_rejection(cause) if cause == uplink.get("blocked") else remedy_for(cause)
     if uplink["state"] == "paused":  # a pause during an outage does not end the alarm
         fix = f"{fix}; then resume this destination if you have paused it"

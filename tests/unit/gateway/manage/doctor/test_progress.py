@@ -4,6 +4,7 @@ import dataclasses
 
 import pytest
 
+from gateway.common.problems.catalogue import NOTHING_LOST
 from gateway.common.settings.groups.collector import CollectorRule
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, codes, only, scene
 
@@ -13,7 +14,7 @@ UPLINK = {"name": "hq", "state": "waiting", "no_progress_s": 60, "last_error": "
 def test_uplink_without_progress_is_reported_after_a_minute():
     found = only(scene(uplinks=[UPLINK]))
     assert (found.what, found.why) == (
-        "the broker hq is offline, so its messages wait on the gateway (nothing is lost while the queue has room)",
+        "the broker hq is offline, so its messages wait on the gateway " + NOTHING_LOST,
         "timed out",
     )
     assert codes(scene(uplinks=[UPLINK | {"no_progress_s": 59}])) == []

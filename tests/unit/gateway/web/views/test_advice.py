@@ -1,7 +1,7 @@
 """The health verdict in the header and on the overview."""
 
 from gateway.broker.services.alarms import faults
-from gateway.common.problems.catalogue import PROBLEMS, UPLINK_OFFLINE
+from gateway.common.problems.catalogue import PROBLEMS, STORE_FULL, UPLINK_OFFLINE, UPLINK_REJECTED
 from gateway.web.views import advice
 
 
@@ -47,3 +47,12 @@ def test_an_offline_uplink_shows_its_own_cause_and_step():
 def test_a_link_quotes_its_values_and_is_left_out_if_one_is_missing():
     assert advice.href_of("/x/{subject}?t={topic}", "a/b", {"topic": "#&"}) == "/x/a%2Fb?t=%23%26"
     assert advice.href_of("/x?t={topic}", "a", {}) == ""
+
+
+def test_the_headline_speaks_of_missing_data_only_if_a_failing_problem_loses_some():
+    def headline(*problems):
+        reasons = [reason("failing", "", "text") | {"problem": problem.name} for problem in problems]
+        return advice._headline({"verdict": "failing", "reasons": reasons})
+
+    assert headline(UPLINK_REJECTED) == "Values cannot be delivered, but nothing is lost"
+    assert headline(UPLINK_REJECTED, STORE_FULL) == "Data is missing or at risk"
