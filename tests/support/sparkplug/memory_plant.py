@@ -16,7 +16,7 @@ class SparkplugRig:
     """A broker with an online collector, and a node ``e`` of group ``g``."""
 
     def __init__(self, will_qos: int = 1, **limits: Any) -> None:
-        self.broker = broker(**limits)
+        self.broker = broker(**{"app_write_and_flush": True, **limits})  # so that a message takes no time
         self.collector = connect(self.broker, "collector")
         for kind in ("NBIRTH", "NDATA", "NDEATH"):
             self.collector.subscribe(TOPIC.format(kind), qos=1)

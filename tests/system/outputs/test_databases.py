@@ -11,10 +11,8 @@ from tests.support.aged.fixtures import AGED, NEW
 from tests.support.peers.databases import PASSWORD, USER, Influx, Postgres, Row
 from tests.support.sparkplug import messages as sparkplug
 from tests.system.outputs.site import DEAD_LETTERS, SESSION
+from tests.system.outputs.stored_values import ODD_NAME, ODD_TEXT, T, store, values_in, wait_for_mark
 
-T = (time.time_ns() // 10**9 - 40 * 86_400) * 1000  # with a synchronised clock, a gateway rejects times of years ago
-ODD_NAME = "it's \"a\", b=c\\ %41 {x} ü'); DROP TABLE forebay_values;--"
-ODD_TEXT = 'line\nvalues,topic=x value=1 1\n"quoted" \\ NULL,{}\\'
 only_influxdb = pytest.mark.parametrize("database", [Influx], indirect=True)
 only_postgresql = pytest.mark.parametrize("database", [Postgres], indirect=True)
 
@@ -113,23 +111,6 @@ def test_values_beyond_the_retention_are_dead_letters_at_once(site, database):
         ("north hall", 2.5)
     ]
     assert "database not found" in site.run("output test history --database other", 1).err
-
-
-def store(site, *values):
-    site.publish([("plant/a", {"speed": value}) for value in values])
-    site.drains()
-
-
-def values_in(database):
-    return sorted(row.value for row in database.rows())
-
-
-def wait_for_mark(site, database):
-    now_ms = time.time_ns() // 10**6
-    query = f"SELECT * FROM forebay_progress WHERE complete_until > {now_ms}"
-    if database.type == "postgresql":
-        query = f"SELECT 1 FROM forebay_values_progress WHERE complete_until > to_timestamp({now_ms / 1000})"
-    site.until(lambda: database.query(query), "the mark follows")
 
 
 def test_a_restore_is_repaired_and_told_but_deleted_rows_stay_deleted(site, database):

@@ -7,7 +7,7 @@ import pytest
 from tests.support.peers.databases import Influx, Row
 from tests.support.sparkplug import messages as sparkplug
 from tests.system.outputs.site import DEAD_LETTERS
-from tests.system.outputs.test_databases import ODD_NAME, ODD_TEXT, T, store, values_in, wait_for_mark
+from tests.system.outputs.stored_values import ODD_NAME, ODD_TEXT, T, store, values_in, wait_for_mark
 
 pytestmark = pytest.mark.parametrize("database", [Influx], indirect=True)
 

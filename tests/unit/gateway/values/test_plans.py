@@ -11,16 +11,14 @@ from gateway.common.base.stamp import DAY_MS, iso8601
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.values import VALUES
 from gateway.values import forms
-from gateway.values.field_points import FieldPoints
 from gateway.values.line_writer import LineWriter
 from gateway.values.plans import cache, learning
 from gateway.values.plans.plan import VALID_MS, Match
 from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader
 from gateway.values.ties.readings import readings_in
-from gateway.values.ties.undecided import DeliveryCounter
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from tests.unit.gateway.values.test_shapes import ARRIVED, SHAPES
+from tests.unit.gateway.values.shapes import ARRIVED, SHAPES, general_lines
 
 TOPIC = "plant/line 1/press"
 NOW_S = ARRIVED // 1000
@@ -55,12 +53,6 @@ ODD_NUMBERS = (
     f'{NOW_S} {NOW_S}.25 {ARRIVED} {ARRIVED}000000 1.7724456e9 true false null NaN "5" 1,5 [] {"9" * 400}'
 ).split()
 CHANGING = re.compile(r'"\d{4}-\d\d-\d\d[^"]*"|"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false')
-
-
-def general_lines(topic, values, as_fields):
-    """Return the points of a message that carries no ties."""
-    points = forms.ExactPoints(b"", False, DeliveryCounter(), "", 0)
-    return (FieldPoints(points, topic) if as_fields else points).lines(topic, values)
 
 
 def assert_same_lines(planned, topic, result):

@@ -9,19 +9,14 @@ public "document" or the model's "memory", which may differ from the product. A 
 - ``misread_with``, if no suggested option gives these values: the doubts that the reader states instead.
 """
 
-import json
-from pathlib import Path
-
 import pytest
 
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.values import VALUES
 from gateway.manage.value_review.review import explain
 from gateway.values.model import GOOD
+from tests.unit.gateway.values.shapes import ARRIVED, SHAPES, START
 
-START = 1_772_445_600_000
-ARRIVED = START + 60_000
-SHAPES = [json.loads(line) for line in Path(__file__).with_name("shapes.jsonl").read_text("utf-8").splitlines()]
 READABLE = [shape for shape in SHAPES if "misread_with" not in shape]
 MISREAD = [shape for shape in SHAPES if "misread_with" in shape]
 

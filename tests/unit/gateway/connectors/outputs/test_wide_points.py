@@ -6,7 +6,7 @@ from gateway.connectors.outputs.points import points_of
 from gateway.connectors.outputs.wide_points import count_values, first_name_of, single_values
 from gateway.values import forms
 from gateway.values.model import BAD, GOOD, Value
-from tests.unit.gateway.values.test_plans import general_lines
+from tests.unit.gateway.values.shapes import general_lines
 
 NAMES = ["speed", "time", "error", "a:text", "a=b, c", 'say "x"', "back\\slash\n", "%41"]
 READINGS = [1.5, -7, True, 2**63, None, "", 'a=1, "b"\nvalues,topic=t c=2 3\n\\']

@@ -122,7 +122,7 @@ def test_ingest_ids_are_reserved_ahead_although_no_message_is_written() -> None:
 
 
 def test_the_loss_window_of_a_crash_starts_at_the_last_commit_of_any_kind() -> None:
-    plant = settled(app_write_and_flush=True)  # so that no time passes
+    plant = settled()
     plant.say("NDATA", data(1))
     connect(plant.broker, "another")
     assert plant.broker.store.meta[ALIVE_KEY] == plant.broker.now + UTC_OFFSET_MS

@@ -14,7 +14,7 @@ from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payl
 
 
 def test_messages_get_the_ingest_user_properties() -> None:
-    plant = SparkplugRig(app_write_and_flush=True)  # so that no time passes
+    plant = SparkplugRig()
     plant.broker.router.port(BridgePort).set_utc(T + 5, True, plant.broker.now)
     plant.born()
     first = envelope(plant.say("NDATA", data(1)))

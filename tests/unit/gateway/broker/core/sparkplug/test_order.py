@@ -88,7 +88,7 @@ def test_backlog_dependency_on_an_earlier_birth_is_restored_after_a_restart(fini
 
 
 def test_each_session_reports_early_data_once_and_with_utc_times():
-    plant = SparkplugRig(app_write_and_flush=True)  # so that a message takes no time
+    plant = SparkplugRig()
     for bd_seq in (0, 1):
         first = plant.broker.now + UTC_OFFSET_MS
         for seq in (7, 8):
