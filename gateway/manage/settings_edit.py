@@ -166,7 +166,9 @@ def _warn_of_narrowed_outputs(gateway: Gateway, old: Settings, new: Settings) ->
     for row in new.output:
         given_up = [topic for topic in former.get(row.name, ()) if not any(covers(own, topic) for own in row.topics)]
         if given_up:
-            gateway.warn(f"output {row.name} no longer stores {', '.join(given_up)}, but only {', '.join(row.topics)}")
+            gateway.warn(
+                f"the database {row.name} no longer stores {', '.join(given_up)}, but only {', '.join(row.topics)}"
+            )
 
 
 def _reload(gateway: Gateway) -> Reloaded:

@@ -39,7 +39,7 @@ def test_pause_fails_while_the_output_is_still_connected(tmp_path, monkeypatch):
 def test_giving_up_a_topic_is_announced(tmp_path, topics, is_told):
     gateway = prepared(tmp_path, TABLE, reload=[])
     outputs.set_.function(gateway, "hq", {"topics": topics})
-    assert gateway.warnings == (["output hq no longer stores a, but only b"] if is_told else [])
+    assert gateway.warnings == (["the database hq no longer stores a, but only b"] if is_told else [])
 
 
 def test_mask_pause_and_resumption_leave_the_output_as_it_was(tmp_path):
