@@ -69,7 +69,7 @@ class Target(NamedTuple):
 ENTRY: Final = """#!/opt/forebay/bin/python3 -I
 import os
 
-from gateway.__main__ import main
+from gateway.cli.main import main
 
 os.environ.setdefault("FOREBAY_CONFIG", "/etc/forebay/forebay.toml")
 main()
