@@ -7,12 +7,13 @@ const GUIDE_BOOST = 2.5; // the user's guide answers an everyday question better
 const OUTSIDE_THE_GUIDE = /^(reference|design|advanced)\/|^(contributing|index|change\/upgrade-notes)\./;
 // What people type, and what the manual calls it
 const SYNONYMS = new Map(Object.entries({
-  account: "user", airgap: "offline", alert: "alarm", alerts: "alarm", auditor: "audit", broke: "dead", broken: "dead",
-  buffer: "queue", configuration: "settings", display: "screen", docker: "container", email: "mail",
-  excel: "spreadsheet", firmware: "update", forgot: "forgotten", freeze: "frozen", graph: "trend", latest: "last",
-  license: "licence", mssql: "microsoft", overnight: "night", postgres: "postgresql", redundancy: "standby",
-  redundant: "standby", revert: "undo", rockwell: "bradley", rs485: "485", shutdown: "shut", ssl: "tls",
-  stale: "frozen", static: "fixed", timezone: "zone", undo: "roll", wifi: "wi", worn: "wear",
+  account: "user", airgap: "offline", alert: "alarm", alerts: "alarm", auditor: "audit", broke: "dead",
+  broken: "dead", buffer: "queue", configuration: "settings", display: "screen", docker: "container", email: "mail",
+  endian: "endianness", excel: "spreadsheet", firmware: "update", forgot: "forgotten", freeze: "frozen",
+  graph: "trend", latest: "last", license: "licence", logfile: "log", mssql: "microsoft", overnight: "night",
+  postgres: "postgresql", redundancy: "standby", redundant: "standby", revert: "undo", rockwell: "bradley",
+  rs485: "485", shutdown: "shut", specs: "requirements", ssl: "tls", stale: "frozen", static: "fixed",
+  timezone: "zone", undo: "roll", upgrade: "update", wifi: "wi", worn: "wear",
 }));
 
 // The index has an entry for each whole page, and then one for each of its sections.
