@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, final
 NO_LOGIN: Final = ""  # stands for the other clients that publish on the topics of a declared source
 NOT_ADDED: Final = "$not added"  # and this for all other clients, while they publish what nobody subscribes to
 TOPICS_MAX: Final = 2000  # of one login, between two looks; further ones are not counted
+TOPIC_CHARS_MAX: Final = 500  # a longer topic is counted by its beginning
 CERTIFICATES_MAX: Final = 10_000
 
 
@@ -15,6 +16,8 @@ class TopicCounts:
         self.peer = ""  # of its latest connection
 
     def add(self, topic: str) -> None:
+        if len(topic) > TOPIC_CHARS_MAX:
+            topic = topic[:TOPIC_CHARS_MAX]
         count = self.by_topic.get(topic, 0)
         if count or len(self.by_topic) < TOPICS_MAX:
             self.by_topic[topic] = count + 1

@@ -15,7 +15,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.history import Arrival
 from gateway.broker.core.model.history_record import Record, birth_records, pack_sids
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED
+from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED, TOPIC_CHARS_MAX
 from gateway.broker.core.model.session import Session, Target, targets_of
 from gateway.broker.core.model.traffic import source_name
 from gateway.common.base.commands import is_from_host
@@ -53,7 +53,7 @@ def _sends_unread(core: Core, session: Session, topic: str) -> bool:
     """A change of the subscriptions makes the client look up each of its topics again."""
     generation = core.subscriptions.generation
     if session.unread_in != generation and source_name(topic) and not has_subscriber(core, topic):
-        is_machine = not session.client_id.startswith(("$", MONITOR_PREFIX))
+        is_machine = len(topic) <= TOPIC_CHARS_MAX and not session.client_id.startswith(("$", MONITOR_PREFIX))
         if is_machine and (session.permissions is None or session.permissions.may_write(topic)):
             session.unread_in = generation
     return session.unread_in == generation
@@ -89,10 +89,14 @@ def note_unqueued(core: Core, message: Message) -> None:
     _note(core, message, _NO_QUEUES)
 
 
+def _bytes_of(message: Message) -> int:
+    return len(message.topic) + len(message.payload) + MESSAGE_BYTES
+
+
 def _note(core: Core, message: Message, addressed: bytes) -> None:
     history = core.log.history
     history.waiting.append(Arrival(message, addressed, birth_records(core.converter.births_of(message))))
-    history.waiting_bytes += len(message.payload) + MESSAGE_BYTES
+    history.waiting_bytes += _bytes_of(message)
     history.last_offset = message.offset
 
 
@@ -125,7 +129,7 @@ def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
             history.taken_below = message.offset
             return records
         history.waiting.popleft()
-        history.waiting_bytes -= len(message.payload) + MESSAGE_BYTES
+        history.waiting_bytes -= _bytes_of(message)
         if message.abandoned:
             continue
         provenance = message.provenance
