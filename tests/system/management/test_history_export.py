@@ -57,7 +57,7 @@ def test_export_has_each_message_once_and_obeys_the_role_and_the_acl(gateway_fol
         assert exported("--until", "30m") == []
         page.wait()
         ann = WebUser(page, "ann", PASSWORD)
-        assert "Reaches back" in ann.get("/report").html
+        assert "Keeps the last" in ann.get("/report").html
         lines = ann.get("/history.jsonl?topic=%2B/a").html.splitlines()
         assert [json.loads(line)["payload"] for line in lines] == ["0.5", "2.5"]
         assert "line/a" not in ann.get("/history.csv?topic=other/%23").html

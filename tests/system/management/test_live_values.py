@@ -33,7 +33,7 @@ def test_watching_is_not_taken_for_a_collector_that_loses_messages(tmp_path):
     with Broker(tmp_path / "data") as broker:
         gateway = Gateway(Sources(None, (f"data_dir={broker.data_dir}",)), Caller("test", OPERATOR), print)
         id = values.watch.function(gateway, "#")["id"]
-        verdict, doctor = health.examine(gateway, with_doctor=True)
+        verdict, doctor, _ = health.examine(gateway, with_doctor=True)
         values.unwatch.function(gateway, id)
     assert verdict == {"verdict": "ok", "reasons": []}
     assert [one.code for one in doctor.findings if one.collector] == []
