@@ -144,11 +144,7 @@ def _device(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) 
 
 
 def _has_buffered(facts: NodeFacts | None) -> bool:
-    """Tell whether the node has sent historical data. What came before a probe that measured a loss does not count."""
-    if facts is None:
-        return False
-    measured = facts.measured
-    return facts.historical > (measured["historical"] if measured is not None and measured["lost"] else 0)
+    return facts is not None and facts.has_buffered()
 
 
 def _native(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) -> bool:

@@ -49,7 +49,8 @@ FORMS: Final = (
     Form(
         path="/node/upgrade",
         title="Upgrade {name} to QoS 1?",
-        lead="At QoS 1, the device keeps each message until the gateway has stored it.",
+        lead="At QoS 1, the device can repeat a message that was lost on its way. Only some devices also keep their "
+        "data while they are offline, so test the node afterwards.",
         back="/sparkplug",
         operation=nodes.upgrade,
         load=_command,

@@ -27,7 +27,7 @@ from gateway.broker.core.routing.fanout import deliver_rest, note_state
 from gateway.broker.core.sparkplug.births import store_birth, store_late_birth
 from gateway.broker.core.sparkplug.forwarded import Forwarded, forwarded_of
 from gateway.broker.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
-from gateway.broker.core.sparkplug.order import LATE, LIVE
+from gateway.broker.core.sparkplug.order import JITTER_MS, LATE, LIVE
 from gateway.broker.core.sparkplug.origin import with_origin
 from gateway.common.base.ingest_properties import FOREIGN
 from gateway.mqtt.packets import Publish
@@ -56,10 +56,12 @@ def ingest(
         classification = classify(core, connection, source, message.payload, message.qos, packet.dup, now)
     else:
         classification = forwarded.classify(packet.dup, now)
-    _note_history(core, route, source.kind, classification)
+    is_data = source.kind == NDATA or source.kind == DDATA
+    if is_data and _is_from_buffer(core, source, classification, packet.dup, now):
+        route.tally.has_history = True
+        source.node.backlog_messages += 1
     if classification == LATE:
         route = with_origin(core, route)
-    is_data = source.kind == NDATA or source.kind == DDATA
     if classification == LIVE and is_data and (len(route.durable_targets) > 0 or session.is_added_source):
         core.converter.check_live_data(source, message, now)
     offset = core.log.next_offset
@@ -97,10 +99,16 @@ def _keep_if_birth(core: Core, source: Source, payload: bytes, classification: i
         store_late_birth(core, source, payload, offset, now)
 
 
-def _note_history(core: Core, route: Route, kind: i64, classification: i64) -> None:
-    """Tell the report that a node sends data from its own buffer."""
-    if (kind == NDATA or kind == DDATA) and (classification == LATE or core.nodes.scan.historical):
-        route.tally.has_history = True
+def _is_from_buffer(core: Core, source: Source, classification: i64, dup: bool, now: i64) -> bool:
+    """Tell whether data shows that its node has a buffer. A retransmission does not, nor does fresh data that is late
+    only because it has no birth.
+    """
+    scan = core.nodes.scan
+    if scan.historical:
+        return True
+    if classification != LATE or dup:
+        return False
+    return source.node.connection is not None or scan.timestamp < now + core.arrivals.offset_ms - JITTER_MS
 
 
 def ingest_will(core: Core, session: Session | None, route: Route, message: Message, now: i64) -> bool:

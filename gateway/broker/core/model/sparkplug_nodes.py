@@ -160,6 +160,7 @@ class Node:
         self.last_late_offset: i64 = -1  # offset of the last message that may need earlier births
         self.gap_offset: i64 = 0  # the last offset before the open gap
         self.last_heard_utc: i64 = 0  # UTC ms of the last message that was in order
+        self.backlog_messages: i64 = 0  # data that it has kept while it was offline, since the gateway's start
         self.reported_early_data: bool = False  # EARLY was reported since the last birth
         self.early_at: i64 = 0  # UTC ms of the first message of ``unborn_connection``
         self.missing_seqs: set[int] = set()  # sequence numbers that a gap left out
@@ -306,6 +307,7 @@ class Event:
         self.live_was_taken_for_late: bool = False  # DOUBT
         self.connection: BaseConnection | None = node.connection
         self.last_heard_utc: int = node.last_heard_utc  # ``Node.last_heard_utc`` before this event
+        self.backlog_messages: int = node.backlog_messages
 
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:

@@ -101,6 +101,8 @@ class Bridge:
     def leave(self, now: int) -> None:
         """Prepare for shutdown, before the connections close."""
         self._host.stop(now)
+        if self._recorder is not None:
+            self._recorder.nodes_cut_off(self.observer.unbuffered(self._port.nodes()))
 
     def stop(self, now: int) -> None:
         """Store the final state, before the last commit."""

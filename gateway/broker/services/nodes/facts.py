@@ -73,6 +73,17 @@ class NodeFacts:
         """Return how many NDATA and DDATA came at QoS 0, 1 and 2."""
         return [sum(self.qos[name][qos] for name in DATA if name in self.qos) for qos in (0, 1, 2)]
 
+    def has_buffered(self) -> bool:
+        """Tell whether the node has sent historical data. What came before a probe that measured a loss is left out."""
+        measured = self.measured
+        return self.historical > (measured["historical"] if measured is not None and measured["lost"] else 0)
+
+    def keeps_data(self) -> bool:
+        """Tell whether the traffic or a probe has shown that the node keeps its data while it is offline."""
+        measured = self.measured
+        has_passed_probe = measured is not None and measured["lost"] == 0 and not measured["dead_link_lost"]
+        return has_passed_probe or self.has_buffered()
+
     def upgrade_failed(self) -> bool:
         """Tell whether data has arrived only at QoS 0 since the node was commanded to raise its QoS."""
         since = _since(self.data_counts(), self.upgrade_written) if self.upgrade_written else [0]

@@ -47,6 +47,8 @@ class Observed:
         self.connected = False
         self.away: Absence | None = None
         self.gap: tuple[int, int, int] | None = None
+        self.refutable: LossWindow | None = None  # of its last absence at QoS 1, which a backlog may still cover
+        self.backlog_messages = 0  # ``Node.backlog_messages`` when it last left
         self.client_ids: set[str] = set()
         self.born_by: list[str] = []  # the last client ids that sent its NBIRTH, the latest last
         self.state_topics: list[str] = []  # that it subscribed to before its birth: those of its primary host
@@ -161,12 +163,7 @@ class Observer:
         session = None if event.connection is None else full_connection(event.connection).session
         if session is not None:
             seen.state_topics = [name for name in session.subscriptions if name.startswith(_STATE_PREFIXES)]
-        if seen.away is not None:
-            start, why = seen.away
-            self.refresh(event.node)
-            if why == HOST_OFFLINE or _uses_qos_0(facts):
-                facts.lost(LossWindow(start, event.at, why))
-            seen.away = None
+        self._end_absence(event.node, event.at)
         if facts.rebirths_answered < facts.rebirths_asked:
             facts.rebirths_answered = facts.rebirths_asked
         if event.source is not None and event.source.births:
@@ -179,9 +176,29 @@ class Observer:
             facts.mark()
         self.changed.add(event.node.key)
 
+    def _end_absence(self, node: Node, at: int) -> None:
+        """Record a loss window. QoS 1 alone is no buffer, so it spares only a node that is known to keep its data."""
+        seen = self.of(node.key)
+        if seen.away is None:
+            return
+        facts = self.refresh(node).facts
+        window = LossWindow(seen.away.since, at, seen.away.why)
+        if window.why == HOST_OFFLINE or _uses_qos_0(facts):
+            facts.lost(window)
+        elif not _has_buffer(seen):
+            facts.lost(window)
+            seen.refutable = window
+        seen.away = None
+
+    def unbuffered(self, nodes: Iterable[Node]) -> list[str]:
+        """Return those of the nodes that are connected, and are not known to keep their data while offline."""
+        connected = [node for node in nodes if node.connection is not None and not node.mapped]
+        return [node.key for node in connected if not _has_buffer(self.refresh(node))]
+
     def _forget_evidence(self, node: Node) -> None:
-        """Count retransmitted and historical messages from zero, because new firmware may send neither."""
+        """Forget the probe, and the retransmitted and historical messages, because new firmware may have no buffer."""
         seen = self.refresh(node)
+        seen.facts.measured = None
         seen.resends -= seen.facts.resends
         seen.historical -= seen.facts.historical
         self.refresh(node)
@@ -216,6 +233,8 @@ class Observer:
 
     def _left(self, event: Event) -> None:
         seen = self.of(event.node.key)
+        _refute(seen, event.backlog_messages)
+        seen.refutable, seen.backlog_messages = None, event.backlog_messages
         seen.connected = False
         seen.client = None
         if not event.is_clean_disconnect:
@@ -282,6 +301,7 @@ class Observer:
                 total[qos] += counts[qos]
         facts.resends = seen.resends + sum(source.resent for source in node.sources)
         facts.historical = seen.historical + sum(source.historical for source in node.sources)
+        _refute(seen, node.backlog_messages)
         return seen
 
     def row(self, node: Node) -> bytes:
@@ -352,6 +372,19 @@ def _counted(seen: Observed, sources: Iterable[Source]) -> list[tuple[str, str, 
         for qos, n in enumerate((source.qos0, source.qos1, source.qos2)):
             counts[qos] += n
     return [(device, kind, counts) for device, types in found.items() for kind, counts in types.items()]
+
+
+def _has_buffer(seen: Observed) -> bool:
+    """Tell whether the node keeps its data while it is offline, or another gateway does so for it."""
+    record = None if seen.client is None else seen.client.client_record
+    return (record is not None and record.is_gateway) or seen.facts.keeps_data()
+
+
+def _refute(seen: Observed, backlog_messages: int) -> None:
+    """Withdraw the last loss window if the node has since delivered data from that absence."""
+    if seen.refutable is not None and backlog_messages > seen.backlog_messages:
+        seen.facts.loss_windows = [window for window in seen.facts.loss_windows if window is not seen.refutable]
+        seen.refutable = None
 
 
 def _uses_qos_0(facts: NodeFacts) -> bool:

@@ -171,6 +171,10 @@ class Recorder:
         """Note a node that was connected when the previous run ended."""
         self._ledger.state.offline.setdefault(sources.of_node(node), (CONNECTION, self._clock.missed.time(since)))
 
+    def nodes_cut_off(self, nodes: Iterable[str]) -> None:
+        """Note the nodes without a buffer that a planned stop is about to cut off, whatever their QoS."""
+        self._port.state.traffic.cut_off += map(sources.of_node, nodes)
+
     def lapses(self) -> list[tuple[str, str, int]]:
         """Return the open interruptions of declared sources: filter, cause and start."""
         return self._ledger.state.lapses

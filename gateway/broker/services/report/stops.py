@@ -1,5 +1,7 @@
 """The gaps that a planned stop leaves for the sources that were polled or sending at QoS 0: nobody repeats those.
 
+A Sparkplug node at QoS 1 has such a gap too, unless it is known to have a buffer.
+
 A gap lasts until its source is back, since clients reconnect with a backoff. A Sparkplug node that then supplies
 history has no gap. So a stop stays in ``State.stops`` for a while before it becomes a record. A crash has its own gap.
 """

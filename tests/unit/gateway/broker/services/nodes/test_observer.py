@@ -175,15 +175,25 @@ def test_birth_qos_is_used_as_the_data_qos_until_data_is_counted() -> None:
     assert [window["why"] for window in plant.tell()["loss_windows"]] == ["restart"]
 
 
-def test_disconnect_of_a_node_with_qos_1_data_records_no_loss_window() -> None:
+@pytest.mark.parametrize(
+    ("evidence", "windows"),
+    [("none", 1), ("retransmission", 1), ("failed probe", 1), ("passed probe", 0), ("history", 0), ("backlog", 0)],
+)
+def test_absence_at_qos_1_is_a_loss_window_unless_the_node_keeps_its_data(evidence, windows) -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0), 1)
-    plant.say("NDATA", data(1), 1)
+    plant.say("NDATA", data(1, historical=evidence == "history"), 1)
+    if evidence.endswith("probe"):
+        lost = 13 if evidence == "failed probe" else 0
+        plant.observer.of("g/e").facts.measured = {"lost": lost, "dead_link_lost": None, "historical": 0}
     plant.edge.drop()
     plant.collector.take_all()
     plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9), 1)
-    assert plant.tell()["loss_windows"] == []
+    plant.say("NBIRTH", nbirth(1, 0, T + 30_000), 1)
+    plant.tell()
+    if evidence in ("backlog", "retransmission"):
+        plant.edge.put(TOPIC.format("NDATA"), data(2, time=T + 2000), 1, dup=evidence == "retransmission")
+    assert len(plant.tell()["loss_windows"]) == windows
 
 
 def test_clean_disconnect_records_no_loss_window() -> None:

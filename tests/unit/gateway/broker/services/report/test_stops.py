@@ -2,6 +2,8 @@
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.report.stops import HISTORY_MS, RETURN_MS, SOURCES_MAX, STOPS_MAX
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig
@@ -81,6 +83,25 @@ def test_a_node_that_supplies_history_has_no_gap(site, has_history):
     reboot(site)
     run(1, has_history)
     assert [source for source, _, _ in gaps(site.report())] == ([] if has_history else ["g/n"])
+
+
+@pytest.mark.parametrize(
+    ("evidence", "has_gap"), [("none", True), ("data without a birth", True), ("history", False), ("backlog", False)]
+)
+def test_a_node_at_qos_1_has_a_gap_unless_it_keeps_its_data(site, evidence, has_gap):
+    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+    node = connect(site.b, "node", expiry=0)
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, site.utc), 0)
+    node.put("spBv1.0/g/NDATA/n", spb_bytes.data(1, 0, site.utc, evidence == "history"), 1)
+    bridge.run(site.b.now)
+    bridge.leave(site.b.now)
+    reboot(site)
+    node = connect(site.b, "node", expiry=0)
+    if evidence in ("backlog", "data without a birth"):
+        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(2, 0, site.utc - 30_000 * (evidence == "backlog")), 1)
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(1, 0, site.utc), 0)
+    site.wait(2000)
+    assert [source for source, _, _ in gaps(site.report())] == ["g/n"] * has_gap
 
 
 def test_the_gap_spans_further_stops_before_the_source_is_back(site):
