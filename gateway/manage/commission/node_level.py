@@ -39,7 +39,9 @@ def suggested(profiles: Collection[Profile], facts: NodeFacts) -> Profile | None
 def _has_habits_of(profile: Profile, facts: NodeFacts) -> bool:
     habits, transport = profile.suggest, profile.transport
     if fits(habits.client_id, facts.client_id):
-        return habits.controls is None or set(habits.controls) == set(facts.controls)
+        if habits.controls is None:
+            return True
+        return set(habits.controls) == set(facts.controls) and facts.will_qos == transport.will_qos
     if habits.controls and set(habits.controls) <= set(facts.controls):
         return True
     has_its_connection = (facts.keep_alive_s, facts.will_qos) == (transport.keep_alive_s, transport.will_qos)

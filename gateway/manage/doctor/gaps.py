@@ -10,12 +10,13 @@ from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, 
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
-from gateway.common.status.report import CRASH, MISDATED, RESTORE, TABLE_LOST, GapRow
+from gateway.common.status.report import CRASH, MISDATED, RESTORE, SEQ_GAP, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.gap_ids import gap_kind
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
+NODES_NAMED: Final = 3
 SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE})  # causes that are over once their gap is recorded
 
 
@@ -61,7 +62,7 @@ def check(
         yield problem.found(
             client_id,
             amount=_amount(missing),
-            whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else "",
+            whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else _nodes(own),
             since=_period(first, max(gap["to"] for gap in own) if has_ended else None),
             has_ended=has_ended,
             outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept),
@@ -71,6 +72,15 @@ def check(
             count=missing,
             kind=_kinds(own),
         )
+
+
+def _nodes(gaps: list[GapRow]) -> str:
+    """Name the Sparkplug nodes, if all gaps are in their sequence numbers."""
+    if any(gap["cause"] != SEQ_GAP for gap in gaps):
+        return ""
+    nodes = sorted({gap["source"] for gap in gaps})
+    others = f" and {len(nodes) - NODES_NAMED} more" if len(nodes) > NODES_NAMED else ""
+    return f" from {', '.join(nodes[:NODES_NAMED])}{others}"
 
 
 def _period(first: int, last: int | None) -> str:

@@ -56,12 +56,10 @@ def ingest(
         classification = classify(core, connection, source, message.payload, message.qos, packet.dup, now)
     else:
         classification = forwarded.classify(packet.dup, now)
-    is_data = source.kind == NDATA or source.kind == DDATA
-    if is_data and _is_from_buffer(core, source, classification, packet.dup, now):
-        route.tally.has_history = True
-        source.node.backlog_messages += 1
+    _note_history(core, route, source, classification, packet.dup, now)
     if classification == LATE:
         route = with_origin(core, route)
+    is_data = source.kind == NDATA or source.kind == DDATA
     if classification == LIVE and is_data and (len(route.durable_targets) > 0 or session.is_added_source):
         core.converter.check_live_data(source, message, now)
     offset = core.log.next_offset
@@ -97,6 +95,13 @@ def _keep_if_birth(core: Core, source: Source, payload: bytes, classification: i
         store_birth(core, source, payload, offset, now)
     elif classification == LATE and is_queued and core.nodes.origin != FOREIGN:
         store_late_birth(core, source, payload, offset, now)
+
+
+def _note_history(core: Core, route: Route, source: Source, classification: i64, dup: bool, now: i64) -> None:
+    """Tell the report and the node's observer that a node sends data from its own buffer."""
+    if (source.kind == NDATA or source.kind == DDATA) and _is_from_buffer(core, source, classification, dup, now):
+        route.tally.has_history = True
+        source.node.backlog_messages += 1
 
 
 def _is_from_buffer(core: Core, source: Source, classification: i64, dup: bool, now: i64) -> bool:

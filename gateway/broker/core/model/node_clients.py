@@ -6,8 +6,6 @@ machine's values. ``record_birth`` is called only for an NBIRTH that becomes the
 
 from typing import Final, final
 
-from mypy_extensions import i64
-
 from gateway.broker.core.model.connection import BaseConnection
 
 FORMER_MAX: Final = 8
@@ -18,8 +16,6 @@ class SideConnection:
     """A connection that publishes for a node beside the one of its NBIRTH, such as that of a device."""
 
     def __init__(self) -> None:
-        self.next_seq: i64 = -1
-        self.has_own_sequence: bool = False  # it has shown a sequence of its own
         self.unproven: bool = False  # it is not known to continue the node's connection
 
 
@@ -33,7 +29,7 @@ class NodeClients:
         self.has_several_machines: bool = False
         self.rival: str = ""  # the last other client that published for the same node or device as the current one
         self.side_connections: dict[BaseConnection, SideConnection] = {}  # since the last NBIRTH
-        self.shared_seq: i64 = -1  # the node's next seq, if side connections share its counter; -1 = none has used it
+        self.side_seqs: set[int] = set()  # numbers that they have used, and the node's connection has yet to pass
 
     def record_birth(self, client_id: str, follows_clean_end: bool) -> None:
         """Record an NBIRTH. ``follows_clean_end``: it is on a new connection, and the last one left no backlog."""
@@ -47,7 +43,7 @@ class NodeClients:
             self.former = [*self.former[1 - FORMER_MAX :], self.current]
         self.current = client_id
         self.side_connections = {}
-        self.shared_seq = -1
+        self.side_seqs = set()
 
     def forget(self, client_id: str) -> None:
         """Forget a gateway that the node has left. It stays connected, but is no second machine."""

@@ -63,11 +63,6 @@ def emit(core: Core, kind: int, node: Node, source: Source | None, now: i64) -> 
     return event
 
 
-def emit_gap(core: Core, node: Node, source: Source, now: i64, expected_seq: i64, received_seq: i64) -> None:
-    event = emit(core, GAP, node, source, now)
-    event.missing_messages = steps_between(expected_seq, received_seq)
-
-
 def classify_late(core: Core, node: Node, origin: i64, since: i64) -> i64:
     """Leave the origin of the present message in ``core.nodes`` for the caller, and return LATE."""
     core.nodes.origin = origin
@@ -472,15 +467,22 @@ def on_unexpected(core: Core, source: Source, qos: i64, now: i64) -> i64:
 
 
 def open_gap(core: Core, source: Source, seq: i64, now: i64) -> None:
+    """Report the numbers before ``seq`` as missing, except those that the node's other connections have used."""
     node = source.node
-    emit_gap(core, node, source, now, node.expected_seq, seq)
     if not node.missing_seqs:
         node.gap_offset = core.log.next_offset - 1
+    missing = 0
     skipped_seq = node.expected_seq
     while skipped_seq != seq:
         left_out: int = skipped_seq
-        node.missing_seqs.add(left_out)
+        if left_out in node.clients.side_seqs:
+            node.clients.side_seqs.remove(left_out)
+        else:
+            node.missing_seqs.add(left_out)
+            missing += 1
         skipped_seq = (skipped_seq + 1) % SEQ_COUNT
+    if missing:
+        emit(core, GAP, node, source, now).missing_messages = missing
 
 
 def on_repeated_seq(core: Core, source: Source, seq: i64, now: i64) -> None:

@@ -12,16 +12,15 @@ value is named only if all stored births agree.
 from mypy_extensions import i64
 
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.node_clients import SideConnection
 from gateway.broker.core.model.session import Connection
-from gateway.broker.core.model.sparkplug_nodes import DBIRTH, Node, Source
+from gateway.broker.core.model.sparkplug_nodes import DBIRTH, FILLED, Node, Source
 from gateway.broker.core.sparkplug.order import (
     LATE,
     LIVE,
     SEQ_COUNT,
     await_birth,
     classify_late,
-    emit_gap,
+    emit,
     on_birth,
     on_data,
 )
@@ -53,9 +52,8 @@ def classify_data(core: Core, connection: Connection | None, source: Source, qos
     birth_source = node.birth_sources.get(source.device)
     born_by = "" if birth_source is None else birth_source.born_by
     if connection is node.connection:
-        if clients.shared_seq >= 0 and clients.shared_seq == core.nodes.scan.seq:
-            node.expected_seq = clients.shared_seq
-        clients.shared_seq = -1
+        if clients.side_seqs:
+            _skip_side_seqs(node, core.nodes.scan.seq)
         classification = on_data(core, connection, source, qos, dup, now)
     else:
         classification = _on_other_connection(core, connection, source, born_by, qos, dup, now)
@@ -114,32 +112,45 @@ def _on_other_connection(
         return on_data(core, connection, source, qos, dup, now)
     side = clients.side_connection(connection)
     if source.kind == DBIRTH or born_by == client_id:
-        return _on_own_device(core, side, source, now)
+        side.unproven = True
+        _note_side_seq(core, source, now)
+        return LATE if core.nodes.scan.historical else LIVE
     continues = seq >= 0 and (seq == node.expected_seq or seq == node.late_sequence.expected_seq)
     if continues and not side.unproven and (not born_by or born_by == clients.current):
         return on_data(core, connection, source, qos, dup, now)  # the node has reconnected under another id
     side.unproven = True
+    if source.device:
+        _note_side_seq(core, source, now)
     return classify_late(core, node, FOREIGN if born_by else UNSURE, 0)
 
 
-def _on_own_device(core: Core, side: SideConnection, source: Source, now: i64) -> i64:
-    """Handle a device on its own connection. It may share the node's seq or have its own."""
+def _note_side_seq(core: Core, source: Source, now: i64) -> None:
+    """Note a number that another connection has used, so that the node's connection may skip it.
+
+    The connections may share one counter, and overtake each other. So a jump on a side connection proves no loss.
+    """
     node = source.node
-    clients = node.clients
-    scan = core.nodes.scan
-    seq = scan.seq
-    side.unproven = True
-    if seq >= 0:
-        following = (seq + 1) % SEQ_COUNT
-        shared = node.expected_seq if clients.shared_seq < 0 else clients.shared_seq
-        if seq == shared:
-            clients.shared_seq = following
-        elif seq == side.next_seq:
-            side.has_own_sequence = True
-        elif side.has_own_sequence and source.kind != DBIRTH and following != side.next_seq:
-            emit_gap(core, node, source, now, side.next_seq, seq)
-        side.next_seq = following
-    return LATE if scan.historical else LIVE
+    seq: int = core.nodes.scan.seq
+    if seq in node.missing_seqs:
+        node.missing_seqs.remove(seq)
+        if not node.missing_seqs:
+            emit(core, FILLED, node, source, now)
+    elif seq >= 0:
+        node.clients.side_seqs.add(seq)
+
+
+def _skip_side_seqs(node: Node, seq: i64) -> None:
+    """Expect ``seq`` on the node's connection if side connections have used all numbers before it."""
+    side_seqs = node.clients.side_seqs
+    received_seq: int = seq
+    skipped_seq: int = node.expected_seq
+    skipped: set[int] = {received_seq}
+    while skipped_seq in side_seqs and skipped_seq not in skipped:
+        skipped.add(skipped_seq)
+        skipped_seq = (skipped_seq + 1) % SEQ_COUNT
+    if skipped_seq == received_seq:
+        node.expected_seq = seq
+        node.clients.side_seqs = side_seqs - skipped
 
 
 def _on_foreign(core: Core, connection: Connection, source: Source, born_by: str, now: i64) -> i64:

@@ -192,7 +192,9 @@ def awaits_birth(message: Unnamed, now: int) -> bool:
     """Tell whether ``message.node`` may still send a birth that decides how a late message is named. ``now`` is UTC."""
     if message.definitions is not None:
         return False
-    return with_next_birth(lambda key: message.node, _record_of(message), BIRTH_WAIT_MS, now) is None
+    if with_next_birth(lambda key: message.node, _record_of(message), BIRTH_WAIT_MS, now) is not None:
+        return False
+    return not self_described(message.payload, set(), 0).is_complete  # all later messages would wait with it
 
 
 def _by_itself(message: Unnamed, topic: Topic, content: Pb, late: bool) -> _Resolved:

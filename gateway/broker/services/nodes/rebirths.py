@@ -134,6 +134,8 @@ class RebirthScheduler:
             return None
         left = len(hole.node.missing_seqs)
         self._observer.hole(hole.node, hole.from_ms, hole.to_ms, min(hole.missing, left) if left else hole.missing)
+        if hole.node.clients.side_connections:  # their next use of these numbers would pass as filling this gap
+            hole.node.missing_seqs.clear()
         return hole.node
 
     def move_gaps(self, moved: Callable[[int], int]) -> None:

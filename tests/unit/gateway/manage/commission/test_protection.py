@@ -57,7 +57,8 @@ def test_probed_buffer_leaves_nothing_to_do():
     ("habits", "name"),
     [
         ({"client_id": "mqtt_5f3a9c01", "controls": ["Node Control/Rebirth"]}, "nodered-sparkplug-plus"),
-        ({"client_id": "auto-00ab-7"}, "matteosox-pysparkplug"),
+        ({"client_id": "auto-00ab-7", "will_qos": 0}, "matteosox-pysparkplug"),
+        ({"client_id": "auto-00ab-7", "will_qos": 1}, None),  # as mqtt-spb-wrapper does
         ({"client_id": "press", "keep_alive_s": 5, "will_qos": 0}, "cirruslink-sparkplug-client"),
         ({"controls": ["Node Control/Rebirth", "Node Info/Transmission Version"]}, "cirruslink-mqtt-transmission"),
         ({"client_id": "auto-00ab-7", "controls": ["Node Control/Rebirth"], "will_qos": 1}, None),

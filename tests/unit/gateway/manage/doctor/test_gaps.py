@@ -56,3 +56,8 @@ def test_no_step_deletes_misdated_rows_whose_error_is_unknown():
 )
 def test_step_says_which_resend_can_help(cause, advice):
     assert advice in next(check([GAP | {"cause": cause, "messages": None}], [], True)).step
+
+
+def test_sequence_gaps_name_their_nodes():
+    gaps = [GAP | {"destination": None, "cause": "seq_gap", "source": f"g/n{number}"} for number in range(5)]
+    assert next(check(gaps, [], True)).fields["whose"] == " from g/n0, g/n1, g/n2 and 2 more"

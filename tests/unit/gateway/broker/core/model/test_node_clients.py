@@ -15,10 +15,10 @@ def test_returning_client_shows_several_machines_until_a_clean_end():
         ("a", False, True),
         ("a", True, False),
     ):
-        clients.shared_seq = 5
+        clients.side_seqs.add(5)
         clients.side_connection(Connection(None, "", 100, 0))
         clients.record_birth(client_id, is_clean)
-        assert_fields(clients, has_several_machines=several, shared_seq=-1, side_connections={})
+        assert_fields(clients, has_several_machines=several, side_seqs=set(), side_connections={})
     assert_fields(clients, current="a", former=["b"], rival="b")
     clients.forget("b")
     assert_fields(clients, current="a", former=[], rival="")

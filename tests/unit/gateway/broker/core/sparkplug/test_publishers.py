@@ -1,5 +1,7 @@
 """Several clients under one node id, and sequence quirks that lose nothing."""
 
+import random
+
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import EARLY, FILLED, GAP
@@ -80,12 +82,28 @@ def test_device_on_its_own_connection_causes_no_gap(own, of_node):
     assert (site.kinds(), site.rivals()) == ([], [])
 
 
-def test_loss_in_the_own_sequence_of_a_device_is_a_gap():
+def test_jump_on_the_connection_of_a_device_proves_no_loss():
     site = TwoMachinesRig()
     device = connect(site.broker, "device")
     for kind, seq in (("DBIRTH", 7), ("DDATA", 8), ("DDATA", 11)):
         site.send(device, kind, seq, "d")
-    assert site.events() == [(GAP, {"missing_messages": 2})]
+    assert site.events() == []  # other devices of its program may have used these numbers
+
+
+@pytest.mark.parametrize("lost", [None, 302])
+def test_connections_that_share_a_counter_may_overtake_each_other(lost):
+    site, chance = TwoMachinesRig(), random.Random(1)
+    senders = [(site.edge, "NDATA", "")]
+    for seq, name in enumerate(("d0", "d1"), 1):
+        senders.append((connect(site.broker, name), "DDATA", name))
+        site.send(senders[-1][0], "DBIRTH", seq, name)
+    for first in range(3, 330, 3):
+        for number in chance.sample(range(first, first + 3), 3):
+            client, kind, device = senders[number % 3]
+            if number != lost:
+                assert site.send(client, kind, number % 256, device) == "live"
+    assert site.node.missing_seqs == ({lost % 256} if lost else set())
+    assert lost or site.kinds()[-1:] != [GAP]
 
 
 def test_two_clients_with_one_device_id_are_rivals():

@@ -3,12 +3,14 @@
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
-from gateway.broker.core.model.unnamed import node_with
+from gateway.broker.core.model.unnamed import Unnamed, node_with
 from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.services.nodes.interpreter import awaits_birth
 from gateway.broker.services.nodes.next_birth import with_next_birth
 from sparkplug._cache.stored_message import FIRST_BIRTH_MS, Origin, Record
 from tests.property.sparkplug.model.peer import Peer
 from tests.support.core.memory import UTC_OFFSET_MS, MemoryBroker
+from tests.support.sparkplug import spb_bytes
 from tests.support.sparkplug.messages import T0, data, dbirth, nbirth, topic
 
 
@@ -75,3 +77,12 @@ def test_late_data_of_a_device_gets_the_birth_in_force_after_the_wait(births, ex
     record = Record(10, topic("DDATA", "d"), b"", T0, True, Origin.UNSEEN, 3)
     found = with_next_birth(lambda key: node, record, 5000, T0 + 5000)
     assert found == record if expected is None else found.next_birth == expected[1]
+
+
+@pytest.mark.parametrize(("name", "waits"), [("Count", False), ("", True)])
+def test_only_data_that_needs_a_birth_waits_for_one(name, waits):
+    message = Unnamed(topic("NDATA"), spb_bytes.payload(spb_bytes.metric(name, 1, alias=1), seq=9))
+    message.node = node_with([KnownBirth(NODE[0], Birth(1, T0, NODE[1]), False)])
+    message.offset, message.received, message.origin = 10, T0, Origin.UNSEEN.value
+    message.classified = message.late = True
+    assert awaits_birth(message, T0 + 1000) is waits
