@@ -11,15 +11,17 @@ from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import shown, stdout, table
 from gateway.common.base.destinations import uplink_name
 from gateway.common.errors import RefusedError
+from gateway.common.problems.findings import NOTE
 from gateway.common.settings.kinds import Duration
 from gateway.common.util.units import span
-from gateway.manage.doctor.finding import Flow, Report
+from gateway.manage.doctor.finding import Finding, Flow, Report
 from gateway.manage.operations import broker, health
 
 CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
 BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
 ROLES: Final = {"publisher": "source", "collector": "destination"}  # the JSON keeps its words
 _SPAN: Final = Duration(1)
+_TOPICS_NAMED: Final = 3  # of those that have the same note
 
 OutageOption = Annotated[
     str, typer.Option("--outage", metavar="TIME", help="Longest outage to plan for, such as 30m, 8h, 3d.")
@@ -92,17 +94,32 @@ def _print(report: Report, verdict: str = "") -> None:
     for name, left_out in (("flows", report.flows_left_out), ("topics", report.topics_left_out)):
         if left_out:
             console.print(f"{left_out} more {name} are not shown.")
-    for finding in report.findings:
+    for finding, *equals in _grouped(report.findings):
         console.print()
         console.print(f"{finding.severity}: {shown(finding.what)} [{finding.code}]")
         console.print(f"  why: {shown(finding.why)}")
         console.print(f"  fix: {shown(for_target(finding.setting))}")
         console.print(f"  on:  {ROLES.get(finding.where, finding.where)}, {shown(finding.machine)}")
+        if equals:
+            topics = ", ".join(other.topic for other in equals[:_TOPICS_NAMED])
+            more = f" and {len(equals) - _TOPICS_NAMED} more" if len(equals) > _TOPICS_NAMED else ""
+            console.print(f"  the same note on {shown(topics)}{more}; --json has the fix for each topic")
     counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report.counts().items())
     console.print()
     if verdict:
         console.print(f"Health: {verdict}, for the reasons at the top. These counts cover only the other findings:")
     console.print(f"For an outage of {span(report.outage_s * 1000)}: {counts}.")
+
+
+def _grouped(findings: list[Finding]) -> list[list[Finding]]:
+    """Put the notes together that differ only in their topic, as for many devices of one kind."""
+    groups: dict[Finding | tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        opening = f"on {finding.topic}, "
+        is_note_on_topic = finding.severity == NOTE and finding.what.startswith(opening)
+        key = (finding.code, finding.what.removeprefix(opening)) if is_note_on_topic else finding
+        groups.setdefault(key, []).append(finding)
+    return list(groups.values())
 
 
 def _flow(flow: Flow, report: Report) -> list[str]:
