@@ -22,7 +22,7 @@ TEXTS: Final = {
     "status_field": "a field looks like the status of a reading, but does not set its quality",
     "unit_field": "a field looks like a unit, but is not read as one",
     "device_name": "a field looks like a device's name, so several devices on this topic would share their names",
-    "shared_series": "several devices or tags share one series, although a field names each of them",
+    "shared_series": "several devices or tags may share one series, since a field seems to name each of them",
     "tag_name": "a field looks like a tag's name, but is read as a value",
     "name_table": "readings are named by a number, although a table in the message seems to have their names",
     "id_as_name": "a number is taken for the tag's name, but may count the messages",
@@ -36,6 +36,7 @@ TEXTS: Final = {
     "no_date": "a time is no recent date (an uptime?), so the enclosing object's time or the arrival time is used",
     "no_time_field": "it has no such time field, so the arrival time is used",
     "decimal_comma": "a number has a comma, so the message gives no values",
+    "identical_messages": "identical messages within one second give one row, so add a counter if each is an event",
     "same_time": "samples of one tag have the same time, so destinations without exact times get them 1 ms apart",
 }
 TURNS_BAD: Final = "turn good values bad"  # the harm that leaves a doubt its options, but without their values

@@ -1,9 +1,10 @@
-"""Find dates that the reader has not used, or that contradict the one in use."""
+"""Find dates that the reader has not used, that contradict the one in use, or that are too coarse."""
 
+from itertools import pairwise
 from typing import Final, final
 
 from gateway.common.base.value_options import Options
-from gateway.manage.value_review.fields import TIME_WORDS, Leaf, is_suggested
+from gateway.manage.value_review.fields import TIME_WORDS, Leaf, Parsed, is_suggested
 from gateway.values import roles
 from gateway.values.model import Result
 from gateway.values.roles import TIME, words_of
@@ -14,10 +15,11 @@ from gateway.values.structure import is_radio_counter
 from gateway.values.times import DATE_ORDERS, Clock
 
 DISAGREEMENT_MS: Final = 3_600_000
-_EVENT_WORDS: Final = frozenset(  # a date with such a name is a reading
+_EVENT_WORDS: Final = frozenset(
     "service maintenance calibration calibrated boot reboot reset start started end expiry expires expiration install "
     "installed build due next since until manufactured sunrise sunset".split()
 )
+_PERIOD_WORDS: Final = frozenset("minute hour week month".split())
 _SENDING_WORDS: Final = frozenset("sent send published received".split())
 
 
@@ -48,8 +50,13 @@ def as_utc(local: int) -> int | None:
     return local
 
 
+def names_another_time(words: list[str]) -> bool:
+    """Tell whether a date such as "boot_time" or "minute_ts" is that of an event or a period, and so is a reading."""
+    return not _EVENT_WORDS.isdisjoint(words) or not _PERIOD_WORDS.isdisjoint(words)
+
+
 def _may_date_readings(leaf: Leaf, instant: int, arrived: int) -> bool:
-    if not _EVENT_WORDS.isdisjoint(leaf.words) or is_radio_counter(leaf.path, leaf.key, leaf.content):
+    if names_another_time(leaf.words) or is_radio_counter(leaf.path, leaf.key, leaf.content):
         return False
     is_named_so = leaf.role.kind == TIME or not TIME_WORDS.isdisjoint(leaf.words) or "time" in leaf.key.lower()
     is_in_seconds = is_number(leaf.content) and float(leaf.content) < instant / 100  # as many counters seem to be
@@ -163,3 +170,15 @@ def review_split_date(leaves: list[Leaf], arrived: int, synchronised: bool, opti
                     for option, value in needs.items():
                         doubt.suggest(option, value)
                     return
+
+
+def review_repeats(messages: list[Parsed], result: Result) -> None:
+    """Find identical messages under a clock of whole seconds. They are taken for repeats, and share their rows."""
+    repeated: set[bytes] = set()
+    for first, second in pairwise(messages):
+        if first.message.payload == second.message.payload and second.message.arrived - first.message.arrived < 1000:
+            values = second.result.values
+            if values and all(value.from_device and value.time % 1000 == 0 for value in values):
+                repeated.add(second.message.payload)
+    if len(repeated) > 1:  # a single repeat may be a retransmission
+        result.doubt("identical_messages")

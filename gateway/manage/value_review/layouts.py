@@ -3,6 +3,7 @@
 from typing import Any, Final, final
 
 from gateway.common.base.value_options import Options
+from gateway.manage.value_review.dates import names_another_time
 from gateway.values import roles
 from gateway.values.layouts import WILDCARD, Pairs
 from gateway.values.model import Result
@@ -131,7 +132,8 @@ class LayoutReview:
         words = roles.words_of(affix)
         word = words[-1] if words else ""
         options = self._options
-        if word in _TIME_WORDS and self._is_date(content) and not options.time_field and not options.arrival_time:
+        is_time = word in _TIME_WORDS and not names_another_time(words) and self._is_date(content)
+        if is_time and not options.time_field and not options.arrival_time:
             option = "time_field"
         elif word in _QUALITY_WORDS and self._rates_a_reading(word, content) and not options.quality_field:
             option = "quality_field"

@@ -20,7 +20,13 @@ from gateway.manage.value_review.fields import (
     Leaf,
     Parsed,
 )
-from gateway.manage.value_review.harm import NUMBERING_WORDS, is_id_or_name, names_equipment
+from gateway.manage.value_review.harm import (
+    NUMBERING_WORDS,
+    has_own_readings,
+    is_id_or_name,
+    may_name_equipment,
+    names_equipment,
+)
 from gateway.manage.value_review.trial import Trial
 from gateway.values import roles
 from gateway.values.doubts import Doubt
@@ -63,7 +69,8 @@ def review_series(own: Parsed, trial: Trial) -> None:
     guessed: list[Leaf] = []
     for leaf in list(labels.values())[:SIBLINGS_MAX]:
         all_series = by_key[leaf.key].values()
-        if any(_shows_devices(leaf, series) for series in all_series):
+        takes_turns = any(_takes_turns(leaf, series) for series in all_series)
+        if takes_turns and (names_equipment(leaf) or has_own_readings(leaf, trial.messages)):
             proven.append(leaf)
         elif any(_is_simultaneous(series) or _alternates(leaf, series) for series in all_series):
             guessed.append(leaf)
@@ -93,12 +100,12 @@ def _add_doubt(label: Leaf, own: Parsed, trial: Trial) -> Doubt | None:
     return None
 
 
-def _shows_devices(label: Leaf, series: list[Value]) -> bool:
-    """Tell whether a label proves that several devices send. A pallet also returns, but never beside another."""
+def _takes_turns(label: Leaf, series: list[Value]) -> bool:
+    """Tell whether a label changes as it does among devices. A pallet also returns, but never beside another."""
     if not is_id_or_name(label):
         return False
     has_returns = _count_returns(series) >= _RETURNS_MIN
-    if names_equipment(label):
+    if names_equipment(label) or may_name_equipment(label):
         return has_returns or (_is_simultaneous(series) and not NUMBERING_WORDS.issuperset(label.words))
     times = {value.time - value.shift for value in series}
     return has_returns and _is_simultaneous(series) and 3 * len(times) <= 2 * len(series)
@@ -113,7 +120,8 @@ def may_identify(leaf: Leaf) -> bool:
     if not _PROCESS_WORDS.isdisjoint(words) or not STATUS_WORDS.isdisjoint(leaf.words):
         return False
     if is_number(leaf.content):
-        is_equipment_number = len(leaf.words) > 1 and leaf.words[-1] in NUMBERING_WORDS and names_equipment(leaf)
+        is_equipment = names_equipment(leaf) or may_name_equipment(leaf)
+        is_equipment_number = len(leaf.words) > 1 and leaf.words[-1] in NUMBERING_WORDS and is_equipment
         is_numbered = not _NUMBERED_WORDS.isdisjoint(leaf.words[-1:])
         return leaf.role.kind == roles.TYPE or is_numbered or is_equipment_number
     return not _is_state(str(leaf.content)) and quantity_in(leaf.content, "", DEFAULTS) is None

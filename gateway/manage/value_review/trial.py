@@ -1,6 +1,6 @@
 """Try the options of a doubt on a topic's messages, and withdraw those that do harm."""
 
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.manage.value_review.dates import as_utc, has_device_time
@@ -8,7 +8,7 @@ from gateway.manage.value_review.fields import LEAVES_MAX, Parsed
 from gateway.manage.value_review.qualities import is_good_status_byte, ratings_in
 from gateway.manage.value_review.transient import looks_generated
 from gateway.values.doubts import TURNS_BAD, Doubt
-from gateway.values.model import GOOD, Result
+from gateway.values.model import GOOD, Result, Value
 from gateway.values.reader import read
 from gateway.values.scalars import (
     NO_QUALITY,
@@ -21,8 +21,17 @@ UNREADABLE: Final = "make a message unreadable"
 NEW_SERIES: Final = "start a new series with each message"
 LOSES_TIMES: Final = "discard good times of the device"
 ONE_TIME: Final = "give different readings the same time"
+FAR_TIME: Final = "date readings far from their arrival"
 
-_STANDING_MS: Final = 60_000  # a clock may count whole minutes
+_STANDING_MS: Final = 2000  # a clock may count whole seconds, and a message may be delayed
+_NEAR_MS: Final = 86_400_000  # the zone of a time may be unknown
+
+
+class _Redated(NamedTuple):
+    """A value that gets its time from a suggested field."""
+
+    value: Value
+    arrived: int
 
 
 @final
@@ -71,8 +80,8 @@ class Trial:
                 return TURNS_BAD
             if has_device_time(before.result) and not has_device_time(after):
                 return LOSES_TIMES
-        if options.time_field != self.options.time_field and self._has_standing_time(results):
-            return ONE_TIME
+        if options.time_field != self.options.time_field:
+            return _harm_of_times(self._redated_by(options))
         return ""
 
     def _has_transient_name(self, before: Parsed, after: Result, options: Options) -> bool:
@@ -100,16 +109,38 @@ class Trial:
                 return False  # a code means a failure only in contrast to another
         return True
 
-    def _has_standing_time(self, results: list[Result]) -> bool:
-        """Tell whether a reading changes while its time stays, as it does with the date of a batch or a restart."""
-        firsts: dict[tuple[str, int], tuple[int, object]] = {}
-        for parsed, result in zip(self.messages, results, strict=True):
-            arrived = parsed.message.arrived
-            for value in result.values[:LEAVES_MAX]:
-                since, reading = firsts.setdefault((value.name, value.time), (arrived, value.value))
-                if value.from_device and arrived - since > _STANDING_MS and reading != value.value:
-                    return True
-        return False
+    def _redated_by(self, options: Options) -> list[_Redated]:
+        """A time without a zone counts too, since it takes effect as soon as the user gives a zone."""
+        with_field = options._replace(zone=options.zone or as_utc)
+        without_field = with_field._replace(time_field=self.options.time_field)
+        befores, afters = self.results_with(without_field), self.results_with(with_field)
+        redated: list[_Redated] = []
+        for parsed, before, after in zip(self.messages, befores, afters, strict=True):
+            known = {(value.name, value.time) for value in before.values if value.from_device}
+            dated = [value for value in after.values[:LEAVES_MAX] if value.from_device]
+            redated += [_Redated(each, parsed.message.arrived) for each in dated if (each.name, each.time) not in known]
+        return redated
+
+
+def _harm_of_times(redated: list[_Redated]) -> str:
+    """The time of a reading is near its arrival, and moves on with it, unlike the date of a batch or a restart.
+
+    A tag that has not changed may keep an old time, as long as another tag's time moves.
+    """
+    if not redated:
+        return ""
+    if all(abs(value.time - arrived) > _NEAR_MS for value, arrived in redated):
+        return FAR_TIME
+    firsts: dict[tuple[str, int], _Redated] = {}  # by name and time
+    has_stood = False
+    for each in redated:
+        first = firsts.setdefault((each.value.name, each.value.time), each)
+        if each.arrived - first.arrived > _STANDING_MS:
+            if each.value.value != first.value.value:
+                return ONE_TIME
+            has_stood = True
+    has_moved = len(firsts) > len({name for name, _ in firsts})
+    return ONE_TIME if has_stood and not has_moved else ""
 
 
 def _naming_fields(options: Options) -> set[str]:

@@ -246,3 +246,40 @@ def test_recent_messages_are_limited_and_leave_with_their_topic():
     assert samples.recent.of("t0") == []
     samples.recent.add("large", Message(b"1" * recent.TOPIC_BYTES_MAX, T, True))
     assert samples.recent.of("large") == []
+
+
+def every_ten_seconds(payload, count):
+    """Return the time fields that are suggested. ``payload`` gets the number of a message, and its time in seconds."""
+    times = [T + 5000 + 10_000 * n for n in range(count)]
+    *others, last = [Message(json.dumps(payload(n, at // 1000)).encode(), at, True) for n, at in enumerate(times)]
+    found = explain("plant/top", last.payload, last.arrived, True, DEFAULTS, others).doubts.values()
+    return [doubt.options["time_field"] for doubt in found if "time_field" in doubt.options]
+
+
+@pytest.mark.parametrize("count", [1, 4])
+@pytest.mark.parametrize(
+    "payload",
+    [
+        lambda n, now: {"Time": "2026-03-02T08:15:05", "ENERGY": {"TotalStartTime": "2025-03-01T10:00:00", "Total": n}},
+        lambda n, now: {"parts": n, "parts_reset_time": now - 60},
+        lambda n, now: {"Total": n, "TotalClearedTime": "2025-03-01T10:00:00"},
+        lambda n, now: {"power": n, "commissioned_at": now - 10**7},
+        lambda n, now: {"apower": n, "aenergy": {"total": n, "minute_ts": now // 60 * 60}},
+    ],
+)
+def test_time_of_an_event_or_a_period_is_not_suggested(payload, count):
+    assert every_ten_seconds(payload, count) == []
+
+
+@pytest.mark.parametrize(
+    ("payload", "expected"),
+    [
+        (lambda n, now: {"power": n, "slot_ts": now // 60 * 60}, []),
+        (lambda n, now: {"power": n, "total": 5, "total_cleared_time": T // 1000}, []),
+        (lambda n, now: {"power": n, "last_seen": now}, ["last_seen"]),
+        (lambda n, now: {"flow": n, "flow_ts": now, "limit": 5, "limit_ts": T // 1000 - 10**7}, ["*_ts"]),
+        (lambda n, now: {"start": n, "start_ts": now}, ["*_ts"]),
+    ],
+)
+def test_time_field_is_suggested_only_if_it_moves_with_the_readings(payload, expected):
+    assert every_ten_seconds(payload, 4) == expected

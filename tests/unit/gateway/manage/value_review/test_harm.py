@@ -69,7 +69,43 @@ def test_devices_that_share_a_series_are_harm_and_the_fix_parts_them(payload, ti
 
 
 def test_an_unknown_kind_of_device_is_harm_if_two_send_at_one_time():
-    assert harm_in([{"spindle_id": f"x{n % 2}", "rpm": n} | dated(n) for n in TURNS])
+    assert harm_in([{"spindle_id": f"x{n % 2}", "rpm": 900 * (n % 2) + n} | dated(n) for n in TURNS])
+
+
+@pytest.mark.parametrize("key", ["id", "uid", "tag_id", "name", "carrier_id", "pallet_id", "tool_id"])
+@pytest.mark.parametrize(
+    "readings",
+    [
+        lambda n: {},
+        lambda n: {"antenna": 1, "rssi": -40 - n * 7 % 20},
+        lambda n: {"antenna": n % 5 // 3, "peakRssi": -40 - 5 * (n % 5)},
+        lambda n: {"weight": 10 + n * 7 % 11},
+    ],
+)
+def test_things_that_circulate_past_one_reader_are_no_harm(key, readings):
+    assert harm_in([{key: f"E200000{n % 5}"} | readings(n) | dated(n) for n in TURNS]) == []
+
+
+def test_places_are_harm_only_if_the_readings_differ_by_place():
+    places = [{"location": ("hall", "freezer", "office")[n % 3]} for n in TURNS]
+    rooms = [place | {"temp": (20, -18, 22)[n % 3] + n % 7 / 10} for n, place in enumerate(places)]
+    assert {value.name for message in fixed(rooms) for value in message} == {"hall/temp", "freezer/temp", "office/temp"}
+    assert harm_in([place | {"battery": 90 - n} for n, place in enumerate(places)]) == []
+
+
+@pytest.mark.parametrize(
+    ("payload", "is_noted"),
+    [
+        (lambda n: {"force": 120} | dated(n), True),
+        (lambda n: {"force": 120, "stroke": n} | dated(n), False),
+        (lambda n: {"force": 120, "timestamp": T + 500 * n}, False),
+        (lambda n: {"force": 120, "timestamp": T}, False),
+        (lambda n: {"force": n // 2}, False),
+    ],
+)
+def test_identical_messages_within_a_second_get_a_note(payload, is_noted):
+    findings = list(doubts.check(doubts.doubts_in(sampled([payload(n) for n in TURNS]), Settings())))
+    assert [(each.severity, "identical messages" in each.what) for each in findings] == [("note", True)] * is_noted
 
 
 @pytest.mark.parametrize(
