@@ -150,8 +150,9 @@ class AddedSources:
             known = source.topics[name] = KnownTopic(since, now)
             self._topic_count += 1
             self._save_within(login, SAVE_MS)
-        elif now > known.last:
-            known.pause, known.last = now - known.last, now
+        elapsed_ms = max(now - known.last, 0)
+        if elapsed_ms:
+            known.pause, known.last = elapsed_ms, now
         if name in source.moves and not _is_birth(name, topic):
             for destination, move in source.moves[name].items():
                 if destination not in self.takers.destinations_of(name):
@@ -167,6 +168,15 @@ class AddedSources:
             known.missed += count
             if known.is_lost:
                 self._save_within(login, SAVE_MS)
+            elif _is_device(login) and not machine_in(login):
+                self._note_unread(known, topic, count, elapsed_ms)
+
+    def _note_unread(self, known: KnownTopic, topic: str, count: int, elapsed_ms: int) -> None:
+        if self._port.has_subscriber(topic):
+            known.unread = 0
+        else:
+            known.unread_ms = known.unread_ms + elapsed_ms if known.unread else 0
+            known.unread += count
 
     def _within_limits(self, source: KnownSource, name: str) -> str:
         limit = TOPICS_MAX if self._topic_count < ALL_TOPICS_MAX else 1
@@ -280,6 +290,9 @@ class AddedSources:
             ):
                 topic.is_lost = True
                 self._save_within(login, 0)
+        for name in lost_topics.further_machines(missed, collected) if is_expected else ():
+            missed[name].is_lost = missed[name].is_further_machine = True
+            self._save_within(login, 0)
         return {name: topic for name, topic in missed.items() if topic.is_lost}
 
     def _end(self, name: str, topic: KnownTopic, collected: dict[str, KnownTopic], moved: dict[str, Move]) -> None:
@@ -292,7 +305,7 @@ class AddedSources:
                 if any(destination in self.takers.destinations_of(other) for other in taken):
                     move.missed -= topic.missed  # they are in that gap
             self._recorder.on_operator_change()
-        topic.missed, topic.is_lost = 0, False
+        topic.forget_missed()
 
     # What operators do
 
@@ -304,8 +317,8 @@ class AddedSources:
         ignored = {name: topic for name, topic in source.topics.items() if not self.takers.takes(name)}
         for topic in ignored.values():
             topic.is_ignored = True
-            topic.was_collected = topic.is_lost = False
-            topic.missed = 0
+            topic.was_collected = False
+            topic.forget_missed()
         self._write(login)
         return list({**ignored, **moved})
 

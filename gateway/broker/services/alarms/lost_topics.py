@@ -1,9 +1,10 @@
 """Tell a device's lost data from a topic that nobody needs, such as its status beside its collected values."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from gateway.broker.services.report.known_sources import KnownTopic, Move
+from gateway.broker.services.report.traffic_summary import machine_of
 
 GRACE_MS: Final = 30_000  # for the other topics of a device to be heard
 OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics can seem to overlap by one
@@ -11,11 +12,32 @@ PAUSES: Final = 3  # a topic that has missed so many of its messages has stopped
 MESSAGES_MIN: Final = 3  # fewer may be a notice, as at a shutdown
 STEADY_MESSAGES: Final = 10  # so many, over at least the next time, are no test by hand
 STEADY_MS: Final = 300_000
+STATUS_LEVELS: Final = frozenset(  # as the first or the last level of a topic
+    {"status", "stat", "state", "lwt", "will", "online", "connected", "availability", "alive", "heartbeat", "health"}
+)
 
 
 def keeps_sending(topic: KnownTopic) -> bool:
     """Tell whether the missed messages of a client that nobody has added look like those of a machine."""
     return topic.missed >= STEADY_MESSAGES and topic.last - topic.missed_by >= STEADY_MS
+
+
+def further_machines(missed: Mapping[str, KnownTopic], collected: Iterable[str]) -> list[str]:
+    """Return the topics of other machines behind a device's login, which keep sending what nobody reads."""
+    steady = [
+        name
+        for name, topic in missed.items()
+        if not topic.is_lost and topic.unread >= STEADY_MESSAGES and topic.unread_ms >= STEADY_MS
+    ]
+    if not steady:
+        return []
+    own_prefixes = tuple({machine_of(name).removesuffix("/#") + "/" for name in collected})
+    return [name for name in steady if not f"{name}/".startswith(own_prefixes) and not _is_status(name)]
+
+
+def _is_status(name: str) -> bool:
+    levels = name.lower().split("/")
+    return levels[0] in STATUS_LEVELS or levels[-1] in STATUS_LEVELS
 
 
 def worth_comparing(
@@ -87,7 +109,7 @@ def is_revived(topic: KnownTopic, newest: int, now: int) -> bool:
 
 def has_returned(topic: KnownTopic, collected: Mapping[str, KnownTopic]) -> bool:
     """Tell whether a lost topic that was never collected has stopped, while the device sends on a collected one."""
-    if not topic.is_lost or topic.was_collected:
+    if not topic.is_lost or topic.was_collected or topic.is_further_machine:
         return False
     return any(has_stopped(topic, known.last) for known in collected.values())
 

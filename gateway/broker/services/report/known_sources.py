@@ -32,6 +32,13 @@ class KnownTopic:
     missed_since: int = 0  # a time before the first of them,
     missed_by: int = 0  # and one after it
     is_lost: bool = False  # those count as missing data
+    unread: int = 0  # the latest missed messages of a device that no subscriber has got either,
+    unread_ms: int = 0  # and the time from the first of them to the last
+    is_further_machine: bool = False  # it is lost, although it has replaced none of the device's topics
+
+    def forget_missed(self) -> None:
+        self.missed = self.unread = 0
+        self.is_lost = self.is_further_machine = False
 
 
 @dataclass(slots=True)

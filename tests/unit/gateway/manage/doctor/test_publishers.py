@@ -220,3 +220,8 @@ def test_denied_topics_of_a_collector_or_a_forgotten_client_are_only_a_warning(n
     routes = [Route(publisher=name, topic=topic, qos=(1,), targets={}, closed=True) for topic in topics]
     found = only(scene(collector={"all_denied": True}, routes=routes))
     assert (found.severity, found.topic) == ("warning", text)
+
+
+def test_topic_without_subscribers_is_not_said_to_be_discarded() -> None:
+    (found,) = report(scene(routes=(Route(publisher="plc", topic="spare/1", qos=(1,), targets={}),))).findings
+    assert "history" in found.why and "resend" in found.setting

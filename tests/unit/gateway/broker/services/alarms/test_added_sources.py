@@ -22,6 +22,7 @@ class Device:
 
     def __init__(self, **taken):
         self.taken, self.now, self.offset, self.rows = taken, 1000, UTC, {}
+        self.read = set()  # the topics of subscribers that are no destinations
         self.recorder = Mock(offset_ms=lambda: self.offset, follows_crash=False)
         self.restart()
 
@@ -31,7 +32,9 @@ class Device:
             utc_ms=lambda now: now + self.offset, keep=lambda key, data, _: self.rows.update({key: data})
         )
         self.publishers = SimpleNamespace(by_login={}, certificates={})
-        sources = SimpleNamespace(publishers=self.publishers, is_added=lambda login: login == "plc")
+        sources = SimpleNamespace(
+            publishers=self.publishers, is_added=lambda login: login == "plc", has_subscriber=self.read.__contains__
+        )
         replace_ports(turn.router, {BridgePort: bridge, SourcePort: sources})
         takers = SimpleNamespace(
             destinations_of=self._takers_of, takes=self._takers_of, label_of=str, has_any=lambda: bool(self.taken)
@@ -213,6 +216,44 @@ def test_collecting_a_further_topic_later_makes_no_gap(cloud):
     device.taken["db"].append("line/status")
     assert device.send("line/t", "line/status") == []
     assert not device.recorder.source_uncollected.called and not device.recorder.source_moved.called
+
+
+@pytest.mark.parametrize("topic", ["hall3/meter", "line4/dryer2", "shelly/status/switch:0", "spBv1.0/g/NDATA/n"])
+def test_a_further_machine_behind_a_login_is_reported_until_it_is_ignored(topic):
+    device = Device(db=["line4/dryer"])
+    device.send("line4/dryer")
+    assert device.send("line4/dryer", topic, checks=30) == []
+    assert device.send("line4/dryer", topic, checks=1) == [catalogue.DEVICE_UNCOLLECTED]
+    device.restart()
+    assert device.send("line4/dryer", checks=40) == [catalogue.DEVICE_UNCOLLECTED], "its shift has ended"
+    device.added.ignore("plc")
+    assert device.send("line4/dryer", topic, checks=40) == []
+    device.recorder.source_uncollected.assert_not_called()
+
+
+def test_a_further_machine_leaves_a_gap_with_all_its_messages_once_it_is_collected():
+    device = Device(db=["line4/dryer"])
+    device.send("line4/dryer", "hall3/meter", checks=40)
+    device.taken["db"].append("hall3/meter")
+    assert device.send("line4/dryer", "hall3/meter") == []
+    device.recorder.source_uncollected.assert_called_once_with(
+        "hall3/meter", ["hall3/meter"], UTC + 1000, UTC + 411_000, 80
+    )
+
+
+@pytest.mark.parametrize("topic", ["line4/dryer/debug", "line4/press/debug", "status/dryer", "nodered/LWT"])
+def test_a_topic_beside_the_collected_data_is_no_further_machine(topic):
+    device = Device(db=["line4/dryer", "line4/press/force"])
+    assert device.send("line4/dryer", "line4/press/force", topic, checks=40) == []
+
+
+def test_a_further_topic_is_no_problem_while_its_subscriber_is_only_briefly_away():
+    device = Device(db=["line4/dryer"])
+    for _ in range(2):
+        device.read.add("hall3/meter")
+        assert device.send("line4/dryer", "hall3/meter", checks=40) == []
+        device.read.clear()
+        assert device.send("line4/dryer", "hall3/meter", checks=20) == []
 
 
 def test_a_second_move_to_the_same_topic_is_noticed_too():
