@@ -32,6 +32,7 @@ from gateway.common.status.report import (
     REMOVED,
     RESTORE,
     UNSUBSCRIBED,
+    GapRow,
     InterruptionRow,
 )
 from gateway.common.status.resend import Resend, UnnamedRun
@@ -189,7 +190,9 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     found = summary.summarize(before, query)
     running_since = _after_downtime(start, found["interruptions"])
     counted = summary.to_fill(before, query)
-    fillable = [(name, gap) for name, gap in counted if _is_covered(gap, state)]
+    fillable = [
+        (name, gap) for name, gap in counted if _is_covered(gap, _without_crashes(state, name, gap, found["gaps"]))
+    ]
     if (kept_since := state.get("kept_since", 0)) > running_since + _SETUP_MS:  # it has got a topic later
         if _has_only_added_sources(gateway, state, before):
             del state["kept_since"]
@@ -210,6 +213,27 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
+
+
+def _without_crashes(state: Resend, queue: str, gap: Gap, reported: list[GapRow]) -> Resend:
+    """Leave out the holes of the history that a crash has torn into the time for which a source had no destination.
+
+    The crash has a gap of its own, which stays open. So the other gap is filled once it has enough copies.
+    """
+    if gap.cause != NO_DESTINATION:
+        return state
+    crashes = [
+        row
+        for row in reported
+        if row["cause"] == CRASH and row["destination"] in (None, queue)
+        if row["source"] in (ANY, node_of(gap.source) or gap.source)
+    ]
+    holes = [
+        hole
+        for hole in state["not_stored"]
+        if not any(row["from"] - LATE_MS <= hole["from"] and hole["to"] <= row["to"] + LATE_MS for row in crashes)
+    ]
+    return {**state, "not_stored": holes}
 
 
 def _replace_unnamed(

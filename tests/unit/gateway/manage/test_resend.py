@@ -240,3 +240,27 @@ def test_unnamed_copies_replace_only_their_originals_also_near_a_hole(monkeypatc
     state["not_stored"] = [{"from": hole_from, "to": 3000}]
     resend._result(SimpleNamespace(ask=lambda command, id: answers[command]), state, Stored({}, 1, []))
     assert [entry.messages for entry in closed] == replaced
+
+
+@pytest.mark.parametrize(
+    ("crash", "copies", "filled"),
+    [
+        ({}, 3, [3]),
+        ({"destination": "db", "source": "#"}, 3, [3]),
+        ({}, 2, []),
+        ({"source": "a/c"}, 3, []),
+        ({"destination": "other"}, 3, []),
+        ({"from": 150_000}, 3, []),
+    ],
+)
+def test_a_crash_with_its_own_gap_does_not_keep_an_uncollected_period_open(monkeypatch, crash, copies, filled):
+    closed, uncollected = [], EVICTED._replace(cause="no_destination", last=300_000)
+    gaps = [{"destination": None, "source": "a/b", "cause": "crash", "from": 100_000, "to": 160_000} | crash]
+    monkeypatch.setattr(resend, "close_gaps", lambda _, entries, filled: closed.extend(entries))
+    monkeypatch.setattr(resend.summary, "to_fill", lambda *_: [("db", uncollected)])
+    monkeypatch.setattr(resend.summary, "summarize", lambda *_: {"gaps": gaps, "destinations": [], "interruptions": []})
+    state = WHOLE | {"id": 1, "queues": ["db"], "fills": 0, "to": 400_000}
+    state["not_stored"] = [{"from": 110_000, "to": 160_000}]
+    resend._result(SimpleNamespace(ask=lambda *_, id: [("db", "a/b", copies)]), state, Stored({}, 1, []))
+    assert [entry.messages for entry in closed] == filled
+    assert len(state["not_stored"]) == 1, "the user is still told of the hole"
