@@ -84,7 +84,7 @@ _gap: Final = functools.partial(
     delay_s=60,
     health_code="gap",
     message=_GAP_MESSAGE,
-    recovery="the gaps are filled, acknowledged or older than seven days",
+    recovery="the gaps of {subject} are filled, acknowledged or older than seven days",
 )
 
 GAP: Final = _gap(
@@ -347,6 +347,10 @@ INPUT_SILENT: Final = Problem(
         "Change the source", "/inputs/edit?name={name}", "Check the PLC and its network, or correct the source.", True
     ),
 )
+_HAS_DESTINATION: Final = (
+    "the source {subject} no longer lacks a destination; if you need the messages that it sent meanwhile, resend that "
+    "period, since they are not delivered otherwise"
+)
 SOURCE_UNCOLLECTED: Final = Problem(
     name="source_uncollected",
     level=FAILING,
@@ -354,7 +358,7 @@ SOURCE_UNCOLLECTED: Final = Problem(
     step="add its topics to a destination; if it is gone: `forebay source remove {arg}`",
     ends="when a destination takes the messages",
     begins="no destination collects an expected source",
-    recovery="the source {subject} no longer lacks a destination",
+    recovery=_HAS_DESTINATION,
     link=_destinations("Add its topics to a destination. If it is gone, remove the source."),
 )
 INPUT_UNCOLLECTED: Final = Problem(
@@ -365,7 +369,7 @@ INPUT_UNCOLLECTED: Final = Problem(
     step="add its topic to a destination; if it is gone: `forebay input remove {name}`",
     ends="when a destination takes the messages",
     begins="no destination collects an input",
-    recovery="the source {subject} no longer lacks a destination",
+    recovery=_HAS_DESTINATION,
     link=_destinations("Add its topic to a destination. If it is gone, remove the source."),
 )
 DEVICE_UNCOLLECTED: Final = Problem(
@@ -378,7 +382,7 @@ DEVICE_UNCOLLECTED: Final = Problem(
     "source ignore NAME`",
     ends="when a destination takes the messages, or the device has returned to its collected topics",
     begins="no destination takes [the data of a machine](monitoring.md#sources) that was added, or that keeps sending",
-    recovery="the source {subject} no longer lacks a destination",
+    recovery=_HAS_DESTINATION,
     link=Link(
         "Show the source",
         "/source?name={subject}",
@@ -395,7 +399,7 @@ DEVICE_MOVED: Final = Problem(
     "source ignore NAME`",
     ends="when it takes the new topic or gives up the old one, or the device has returned",
     begins="a [device](monitoring.md#sources) has moved to a topic that one of its destinations does not take",
-    recovery="the source {subject} no longer lacks a destination",
+    recovery=_HAS_DESTINATION,
     link=Link("Show the source", "/source?name={subject}", "Add that topic there. A resend then fills the gap."),
 )
 NOTHING_COLLECTED: Final = Problem(
@@ -629,7 +633,7 @@ PUBLISHER_STUCK: Final = _surveyed(
     link=_setting("mqtt.max_packet_size"),
     diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
 )
-NO_VALUES_ARRIVE: Final = "its values are being lost now, unless the device has a buffer of its own"
+NO_VALUES_ARRIVE: Final = "its values do not arrive, and may be lost unless the device has a buffer of its own"
 LOGIN_REFUSED: Final = _surveyed(
     name="login_refused",
     message="the login of {subject} from {host} is refused, so {effect}: {cause}",
@@ -638,7 +642,7 @@ LOGIN_REFUSED: Final = _surveyed(
     begins="the login of an existing user is refused",
     ends="when it logs in from that address, or 15 minutes after its last attempt",
     link=Link("Show the accounts", "/users", needs_admin=True),
-    diagnosis=Diagnosis("it can neither send nor receive", where=PUBLISHER),
+    diagnosis=Diagnosis("it can neither send nor receive", where=PUBLISHER, severity=WARNING),
 )
 GATEWAY_UNTRUSTED: Final = _surveyed(
     name="gateway_untrusted",

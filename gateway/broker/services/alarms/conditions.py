@@ -10,6 +10,7 @@ from gateway.common.base.destinations import describe, uplink_name
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import OFFLINE_AFTER, Found, Key
 from gateway.common.settings.groups.alarms import AlarmSettings
+from gateway.common.status.health import FAILING
 from gateway.common.util.units import span
 
 TEXTS_MAX: Final = 3  # of the problems that share an alarm
@@ -45,7 +46,7 @@ class Conditions:
             found = [with_name(problem, self.source_names) for problem in found]
         self._apply_delays(found, 1000 * settings.alarms_offline_after, now)
         alarms = {key: _merged(problems) for key, problems in self._due.items()}
-        changes = [Change(key, True, alarm.text) for key, alarm in alarms.items() if key not in self.active]
+        changes = [Change(key, True, alarm.text) for key, alarm in alarms.items() if self._is_news(alarm)]
         self.active |= alarms
         self._due_at |= dict.fromkeys(alarms, now)
         for key in [key for key in self.active if key not in alarms]:
@@ -53,6 +54,14 @@ class Conditions:
                 del self._due_at[key]
                 changes.append(Change(key, False, _recovery(self.active.pop(key), self.source_names)))
         return changes
+
+    def _is_news(self, alarm: Found) -> bool:
+        """An alarm is reported once. A gap's alarm is reported again when a possible loss becomes a certain one."""
+        before = self.active.get(alarm.key)
+        if before is None:
+            return True
+        has_worsened = alarm.problem.level == FAILING and before.problem.level != FAILING
+        return alarm.key.alarm == catalogue.GAP.alarm and has_worsened
 
     def problems(self) -> Iterator[Found]:
         """Yield what counts for the health: the problems of active alarms, and those that only wait for their delay."""
@@ -104,6 +113,8 @@ def _recovery(alarm: Found, source_names: dict[str, str]) -> str:
     subject = describe(alarm.subject).label if uplink_name(alarm.subject) else label_of(alarm, source_names)
     if alarm.problem is catalogue.STORE_BUFFER_FILLING:
         subject = "the gateway"
+    elif alarm.key.alarm == catalogue.GAP.alarm:
+        subject = describe(alarm.subject).label if alarm.subject else "the sources (not those of a destination)"
     text = alarm.problem.recovery.format(subject=subject or "other subscribers")
     if alarm.key == drops.KEY:  # the first notice could name only the first drops
         text += drops.period_of(alarm)

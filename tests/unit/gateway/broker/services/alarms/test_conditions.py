@@ -321,3 +321,29 @@ def test_failing_tags_stay_an_alarm_while_their_input_restarts():
     failing = seen(inputs=[INPUT | {"failed_tags": 1, "tags": 2, "failures": ["a"]}])
     changes = run(Conditions({}, {}, 0), *[failing] * 20, *[seen(inputs=[INPUT | {"state": "starting"}])] * 10)
     assert [active for _, _, active in changes] == [True]
+
+
+def told(conditions: Conditions, *found) -> list[str]:
+    return [change.text for change in conditions.update(seen()._replace(found=found), Settings(), 0)]
+
+
+def gap(problem, subject: str):
+    values = dict.fromkeys(("whose", "since", "why", "causes", "outlook", "kind"), "")
+    return problem.found(subject, amount=problem.name, **values).lasting(MINUTE)
+
+
+def test_a_possible_loss_that_becomes_certain_is_reported_again_and_a_recovery_names_whose_gaps_have_closed():
+    conditions = Conditions({}, None, 0)
+    possible, certain = gap(catalogue.GAP_UNCERTAIN, "output:db"), gap(catalogue.GAP, "output:db")
+    assert len(told(conditions, possible, gap(catalogue.GAP_UNCERTAIN, ""))) == 2
+    alarm, recovery = told(conditions, certain)
+    assert alarm == certain.text and recovery.startswith("the gaps of the sources (not those of a destination) are")
+    assert told(conditions, certain) == told(conditions, possible) == []
+    assert told(conditions)[0].startswith("the gaps of database db are")
+
+
+def test_a_source_that_gets_its_destination_is_said_to_need_a_resend():
+    conditions = Conditions({}, None, 0)
+    told(conditions, catalogue.DEVICE_UNCOLLECTED.found("saw", topic="line5/saw", start=""))
+    (recovery,) = told(conditions)
+    assert "resend" in recovery
