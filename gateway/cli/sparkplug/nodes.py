@@ -4,7 +4,7 @@ import typer
 
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
-from gateway.common.status.sparkplug import NodeRow, data_qos_levels
+from gateway.common.status.sparkplug import WITHOUT_BIRTH, NodeRow, data_qos_levels
 from gateway.manage.operations import nodes as operations
 
 
@@ -70,6 +70,8 @@ def _facts(row: NodeRow) -> list[tuple[str, str]]:
             f"unreadable, {row['resends']} retransmitted after a reconnect",
         ),
     ]
+    if row.get("without_birth"):
+        facts.append(("no birth", WITHOUT_BIRTH))
     if row.get("doubts"):
         now = "; it still does, so its data counts as history until a rebirth" if row["in_doubt"] else ""
         facts.append(("in doubt", f"the evidence for its current birth conflicted {row['doubts']} times{now}"))
@@ -92,6 +94,8 @@ def _can(row: NodeRow) -> str:
 def _state(row: NodeRow) -> str:
     if row.get("in_doubt"):
         return "in doubt"
+    if row.get("without_birth"):
+        return "online, no birth"
     if row["connected"]:
         return "online" if row["born"] else "connected"
     return "offline"

@@ -1,6 +1,6 @@
 """The status of Sparkplug edge nodes, replays, decoded topics and mappings."""
 
-from typing import NotRequired, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 
 class NodeTotals(TypedDict):
@@ -97,6 +97,7 @@ class NodeRow(NodeFactsRow):
 
     connected: bool
     born: bool
+    without_birth: bool  # its data arrives on a connection that has had no NBIRTH; ``connected`` is then false
     in_doubt: bool
     rival_clients: list[str]  # the ids of two connected clients that both publish as this node, or none
     bd_seq: int | None
@@ -109,6 +110,12 @@ class NodeRow(NodeFactsRow):
     rebirth: bool  # its birth has Node Control/Rebirth
     loss_open: OpenLoss | None
     devices: dict[str, dict[str, list[int]]]  # like ``qos``, for each device
+
+
+WITHOUT_BIRTH: Final = (
+    "It sends data without a node birth (NBIRTH). Metrics with names are stored as history, but values that do not "
+    "change may not reach a new destination. Let its program publish its births after every connect."
+)
 
 
 def data_qos_levels(row: NodeRow) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from gateway.broker.services.nodes.facts import NodeFacts
-from gateway.common.status.sparkplug import NodeRow
+from gateway.common.status.sparkplug import WITHOUT_BIRTH, NodeRow
 from gateway.manage.commission.guarantee_levels import Step
 from gateway.manage.commission.profiles import Profile
 from gateway.manage.commission.protection import protection_of
@@ -67,7 +67,7 @@ def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
     stands = found.level
     return {
         "node": row["node"],
-        "online": _online(row),
+        "online": _online(row) or row.get("without_birth", False),
         "state": _state(row),
         "client_id": row["client_id"],
         "verdict": VERDICTS.get(stands.verdict, stands.verdict),
@@ -93,6 +93,7 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
     shown = brief(row, known, host_id)
     return shown | {
         "why": stands.why,
+        "no_birth": WITHOUT_BIRTH if row.get("without_birth") else "",
         "product": found.product and found.product.title,
         "product_advice": _product_advice(found.product),
         "can_upgrade": any(advice.ncmd for advice in stands.advice),
@@ -128,10 +129,21 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
             for window in row["loss_windows"][-10:][::-1]
         ],
         "open": None if row["loss_open"] is None else clock_of(row["loss_open"]["from_ms"]),
-        "values": values.rows(),
+        "values": _current(values.rows(), facts),
         "left_out": values.left_out,
         "unread": values.unreadable,
     }
+
+
+def _current(devices: list[Values], facts: NodeFacts) -> list[Values]:
+    """Leave out the birth's value of the QoS setting once the upgrade has replaced it."""
+    if facts.upgrade is None or not facts.data_qos():
+        return devices
+    outdated = {"name": facts.upgrade["metric"], "updated": False}
+    for device in devices:
+        if not device["device"]:
+            device["metrics"] = [metric for metric in device["metrics"] if not outdated.items() <= metric.items()]
+    return devices
 
 
 def _product_advice(product: Profile | None) -> list[str]:
@@ -146,6 +158,8 @@ def _online(row: NodeRow) -> bool:
 
 
 def _state(row: NodeRow) -> str:
+    if row.get("without_birth"):
+        return "online, no birth"
     if _online(row):
         return "online"
     return "connected, no birth yet" if row["connected"] else "offline"

@@ -163,6 +163,7 @@ class Node:
         self.backlog_messages: i64 = 0  # data that it has kept while it was offline, since the gateway's start
         self.reported_early_data: bool = False  # EARLY was reported since the last birth
         self.early_at: i64 = 0  # UTC ms of the first message of ``unborn_connection``
+        self.unborn_heard_utc: i64 = 0  # and of its last message
         self.missing_seqs: set[int] = set()  # sequence numbers that a gap left out
         self.hashes: list[int] | None = None  # hashes of QoS 1 and 2 payloads, by sequence number
         self.hash_epochs: list[int] = []  # the ``epoch`` of each of those hashes; -1 = none
@@ -197,6 +198,14 @@ class Node:
                         found.append((source, birth))
         found.sort(key=_arrival)
         return found
+
+    def sends_without_birth(self) -> bool:
+        """Tell whether the node's data arrives on an open connection that has had no NBIRTH."""
+        unborn = self.unborn_connection
+        return self.connection is None and unborn is not None and not unborn.closed
+
+    def is_online(self) -> bool:
+        return (self.born and self.connection is not None) or self.sends_without_birth()
 
     def is_in_use(self) -> bool:
         """Tell whether the node is connected or has a birth, which protects it from eviction."""

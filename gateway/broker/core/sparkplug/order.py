@@ -289,6 +289,7 @@ def expects_zero(node: Node, dup: bool) -> bool:
 def await_birth(core: Core, connection: Connection | None, source: Source, now: i64) -> None:
     """Record that a connection sends data without a birth, and report it once until the next birth."""
     node = source.node
+    node.unborn_heard_utc = now + core.arrivals.offset_ms
     if not node.reported_early_data or node.unborn_connection is not connection:
         node.unborn_connection = connection
         node.early_at = now + core.arrivals.offset_ms

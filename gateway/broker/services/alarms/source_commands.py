@@ -50,7 +50,7 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "refusals": port.recent_refusals(now()),
         "certificates": {user: presented.not_after for user, presented in port.publishers.certificates.items()},
         "uncollected": chain(machines, (topic for topic in topics if topic in moved or not added.takers.takes(topic))),
-        "nodes": {node.key: node.born and node.connection is not None for node in nodes},
+        "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
         "inputs": {row["name"]: row["state"] for row in context.broker_status()["inputs"]},
     }

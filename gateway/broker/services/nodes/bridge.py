@@ -6,6 +6,7 @@ from typing import Final, cast, final
 
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.services.nodes.birthless import BirthlessNodes
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState
 from gateway.broker.services.nodes.observer import KEY, Observer
@@ -47,9 +48,20 @@ class Bridge:
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
         self.upgrades = QosUpgrades(port, self.observer)
+        self._birthless = BirthlessNodes(self._is_back, self._is_away)
         self._counters_at = 0
         self._round: list[Node] = []  # nodes whose counters are still to be stored
         self._looked_at: dict[str, tuple[Node, int]] = {}  # nodes whose values are requested, with the expiry time
+
+    def _is_back(self, node: Node, at: int) -> None:
+        self.observer.back_without_birth(node, at)
+        if self._recorder is not None:
+            self._recorder.node_back(node.key, at)
+
+    def _is_away(self, node: Node, since: int) -> None:
+        self.observer.away_without_birth(node, since)
+        if self._recorder is not None:
+            self._recorder.node_away(node.key, since)
 
     def _clock_stepped(self, step: Step) -> None:
         """Move the times at which open loss windows begin, so that they end by the same clock."""
@@ -72,6 +84,7 @@ class Bridge:
                 self._port.keep(KEY + event.node.key, None, now)
                 self.upgrades.forget(event.node.key)
             is_new_connection = event.kind == BORN and event.connection is not self.observer.of(event.node.key).client
+            self._birthless.event(event)
             self.observer.event(event)
             if is_new_connection:
                 self.upgrades.connected(event.node, now)
@@ -87,6 +100,7 @@ class Bridge:
         for (key, label), offset in self._port.take_undefined().items():
             self.want_definitions(key, {label: offset})
         self._rebirths.tick(now)
+        self._birthless.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].tap = None
         self.upgrades.tick(now)
@@ -129,7 +143,13 @@ class Bridge:
         if self._recorder is not None:
             self._recorder.collect()
         found = self._all_nodes()
-        return (self.observer.report(found[key]) for key in sorted(filter(wanted, found)))
+        return (self._row(found[key]) for key in sorted(filter(wanted, found)))
+
+    def _row(self, node: Node) -> NodeRow:
+        row = self.observer.report(node)
+        if row["born"] and not row["rebirth"]:
+            row["rebirth"] = can_rebirth(node)  # its birth may be compressed
+        return row
 
     def identities(self) -> Iterator[NodeIdentity]:
         """Like ``nodes``, but yield only the client ids of each."""
@@ -138,8 +158,8 @@ class Bridge:
         return map(self.observer.identity, self._all_nodes().values())
 
     def online(self) -> dict[str, bool]:
-        """Tell for each node whether it is connected and has sent its birth."""
-        return {key: node.born and node.connection is not None for key, node in self._all_nodes().items()}
+        """Tell for each node whether it is connected, and has sent its birth or sends data without one."""
+        return {key: node.is_online() for key, node in self._all_nodes().items()}
 
     def _all_nodes(self) -> dict[str, Node]:
         found = {node.key: node for node in self._port.nodes() if node.sources and self.observer.has_seen(node)}
@@ -154,7 +174,7 @@ class Bridge:
         facts = [seen.facts for seen in self.observer.nodes.values()]
         return {
             "nodes": len(facts),
-            "online": sum(node.born and node.connection is not None for node in self._port.nodes()),
+            "online": sum(node.is_online() for node in self._port.nodes()),
             "seq_gaps": sum(fact.seq_gaps for fact in facts),
             "rebirths_asked": sum(fact.rebirths_asked for fact in facts),
             "rebirths_answered": sum(fact.rebirths_answered for fact in facts),

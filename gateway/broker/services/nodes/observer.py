@@ -190,9 +190,20 @@ class Observer:
             seen.refutable = window
         seen.away = None
 
+    def back_without_birth(self, node: Node, at: int) -> None:
+        self._end_absence(node, at)
+        self.of(node.key).connected = True
+        self.changed.add(node.key)
+
+    def away_without_birth(self, node: Node, since: int) -> None:
+        seen = self.refresh(node)
+        seen.refutable, seen.backlog_messages = None, node.backlog_messages
+        seen.connected, seen.away = False, Absence(since, "connection")
+        self.changed.add(node.key)
+
     def unbuffered(self, nodes: Iterable[Node]) -> list[str]:
         """Return those of the nodes that are connected, and are not known to keep their data while offline."""
-        connected = [node for node in nodes if node.connection is not None and not node.mapped]
+        connected = [node for node in nodes if node.is_online() and not node.mapped]
         return [node.key for node in connected if not _has_buffer(self.refresh(node))]
 
     def _forget_evidence(self, node: Node) -> None:
@@ -339,6 +350,7 @@ class Observer:
             **cast(NodeFactsRow, seen.facts.as_dict()),
             "connected": node.connection is not None,
             "born": node.born,
+            "without_birth": node.sends_without_birth(),
             "in_doubt": node.in_doubt,
             "rival_clients": self._rival_clients(node),
             "bd_seq": node.bd_seq if node.bd_seq >= 0 else None,

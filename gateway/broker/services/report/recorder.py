@@ -162,13 +162,19 @@ class Recorder:
         if event.kind in (DIED, LEFT):
             lost = event.kind == LEFT and not event.is_clean_disconnect
             offline.setdefault(source, (CONNECTION if lost else OFFLINE, event.last_heard_utc or event.at))
-        elif event.kind in (BORN, FORGOTTEN) and source in offline:
+        elif event.kind in (BORN, FORGOTTEN):
+            self.node_back(event.node.key, event.at or self._ledger.utc())
+
+    def node_back(self, node: str, at: int) -> None:
+        """End the interruption of a Sparkplug node, if it has one."""
+        source, offline = sources.of_node(node), self._ledger.state.offline
+        if source in offline:
             cause, since = offline.pop(source)
-            self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, event.at or self._ledger.utc())
+            self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, at)
             self._ledger.store_soon()  # with the node's birth, so that a crash cannot hide it
 
     def node_away(self, node: str, since: int) -> None:
-        """Note a node that was connected when the previous run ended."""
+        """Note a node that was connected when the previous run ended, or has left a connection without a birth."""
         self._ledger.state.offline.setdefault(sources.of_node(node), (CONNECTION, self._clock.missed.time(since)))
 
     def nodes_cut_off(self, nodes: Iterable[str]) -> None:

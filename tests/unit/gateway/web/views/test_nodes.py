@@ -1,8 +1,11 @@
 """The display of Sparkplug nodes on the web pages."""
 
+import base64
+
 from gateway.web.views import nodes
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
+from tests.support.sparkplug.spb_bytes import metric, nbirth
 from tests.unit.gateway.web.node_rows import row
 
 
@@ -56,3 +59,19 @@ def test_page_shows_an_open_loss_and_offers_no_rebirth_that_the_node_lacks():
     found = nodes.node(row(rebirth=False, keep_alive_s=None, loss_open=window), {}, "", NodeValues("presses/p7"))
     assert (found["rebirth"], found["keep_alive"], found["open"]) == (False, "not seen", clock_of(window["from_ms"]))
     assert "no Node Control/Rebirth" in found["no_rebirth"]
+
+
+def test_node_without_a_birth_is_online_and_says_what_is_missing():
+    found = nodes.node(row(connected=False, without_birth=True), {}, "", NodeValues("presses/p7"))
+    assert (found["online"], found["state"]) == (True, "online, no birth")
+    assert "NBIRTH" in found["no_birth"]
+
+
+def test_birth_value_of_the_qos_setting_is_left_out_after_the_upgrade():
+    birth = base64.b64encode(nbirth(0, 0, 1, metric("Node Control/QoS", 0))).decode()
+    values = NodeValues("presses/p7")
+    values.take({"fresh": True, "number": 1, "said": [["NBIRTH", "", birth]]})
+    command = {"metric": "Node Control/QoS", "datatype": "Int64", "value": 1}
+    for upgrade, names in ((None, ["Node Control/QoS", "bdSeq"]), (command, ["bdSeq"])):
+        (shown,) = nodes.node(row(upgrade=upgrade), {}, "", values)["values"]
+        assert [one["name"] for one in shown["metrics"]] == names

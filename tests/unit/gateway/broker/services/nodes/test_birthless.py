@@ -1,0 +1,36 @@
+"""A node that sends without a birth is online, and is absent only while its link is down."""
+
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.services.nodes.birthless import GRACE_MS
+from gateway.broker.services.nodes.bridge import Bridge
+from tests.support.core.core_rig import connect
+from tests.support.core.report_rig import ReportRig
+from tests.support.sparkplug.spb_bytes import data, nbirth
+
+
+def test_each_absence_ends_with_the_first_data():
+    site = ReportRig()
+    site.collector("host", "spBv1.0/#")
+    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+
+    def wait(seconds, sender=None):
+        for seq in range(seconds):
+            if sender is not None:
+                sender.put("spBv1.0/g/NDATA/n", data(seq, time=site.utc), 0)
+            bridge.tick(site.b.now)
+            site.wait(1000)
+
+    node = connect(site.b, "first", expiry=0)
+    node.put("spBv1.0/g/NBIRTH/n", nbirth(0, 0, site.utc), 0)
+    returns = []
+    for _ in range(2):
+        node.drop()
+        wait(120)
+        assert bridge.online() == {"g/n": False}
+        node = connect(site.b, "", expiry=0)
+        returns.append(site.utc)
+        wait(GRACE_MS // 1000 + 100, node)
+        (row,) = bridge.nodes()
+        assert (bridge.online(), row["without_birth"], row["loss_open"]) == ({"g/n": True}, True, None)
+    for ends in ([one["to_ms"] for one in row["loss_windows"]], [one["to"] for one in site.report()["interruptions"]]):
+        assert all(0 <= end - at <= 1100 for end, at in zip(sorted(ends), returns, strict=True))
