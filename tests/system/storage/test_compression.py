@@ -33,7 +33,7 @@ def test_the_quota_and_fair_shares_count_compressed_bytes_on_disk(tmp_path: Path
         with Wire.connect(broker.port, "plc") as plc:
             publish(plc, "t/1", sent[:-20])
             wait_for(lambda: publish(plc, "t/1", sent[-1:]) or status(broker)["store"]["lasts_s"], "an estimate")
-            assert "at the current rate" in output_of(broker, "status")
+            assert "for an outage of" in output_of(broker, "status")
             store = status(broker)["store"]
             assert store["used_bytes"] < MIB and not store["full"]
             publish(plc, "camera", [os.urandom(5000) for _ in range(500)])

@@ -30,6 +30,7 @@ NOT_RUN_HERE = {
     "collect",
     "output show",
     "queue peek",
+    "report",
     "size",
     "sparkplug ladder",
     "status",
