@@ -1,5 +1,8 @@
 """The ``forebay`` command. Exit codes are listed in ``manual.py``."""
 
+from gateway.cli import fewer_collections  # noqa: F401  # it must precede the other imports
+
+# isort: split
 import functools
 import importlib.util
 import itertools

@@ -57,7 +57,7 @@ def test_gaps_are_closed_in_batches_and_one_that_has_grown_meanwhile_stays(tmp_p
 
 def test_a_printed_step_closes_only_the_gaps_of_its_own_problem(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    common = {"open": True, "from": 1, "to": 2, "messages": 1, "dead_lettered": False}
+    common = {"open": True, "source": "g/n", "from": 1, "to": 2, "messages": 1, "dead_lettered": False}
     gaps = [
         common | {"id": "a-1", "destination": None, "cause": "misdated"},
         common | {"id": "b-1", "destination": "output:db", "cause": "misdated"},
