@@ -125,6 +125,7 @@ def only_buffers(core: Core, route: Route) -> bool:
     """Tell whether a node's QoS 0 message has connected receivers, and all of them would buffer it.
 
     Such messages are read in batches. An inflight window must hold two of those, or the excess would be committed.
+    An output needs all the time until the commit for its database, so its messages do not wait in a socket.
     """
     limits = core.limits
     if limits.app_write_and_flush or limits.app_buffered_msg_count <= 1 or route.groups:
@@ -136,7 +137,9 @@ def only_buffers(core: Core, route: Route) -> bool:
             return False
         connection = session.connection
         if connection is not None:
-            if not connection.flush.buffers_qos0 or connection.window < 2 * limits.app_buffered_msg_count:
+            if not connection.flush.buffers_qos0 or connection.flush.is_output:
+                return False
+            if connection.window < 2 * limits.app_buffered_msg_count:
                 return False
             found = True
     return found and longest_wait(limits.qos0_delay_ms) > 0

@@ -261,6 +261,14 @@ def test_a_ping_or_heavy_traffic_suspends_batching(plant: BatchingLoop, cause: s
     assert not plant.transport.is_reading()
 
 
+def test_an_output_among_the_receivers_suspends_batching(plant: BatchingLoop) -> None:
+    plant.router.core.sessions["app"].connection.flush.is_output = True
+    plant.publish(b"next")
+    plant.end_period()
+    plant.warm_up()
+    assert plant.transport.is_reading()
+
+
 def test_a_subscriber_that_does_not_buffer_suspends_batching(plant: BatchingLoop) -> None:
     screen, _ = plant.open()
     screen.data_received(mqtt.connect("screen") + mqtt.subscribe([("spBv1.0/#", 0)], 1))
