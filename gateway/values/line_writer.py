@@ -44,13 +44,6 @@ class LineWriter:
         self._out.write(number)
         self._out.write(frame.after)
 
-    def add_float(self, frame: Frame, number: float, utc_ms: i64) -> None:
-        """Write a finite number as ``repr`` spells it."""
-        self._begin(frame, utc_ms)
-        if not _write_short_decimal(self._out, number):
-            self._out.write(repr(number))
-        self._out.write(frame.after)
-
     def finish(self) -> bytes:
         self._out.write(self._ending)
         return self._out.getvalue().encode()
@@ -70,26 +63,27 @@ class LineWriter:
         out.write(frame.before)
 
 
-def _write_short_decimal(out: StringWriter, number: float) -> bool:
-    """Write a number that has few decimal places, many times faster than ``repr``. Return False for any other.
+def spelled(number: float) -> str:
+    """Return ``repr(number)``. Compiled, this is many times faster for a number with few decimal places.
 
     No two decimals of up to 15 digits are the same float, so a decimal that gives the number is the one of ``repr``.
     """
     size = abs(number)
     if size < 0.001:
-        return False
+        return repr(number)
     scale = 10.0
     places: i64 = 1
     while places <= _PLACES_MAX and size * scale < 1e15:
         digits: i64 = int(size * scale + 0.5)
         if float(digits) / scale == size:
+            out = StringWriter()
             if number < 0.0:
                 out.append(_MINUS)
             _write_digits(out, digits, places)
-            return True
+            return out.getvalue()
         scale *= 10.0
         places += 1
-    return False
+    return repr(number)
 
 
 def _write_digits(out: StringWriter, digits: i64, places: i64) -> None:

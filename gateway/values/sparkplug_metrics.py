@@ -6,14 +6,14 @@ full decoder has made of any other message. Both give the values that the messag
 
 from typing import Final, final
 
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.decoded_topics import metric_levels
 from gateway.common.base.value_options import Options
 from gateway.values import decoded
 from gateway.values.field_points import number_frame, whole_frame
-from gateway.values.forms import PART_CHARS, series_of
-from gateway.values.line_writer import Frame, LineWriter
+from gateway.values.forms import PART_CHARS, fields_of, series_of
+from gateway.values.line_writer import Frame, LineWriter, spelled
 from gateway.values.model import (
     GOOD,
     NAME_CHARS_MAX,
@@ -36,6 +36,7 @@ from gateway.values.sparkplug_wire import (
     Cursor,
     UnusualError,
 )
+from gateway.values.ties.readings import SEPARATOR, SeriesSet, TimedReading
 from gateway.values.times import Clock
 
 _INT8: Final = 1
@@ -89,9 +90,27 @@ class Definition:
         self.unit = unit
         self.topic: str = ""
         self.series: str = ""
-        # for a good number or boolean of the birth's type and unit, in each layout
-        self.value_frame: Frame | None = None
-        self.field_frame: Frame | None = None
+        self._value_frame: Frame | None = None
+        self._field_frame: Frame | None = None
+
+    def name_series(self, layout: Layout) -> None:
+        if not self.series:
+            self.topic = layout.topic_of(self.name)
+            self.series = series_of(self.topic, self.name)
+
+    def frame(self, layout: Layout, as_fields: bool) -> Frame:
+        """Return the frame for a good number or boolean of the birth's type and unit. Call ``name_series`` first."""
+        frame = self._field_frame if as_fields else self._value_frame
+        if frame is not None:
+            return frame
+        example = Value(self.name, False if self.datatype == _BOOLEAN else 0.0, 0, GOOD, self.unit)
+        example.series = self.series
+        frame = number_frame(example, layout.base, as_fields)
+        if as_fields:
+            self._field_frame = frame
+        else:
+            self._value_frame = frame
+        return frame
 
 
 _SESSION: Final = Definition("", 0, "")
@@ -107,6 +126,7 @@ class Definitions:
         self.layout = layout
         self._by_alias: dict[int, Definition] = {}
         self._by_name: dict[str, Definition] = {}
+        self._last_series: SeriesSet | None = None  # a node mostly sends the same metrics again
         try:
             self._read(birth, of_node, layout)
         except UnusualError:
@@ -142,6 +162,49 @@ class Definitions:
         found = None if cursor.alias == ABSENT else self._by_alias.get(cursor.alias)
         return self._by_name.get(cursor.name()) if found is None else found
 
+    def series_set(self, source: str, names: list[str]) -> SeriesSet | None:
+        """Return None if a series occurs twice."""
+        last = self._last_series
+        if last is None or last.names != names or last.source != source:
+            if len(set(names)) < len(names):
+                return None
+            self._last_series = SeriesSet(source, names)
+        return self._last_series
+
+
+@mypyc_attr(acyclic=True)
+@final
+class _Sample:
+    """The cursor's metric. A plain ``number`` goes into its definition's frame, and only other metrics need a Value."""
+
+    def __init__(self, cursor: Cursor, definition: Definition, layout: Layout, time: i64) -> None:
+        definition.name_series(layout)
+        self.definition = definition
+        self.time = time
+        self.is_historical = cursor.historical
+        self.number = _plain_number(cursor, definition)
+        self._value: Value | None = None
+        if not self.number:
+            value = _value(cursor, definition, layout, time)
+            if isinstance(value.value, str) and len(value.value) > PART_CHARS:
+                raise UnusualError()
+            self._value = value
+
+    def frame(self, layout: Layout, as_fields: bool) -> Frame:
+        value = self._value
+        if value is None:
+            return self.definition.frame(layout, as_fields)
+        return whole_frame(value, layout.base, as_fields)
+
+    def content(self, layout: Layout) -> bytes:
+        """Return its ``Value.content``."""
+        value = self._value
+        if value is None:
+            frame = self.definition.frame(layout, as_fields=False)
+            return f"{frame.before}{self.number}{frame.after}".encode()
+        value.fields = fields_of(value)
+        return value.content()
+
 
 @final
 class UsualReader(SteppedReading):
@@ -165,6 +228,8 @@ class UsualReader(SteppedReading):
         self._clock = Clock(arrived, synchronised, options, self.result)
         self._uses_arrival = options.arrival_time
         self._default_timestamp: i64 = received
+        self._is_walked: bool = False
+        self._samples: list[_Sample] | None = None
         try:
             self._cursor.read_header()
         except UnusualError:
@@ -206,15 +271,43 @@ class UsualReader(SteppedReading):
         return True
 
     def write_lines(self, writer: LineWriter) -> bool:
-        """The birth is the plan. A reading that has begun has made its values, which are then cheaper to write."""
-        if self.has_failed or self.result.values or len(self._payload) > _AT_ONCE_BYTES_MAX:
+        """The birth is the plan."""
+        samples = self._planned_samples()
+        if samples is None:
             return False
-        try:
-            return self._write(Cursor(self._payload), writer)
-        except UnusualError:
-            return False
+        for sample in samples:
+            writer.add_text(sample.frame(self._definitions.layout, writer.as_fields), sample.number, sample.time)
+        writer.needs_clock = self._uses_arrival and len(samples) > 0
+        return True
 
-    def _write(self, cursor: Cursor, writer: LineWriter) -> bool:
+    def only_reading(self, source: str) -> TimedReading | None:
+        """Return what the rule of ties needs, without making values. Return None unless they are a single reading."""
+        samples = self._planned_samples()
+        if not samples:
+            return None
+        time = samples[0].time
+        if any(sample.time != time for sample in samples):
+            return None
+        series = self._definitions.series_set(source, [sample.definition.series for sample in samples])
+        if series is None:
+            return None
+        content = SEPARATOR.join([sample.content(self._definitions.layout) for sample in samples])
+        reading = TimedReading(series, time, content, is_dated=not self._uses_arrival)
+        reading.is_historical = samples[0].is_historical
+        return reading
+
+    def _planned_samples(self) -> list[_Sample] | None:
+        """Walk the payload once, for the ties and all receivers. Return None if the message needs ``advance``."""
+        if not self._is_walked and not self.has_failed and len(self._payload) <= _AT_ONCE_BYTES_MAX:
+            self._is_walked = True
+            try:
+                self._samples = self._walk(Cursor(self._payload))
+            except UnusualError:
+                return None
+        return self._samples
+
+    def _walk(self, cursor: Cursor) -> list[_Sample]:
+        samples: list[_Sample] = []
         checked: i64 = -1
         time: i64 = 0
         while cursor.next_metric():
@@ -222,48 +315,34 @@ class UsualReader(SteppedReading):
             if definition is _SESSION:
                 continue
             if definition is None or definition is _UNUSUAL or cursor.unusual:
-                return False
+                raise UnusualError()
             timestamp: i64 = cursor.timestamp if cursor.timestamp else self._default_timestamp
             if timestamp != checked:
                 checked = timestamp
                 time = self._clock.arrived if self._uses_arrival else self._clock.checked(timestamp)
                 if time <= 0:
-                    return False
-                writer.needs_clock = self._uses_arrival
-            _write_metric(cursor, definition, self._definitions.layout, time, writer)
-        return True
+                    raise UnusualError()
+            samples.append(_Sample(cursor, definition, self._definitions.layout, time))
+        return samples
 
 
-def _write_metric(cursor: Cursor, definition: Definition, layout: Layout, time: i64, writer: LineWriter) -> None:
-    frame = definition.field_frame if writer.as_fields else definition.value_frame
+def _plain_number(cursor: Cursor, definition: Definition) -> str:
+    """Spell a good number or boolean of the birth's type and unit. Return "" for any other metric."""
     is_as_born = cursor.unit is None and (cursor.datatype == 0 or cursor.datatype == definition.datatype)
-    is_usual = is_as_born and cursor.quality == GOOD
-    if frame is not None and is_usual:
-        reading = _scalar(cursor, definition.datatype)
-        if isinstance(reading, float) and reading - reading == 0:  # it is finite
-            writer.add_float(frame, reading, time)
-            return
-        if isinstance(reading, bool):
-            writer.add_text(frame, "true" if reading else "false", time)
-            return
-        if isinstance(reading, int) and abs(reading) <= _EXACT_MAX:
-            writer.add_text(frame, str(reading), time)
-            return
-    value = _value(cursor, definition, layout, time)
-    if isinstance(value.value, str) and len(value.value) > PART_CHARS:
-        raise UnusualError()
-    writer.add_text(whole_frame(value, layout.base, writer.as_fields), "", time)
-    if is_usual and value.value is not None and value.datatype in ("Double", "Boolean"):
-        if writer.as_fields:
-            definition.field_frame = number_frame(value, layout.base, True)
-        else:
-            definition.value_frame = number_frame(value, layout.base, False)
+    if not is_as_born or cursor.quality != GOOD or definition.datatype < _INT8:
+        return ""
+    reading = _scalar(cursor, definition.datatype)
+    if isinstance(reading, float) and reading - reading == 0:  # it is finite
+        return spelled(reading)
+    if isinstance(reading, bool):
+        return "true" if reading else "false"
+    if isinstance(reading, int) and abs(reading) <= _EXACT_MAX:
+        return str(reading)
+    return ""
 
 
 def _value(cursor: Cursor, definition: Definition, layout: Layout, time: int) -> Value:
-    if not definition.series:
-        definition.topic = layout.topic_of(definition.name)
-        definition.series = series_of(definition.topic, definition.name)
+    definition.name_series(layout)
     datatype: i64 = cursor.datatype if cursor.datatype else definition.datatype
     if datatype < _INT8 or datatype > _UUID:
         raise UnusualError()

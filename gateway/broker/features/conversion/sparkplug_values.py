@@ -40,6 +40,7 @@ from gateway.values.line_writer import LineWriter
 from gateway.values.model import STEP_WORK, Result, SteppedReading, Value
 from gateway.values.shared_readings import BYTES_PER_WORK
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.ties.readings import TimedReading
 from gateway.values.times import Clock
 
 BIRTH_POLL_MS: Final = 250
@@ -155,6 +156,13 @@ class MetricReading(SteppedReading):
     def write_lines(self, writer: LineWriter) -> bool:
         usual = self.usual
         return usual is not None and not _denials(self._session, self.layout.base) and usual.write_lines(writer)
+
+    def only_reading(self, source: str) -> TimedReading | None:
+        """Return what the rule of ties needs, as ``UsualReader.only_reading`` does. No ACL applies to it."""
+        reading = None if self.usual is None else self.usual.only_reading(source)
+        if reading is not None and self.is_historical:
+            reading.is_historical = True
+        return reading
 
 
 def must_await_birth(core: Core, session: Session, message: Message, now: i64) -> bool:

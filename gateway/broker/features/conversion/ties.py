@@ -16,7 +16,7 @@ from gateway.broker.core.model.session import Connection, Route
 from gateway.broker.features.conversion.exact_times import MARK_KEY, META_KEY
 from gateway.broker.features.conversion.options_in_force import OPTIONS_KEY
 from gateway.broker.features.conversion.plain_values import plain_reading, put_rows
-from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
+from gateway.broker.features.conversion.sparkplug_values import MetricReading, read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.carried_decisions import encode_ties
 from gateway.common.base.stamp import LINE_VALUES, RECEIVED_KEY, is_sparkplug
@@ -115,11 +115,12 @@ def decide_ties(
         return  # its first gateway has decided
     options = core.limits.source_options.for_topic(route.name, options)
     reading = _begin_reading(core, route.name, message, options)
-    only = reading.only_reading() if isinstance(reading, Match) else None
+    only = _only_reading(core, route.name, reading)
     if reading is not None and only is not None:  # the usual case, which needs no values
         message.is_timely = options == DEFAULTS and -NEAR_MS <= only.time - message.arrived_utc <= NEAR_MS
         if decide_readings(core, connection, route.name, message, [only], is_retransmitted, now):
-            _finish(core, reading)
+            while not reading.advance():
+                pass
             planned = reading.result.values
             message.add_property(encode_ties(pack_ties(planned, [only.tie] * len(planned))))
         return
@@ -133,6 +134,19 @@ def decide_ties(
     grouped = readings_in(tie_source(route.name), values)
     if decide_readings(core, connection, route.name, message, grouped.readings, is_retransmitted, now):
         message.add_property(encode_ties(pack_ties(values, grouped.ties())))
+
+
+def _only_reading(core: Core, topic: str, reading: SteppedReading | None) -> TimedReading | None:
+    """Return the message's single reading, if a plan gives it."""
+    only: TimedReading | None = None
+    if isinstance(reading, Match):
+        only = reading.only_reading()
+    elif isinstance(reading, MetricReading):
+        only = reading.only_reading(tie_source(topic))
+    if only is None or len(only.series.names) > VALUES_MAX:
+        return None
+    conversion_of(core).shared_readings.count(len(only.series.names))
+    return only
 
 
 def tie_source(topic: str) -> str:

@@ -283,6 +283,8 @@ def data(chance):
             metric.is_null = True
         elif oddity == 4:
             metric.alias = 99
+        elif oddity == 5:
+            metric.is_historical = True
         elif oddity < 15:
             metric.timestamp = chance.choice([ARRIVED, ARRIVED, ARRIVED - 5, ARRIVED - 5, 1000])
         setattr(metric, FIELD_OF_TYPE[datatype], content(FIELD_OF_TYPE[datatype], chance))
@@ -299,9 +301,15 @@ def test_sparkplug_plan_gives_what_the_reader_gives(variations):
         general, planned = (UsualReader(payload, definitions, ARRIVED, ARRIVED, True, options) for _ in range(2))
         assert general.advance()
         if general.has_failed:
-            assert not planned.write_lines(LineWriter(False))
+            assert not planned.write_lines(LineWriter(False)) and planned.only_reading("node") is None
             continue
         for value in general.result.values:
             value.time = value.time or ARRIVED
-        written += assert_same_lines(planned, LAYOUT.base, general.result)
+        if assert_same_lines(planned, LAYOUT.base, general.result):
+            written += 1
+            readings, only = readings_in("node", general.result.values).readings, planned.only_reading("node")
+            if len(readings) == 1:
+                assert (for_ties(only), only.is_historical) == (for_ties(readings[0]), readings[0].is_historical)
+            else:
+                assert only is None
     assert written > variations / 2
