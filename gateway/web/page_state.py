@@ -20,7 +20,7 @@ from gateway.common.util.units import count
 from gateway.manage import destination_states
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import Profile
-from gateway.manage.doctor import doubts
+from gateway.manage.doctor import doubts, sample_review
 from gateway.manage.doctor.finding import Finding, ranked
 from gateway.manage.first_steps import declares_destination
 from gateway.manage.gateway import Caller, Gateway
@@ -198,7 +198,7 @@ class PageState:
                 samples = await self.control.ask({"cmd": "value_samples"})
             except RefusedError:  # by a broker of an earlier release
                 samples = []
-            found = await asyncio.to_thread(doubts.doubts_in, samples, await self.saved.last_valid())
+            found = await asyncio.to_thread(sample_review.doubts_in, samples, await self.saved.last_valid())
             self._doubts = list(doubts.check(found))
             self._doubts_until = _reused_until(began)
         return self._doubts

@@ -10,9 +10,8 @@ from typing import Final, final
 
 from gateway.broker.store import space
 from gateway.broker.store.committer import Committer
-from gateway.broker.store.db.connection import StoreError, beside, connect, file_bytes, one_line
+from gateway.broker.store.db.connection import JOURNAL, StoreError, beside, connect, file_bytes, one_line
 from gateway.broker.store.db.damage.read_errors import retrying
-from gateway.broker.store.db.journal import ENDING
 from gateway.broker.store.db.lock import DirectoryLock
 from gateway.broker.store.reader import OnRead, SegmentReader, WriterLink
 from gateway.broker.store.reserve_file import ReserveFile, is_full
@@ -160,7 +159,7 @@ class Store:
     def stats(self) -> StoreStats:
         """Return statistics without locking. Sizes refresh at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()
-        stats.file_bytes = sum(map(file_bytes, (self._path, self._wal, beside(self._path, ENDING))))
+        stats.file_bytes = sum(map(file_bytes, (self._path, self._wal, beside(self._path, JOURNAL))))
         stats.old_copies = {path.name: size for path in self._old_copies if (size := space.copy_bytes(path))}
         stats.start_damage, stats.file_system = self._start_damage, self._file_system
         if self._writer is not None:

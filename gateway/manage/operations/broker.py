@@ -29,7 +29,7 @@ def status(gateway: Gateway) -> Status:
 @operation("GET", "/doctor/facts", READ_ONLY, control="doctor")
 def facts(gateway: Gateway) -> Any:
     """Return the raw status data from which `forebay doctor` derives its findings."""
-    from gateway.manage.doctor.doubts import doubts_in
+    from gateway.manage.doctor.sample_review import doubts_in
 
     facts = gateway.ask("doctor")
     with contextlib.suppress(RefusedError):  # by a broker of an earlier release

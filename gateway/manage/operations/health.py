@@ -76,9 +76,9 @@ def _misread_topics(gateway: Gateway) -> "list[Finding]":
         return []
     if not samples:
         return []
-    from gateway.manage.doctor import doubts
+    from gateway.manage.doctor import doubts, sample_review
 
-    return list(doubts.check(doubts.doubts_in(samples, current_settings(gateway), only_harm=True)))
+    return list(doubts.check(sample_review.doubts_in(samples, current_settings(gateway), only_harm=True)))
 
 
 def _has_history_of(gaps: list[GapRow], history: HistoryStatus | None) -> bool:

@@ -16,11 +16,11 @@ from gateway.broker.services.report.state import Previous, Queued
 from gateway.broker.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
 from gateway.broker.services.report.traffic_summary import with_sources
 from gateway.broker.services.report.witness import last_written, read_witness
-from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import output_name
+from gateway.common.base.store_batch import Snapshot
 from gateway.common.base.topics import SHARE
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -80,7 +80,7 @@ def _qualify_proofs(gateway: Gateway, found: Report) -> None:
         if outputs and found["running"]:
             known = {row["name"]: row.get("assurance") for row in gateway.ask("status")["outputs"]}
         elif outputs:
-            for key, data in read_rows(gateway.data_dir / DATABASE, ROW_PREFIX).bridge:
+            for key, data in _read_while_stopped(gateway, ROW_PREFIX).bridge:
                 if (record := unpack_record(data)) is not None:
                     known[key.removeprefix(ROW_PREFIX)] = record.assurance
     for row in outputs:
@@ -282,13 +282,19 @@ def _declared(settings: Settings) -> tuple[Declared, ...]:
     return tuple(found)
 
 
+def _read_while_stopped(gateway: Gateway, prefix: str) -> Snapshot:
+    from gateway.broker.store.admin.report_reader import read_rows  # it loads the store, which would slow each status
+
+    return read_rows(gateway.data_dir / DATABASE, prefix)
+
+
 def read_stored(gateway: Gateway) -> Stored:
     try:
         live = gateway.ask("completeness")
     except NoBrokerError as no_broker:
         written = last_written(gateway.data_dir)
         try:
-            found = read_rows(gateway.data_dir / DATABASE, PREFIX)
+            found = _read_while_stopped(gateway, PREFIX)
         except StoreError as error:
             if not (gateway.data_dir / DATABASE).exists():
                 raise no_broker from None

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gateway.broker.store.db import journal_record
-from gateway.broker.store.db.connection import DATABASE
-from gateway.broker.store.db.journal import ENDING, read_position
+from gateway.broker.store.db.connection import DATABASE, JOURNAL
+from gateway.broker.store.db.journal import read_position
 from gateway.broker.store.read_only import ReadOnlyStore
 from tests.support.core.memory import entries
 from tests.support.mqtt import wire_format as mqtt
@@ -27,7 +27,7 @@ from tests.unit.gateway.broker.store.plant import reading
 
 BLOCK = 4096
 QUEUES = {"historian": "plant/#", "alarms": "plant/alarm", "host": "spBv1.0/g/NDATA/#"}
-JOURNAL = DATABASE + ENDING
+JOURNAL = DATABASE + JOURNAL
 
 
 class Sent(NamedTuple):

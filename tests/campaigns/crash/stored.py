@@ -5,8 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from gateway.broker.store.db.connection import DATABASE
-from gateway.broker.store.db.journal import ENDING
+from gateway.broker.store.db.connection import DATABASE, JOURNAL
 from gateway.broker.store.read_only import ReadOnlyStore
 from tests.campaigns.crash.powercut import Disk
 from tests.campaigns.crash.shimlog import ANSWERS, Record
@@ -15,7 +14,7 @@ from tests.support.mqtt import wire_format as mqtt
 
 def synced_records(disk: Disk) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
-        for name in (DATABASE, f"{DATABASE}-wal", DATABASE + ENDING):
+        for name in (DATABASE, f"{DATABASE}-wal", DATABASE + JOURNAL):
             Path(folder, name).write_bytes(disk.synced(name))
         with closing(ReadOnlyStore(Path(folder, DATABASE), "test", print, print)) as store:
             ids = [id for id, _, _ in store.open().segments]

@@ -16,8 +16,7 @@ import pytest
 
 from gateway.broker.store.admin.queue_reader import waiting
 from gateway.broker.store.db.compression import is_compressed
-from gateway.broker.store.db.connection import DATABASE
-from gateway.broker.store.db.journal import ENDING
+from gateway.broker.store.db.connection import DATABASE, JOURNAL
 from gateway.broker.store.db.migrations import versions
 from tests.campaigns.crash.powercut import MODES, rebuild
 from tests.campaigns.crash.shimlog import Record, build_shim, early_acknowledgements, read_log, shim_env
@@ -133,7 +132,7 @@ def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_pat
         with closing(sqlite3.connect(shutil.copytree(cut, tmp_path / f"copy{turn}") / DATABASE)) as db:
             schema, min_reader = versions(db)
             compressed = any(is_compressed(row) for (row,) in db.execute("SELECT records FROM segment"))
-        assert min_reader == 5 or not (compressed or (cut / (DATABASE + ENDING)).exists())
+        assert min_reader == 5 or not (compressed or (cut / (DATABASE + JOURNAL)).exists())
         seen.add((schema, min_reader))
         with closing(Opened(cut / DATABASE, durability="os")) as store:
             assert not store.snapshot.damage, (SEED, turn)

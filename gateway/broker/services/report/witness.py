@@ -19,8 +19,7 @@ from zlib import crc32
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.records import DETAILS, Records, Step
 from gateway.broker.store.admin import stale
-from gateway.broker.store.db.connection import DATABASE, beside
-from gateway.broker.store.db.journal import ENDING as JOURNAL
+from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.common.util.files import copy_owner, sync_folder
 
 if TYPE_CHECKING:  # commands read the witness too, and need nothing of the broker's core

@@ -25,9 +25,8 @@ from gateway.broker.store.admin.backup import (
     verify,
 )
 from gateway.broker.store.admin.history_files import FOLDER, RESTORED, adopt_restored
-from gateway.broker.store.db.connection import DATABASE, beside, is_damage
+from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside, is_damage
 from gateway.broker.store.db.damage.read_errors import READ_CODES, ReadError
-from gateway.broker.store.db.journal import ENDING as JOURNAL
 from gateway.broker.store.db.lock import DirectoryLock
 from gateway.broker.store.salvage.rebuild import set_aside_damaged_log, undo_patches
 from gateway.broker.store.space import Room

@@ -12,6 +12,7 @@ Connect = Callable[[], sqlite3.Connection]
 
 PAGE_BYTES: Final = 4096
 DATABASE: Final = "forebay.db"
+JOURNAL: Final = ".journal"  # the ending of the journal's file, beside the database
 DAMAGED: Final = "database damaged"
 SUSPECT: Final = ".suspect"  # a file beside the database: the next start checks the whole database
 # a fallback: the writer checkpoints earlier, between commits

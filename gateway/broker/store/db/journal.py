@@ -19,14 +19,13 @@ from typing import Final, NamedTuple, final
 from zlib import crc32
 
 from gateway.broker.store.db import journal_record, write_batch
-from gateway.broker.store.db.connection import PAGE_BYTES, beside, file_bytes, transaction
+from gateway.broker.store.db.connection import JOURNAL, PAGE_BYTES, beside, file_bytes, transaction
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.migrations import has_table
 from gateway.broker.store.db.pending import Pending
 from gateway.broker.store.db.segment_row import deliveries
 from gateway.common.util.files import sync_folder
 
-ENDING: Final = ".journal"
 FILE_BYTES: Final = 1024 * PAGE_BYTES
 KEY_POSITION: Final = "store.journal"
 
@@ -75,7 +74,7 @@ class Journal:
 
     def __init__(self, database: Path, position: Position, syncs: bool) -> None:
         self.written = 0  # bytes written to the file
-        self._path = beside(database, ENDING)
+        self._path = beside(database, JOURNAL)
         self._syncs = syncs
         self._id = position.id or secrets.token_bytes(_ID_BYTES)
         self._number, self._messages = position.number, position.messages
@@ -227,7 +226,7 @@ class JournalContent:
 
     def __init__(self, database: Path, skip_unreadable: bool = False) -> None:
         """Read the journal. Raises ReadError and OSError."""
-        self._path = beside(database, ENDING)
+        self._path = beside(database, JOURNAL)
         self._unreadable = 0
         self._absent = False
         try:

@@ -17,11 +17,10 @@ from pathlib import Path
 from typing import Final
 
 from gateway.broker.store import space
-from gateway.broker.store.db.connection import PAGE_BYTES, SUSPECT, beside, connect, file_bytes
+from gateway.broker.store.db.connection import JOURNAL, PAGE_BYTES, SUSPECT, beside, connect, file_bytes
 from gateway.broker.store.db.damage.page_scan import each_leaf
 from gateway.broker.store.db.damage.read_errors import ReadError, raise_if_unreadable, reading
 from gateway.broker.store.db.damage.sectors import BadSectors, copy_readable
-from gateway.broker.store.db.journal import ENDING as JOURNAL
 from gateway.broker.store.db.migrations import migrate
 from gateway.broker.store.salvage import write_ahead_log
 from gateway.broker.store.salvage.row_scan import TABLES, RowCopier, Table

@@ -2,15 +2,15 @@
 
 import base64
 
-from gateway.manage.doctor import doubts
+from gateway.manage.doctor import doubts, sample_review
 from tests.unit.gateway.manage.prepared import prepared
 
 
 def test_only_topics_that_are_still_in_doubt_count_towards_the_limit(tmp_path, monkeypatch):
-    monkeypatch.setattr(doubts, "TOPICS_MAX", 2)
+    monkeypatch.setattr(sample_review, "TOPICS_MAX", 2)
     rows = 'source = [{name = "settled", topic = "a", values = {decimal_comma = true}}, {name = "oven", topic = "b"}]'
     sample = {"options": "true", "payload": base64.b64encode(b"182,5"), "arrived": 10**12, "synchronised": True}
-    found = doubts.doubts_in([sample | {"topic": topic} for topic in "abcd"], prepared(tmp_path, rows).settings)
+    found = sample_review.doubts_in([sample | {"topic": topic} for topic in "abcd"], prepared(tmp_path, rows).settings)
     assert [doubt["command"] for doubt in found] == [
         "forebay source set oven --decimal-comma",
         "forebay source add c --topic=c --decimal-comma",
@@ -30,4 +30,4 @@ def test_options_of_the_destination_settle_a_doubt(tmp_path):
         "arrived": 10**12,
         "synchronised": True,
     }
-    assert doubts.doubts_in([sample], prepared(tmp_path).settings) == []
+    assert sample_review.doubts_in([sample], prepared(tmp_path).settings) == []

@@ -7,7 +7,7 @@ import pytest
 from gateway.broker.server.diagnostics import OTHERS_BYTES_MAX, value_samples
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.common.settings.table import Settings
-from gateway.manage.doctor.doubts import doubts_in
+from gateway.manage.doctor.sample_review import doubts_in
 from gateway.manage.value_review import trial
 from gateway.manage.value_review.review import explain
 from gateway.values import recent

@@ -8,7 +8,7 @@ import pytest
 from gateway.broker.server.diagnostics import value_samples
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.common.settings.table import Settings
-from gateway.manage.doctor import doubts
+from gateway.manage.doctor import doubts, sample_review
 from gateway.manage.doctor.health import problems_of
 from gateway.manage.operations import health, sources
 from gateway.values.model import GOOD
@@ -29,7 +29,7 @@ def sampled(payloads):
 
 
 def harm_in(payloads):
-    return doubts.doubts_in(sampled(payloads), Settings(), only_harm=True)
+    return sample_review.doubts_in(sampled(payloads), Settings(), only_harm=True)
 
 
 def fixed(payloads):
@@ -104,7 +104,7 @@ def test_places_are_harm_only_if_the_readings_differ_by_place():
     ],
 )
 def test_identical_messages_within_a_second_get_a_note(payload, is_noted):
-    findings = list(doubts.check(doubts.doubts_in(sampled([payload(n) for n in TURNS]), Settings())))
+    findings = list(doubts.check(sample_review.doubts_in(sampled([payload(n) for n in TURNS]), Settings())))
     assert [(each.severity, "identical messages" in each.what) for each in findings] == [("note", True)] * is_noted
 
 
@@ -171,12 +171,12 @@ def test_ordinary_payloads_are_no_harm(field, time):
 
 
 def test_a_quality_that_is_used_is_not_said_to_be_ignored():
-    assert doubts.doubts_in(sampled([{"temp": 1.5, "quality": "BAD"}] * 3), Settings()) == []
+    assert sample_review.doubts_in(sampled([{"temp": 1.5, "quality": "BAD"}] * 3), Settings()) == []
 
 
 def test_a_topic_has_one_finding_whose_command_has_all_options():
     payloads = [{"meter_id": f"m{n % 2}", "kwh": f"12.{n}", "quality": 192} for n in TURNS]
-    (finding,) = doubts.check(doubts.doubts_in(sampled(payloads), Settings()))
+    (finding,) = doubts.check(sample_review.doubts_in(sampled(payloads), Settings()))
     assert finding.code == "values_misread"
     assert {"--device-field", "--quality-field", "--quoted-numbers"} < set(shlex.split(finding.setting))
 

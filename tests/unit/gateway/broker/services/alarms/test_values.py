@@ -12,7 +12,8 @@ from gateway.broker.services.alarms.values import ALARMS_MAX, LOST_MS, ValueWatc
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
-from gateway.manage.doctor.doubts import check_limit, doubts_in
+from gateway.manage.doctor.doubts import check_limit
+from gateway.manage.doctor.sample_review import doubts_in
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Samples
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig

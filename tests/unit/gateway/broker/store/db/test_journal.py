@@ -17,7 +17,7 @@ from gateway.broker.store.admin.backup import take
 from gateway.broker.store.admin.queue_reader import waiting
 from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db import journal
-from gateway.broker.store.db.connection import DATABASE, beside
+from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.journal import (
     KEY_POSITION,
@@ -67,7 +67,7 @@ def commit(store: Opened, *batches: Batch) -> None:
 
 
 def journal_of(path: Path) -> Path:
-    return beside(path, journal.ENDING)
+    return beside(path, JOURNAL)
 
 
 def damaged(snapshot: Snapshot) -> int:
