@@ -72,7 +72,10 @@ UNCOUNTED: Final = {
     "broker.services.resend.service.RESULTS_MAX": 3,
     "broker.store.committer._SPAN_ROWS": 16,
     "common.installation.audit_log.DELETED_MAX": 3,
+    "values.plans.cache.SWEEP_MESSAGES": 200,
     "values.samples.SAMPLE_BYTES_MAX": 2048,
+    "values.ties.undecided.REMEMBERED_MAX": 40,
+    "values.ties.undecided.SERIES_MAX": 100,
     "common.util.log.RECENT_LINES": 50,
 }
 
