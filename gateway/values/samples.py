@@ -24,6 +24,7 @@ class Sample:
         self.verdict: str | None = None  # in place of a large payload: why it is unreadable, or ""
         self.serial: int = 0  # counts the messages of its topic
         self.unreadable: int = 0  # messages in a row, up to this one
+        self.offset: int = 0  # in the log, or 0
         self.latest: Sample | None = None  # the last small message since
 
 
@@ -50,8 +51,12 @@ class Samples:
         options: Options,
         now: int,
         error: str | None = None,
+        offset: int = 0,
     ) -> None:
-        """``error`` says why the message is unreadable. It is "" if it is readable, and None if that is not known."""
+        """``error`` says why the message is unreadable. It is "" if it is readable, and None if that is not known.
+
+        Each destination offers a message at its own pace, so its ``offset`` in the log tells whether it is new.
+        """
         known = self.by_topic.get(topic)
         if error and known is not None:
             self.failures[topic] = Failure(arrived, error)
@@ -65,9 +70,10 @@ class Samples:
         sample = Sample(payload, arrived, synchronised, options, now)
         sample.verdict = error if is_large else None
         sample.unreadable = 1 if error else 0
+        sample.offset = offset
         if known is not None:
             before = known if known.latest is None else known.latest
-            if before.arrived == arrived and before.payload == payload:  # for another destination
+            if 0 < offset <= before.offset or (before.arrived == arrived and before.payload == payload):
                 return
             sample.serial = before.serial + 1
             sample.unreadable = before.unreadable + 1 if error else 0

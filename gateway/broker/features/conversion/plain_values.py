@@ -114,9 +114,10 @@ def converted(
     conversion = _take_or_begin(core, connection, message, receiver_options, arrived, synchronised)
     while not _advance(core, connection, conversion, STEP_WORK, now):
         pass
-    if not names_metrics(connection, message):
+    if not names_metrics(connection, message) and not message.original().is_resent:
+        topic = message.topic.decode()
         conversion_of(core).value_samples.offer(
-            message.topic.decode(), message.payload, arrived, synchronised, receiver_options, now, conversion.error
+            topic, message.payload, arrived, synchronised, receiver_options, now, conversion.error, message.offset
         )
     return conversion
 

@@ -316,7 +316,9 @@ class Mapper:
         synchronised = record.clock == _SYNCHRONISED
         options = own_options(target.row)
         if options is not None:
-            self.samples.offer(record.topic, record.payload, arrived, synchronised, options, self.now)
+            self.samples.offer(
+                record.topic, record.payload, arrived, synchronised, options, self.now, offset=record.offset
+            )
             options = self.source_options.for_topic(record.topic, options)
         return read(target, record.payload, arrived, synchronised, options)
 

@@ -170,6 +170,14 @@ def test_ordinary_payloads_are_no_harm(field, time):
     assert harm_in([{"weight": 10.5 + n} | time(n) | field(n) for n in TURNS]) == []
 
 
+def test_a_destination_that_lags_behind_another_adds_no_sample():
+    samples = Samples()
+    for offset in (1, 2, 1, 3, 2, 3):
+        samples.offer("press", b"%d" % offset, 10**12 + offset, True, DEFAULTS, 0, offset=offset)
+    assert [message.payload for message in samples.recent.of("press")] == [b"1", b"2"]
+    assert samples.by_topic["press"].latest.serial == 2
+
+
 def test_a_quality_that_is_used_is_not_said_to_be_ignored():
     assert sample_review.doubts_in(sampled([{"temp": 1.5, "quality": "BAD"}] * 3), Settings()) == []
 
