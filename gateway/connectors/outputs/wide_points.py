@@ -12,6 +12,7 @@ from gateway.connectors.outputs.points import column_of, unescaped
 _KEY: Final = rb"(?:[^=\\ \n]++|\\.)++"
 _FIELD: Final = re.compile(rb'(%b)=(?:"(?:[^"\\]++|\\.)*+"|[^, \n]++)' % _KEY, re.DOTALL)
 _SUFFIX: Final = re.compile(rb":(?:number|bool|text|digits|quality|unit)$")
+_UNIT_WITH_EQUALS: Final = re.compile(rb':unit="[^"=\\]*+[=\\]')  # or with an escape, which may hide one
 _OF_UNREADABLE_PAYLOAD: Final = (b"payload", b"payload_base64", b"error")
 
 
@@ -46,6 +47,8 @@ def count_values(points: Iterable[bytes]) -> int:
 
 def _needs_parsing(point: bytes) -> bool:
     """Tell whether counting the equals signs, which is much faster, would give a wrong number of values."""
+    if _UNIT_WITH_EQUALS.search(point):
+        return True
     return point.find(b':text="') >= 0 or point.find(b":quality=") >= 0 or point.find(b',error="') >= 0
 
 

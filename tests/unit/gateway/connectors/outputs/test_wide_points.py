@@ -24,7 +24,7 @@ def test_values_of_one_time_share_a_point():
     ]
 
 
-@pytest.mark.parametrize(("quality", "unit"), [(GOOD, ""), (GOOD, "m, s"), (BAD, "m")])
+@pytest.mark.parametrize(("quality", "unit"), [(GOOD, ""), (GOOD, "m, s"), (GOOD, "0=off 1=on"), (BAD, "m")])
 def test_a_point_is_divided_into_the_points_of_its_values(quality, unit):
     for reading in READINGS:
         values = [Value(name, reading, 7, quality, unit) for name in NAMES]
