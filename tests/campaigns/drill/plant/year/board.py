@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import os
 import shutil
 import time
@@ -55,6 +56,7 @@ class Board(contextlib.ExitStack):
         self.machine = self.enter_context(VirtualMachine(self._off_ms - 1000 * behind_s, is_synchronised=not behind_s))
         self.is_on, self._behind_s, self._survey = True, behind_s, None
         self.gateway = VirtualGateway(self.folder, beside=self, port=self.port)
+        gc.collect()  # a real boot leaves no file of the last run open
         self.callback(self._keep_log)
         self.enter_context(self.gateway)
         self.machine.loop.add_reader(self.network, self.network.poll, 0)
