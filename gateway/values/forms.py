@@ -9,7 +9,7 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.values.checksum_ties import NS_PER_MS, ChecksumTies, Origin
-from gateway.values.line_writer import LineWriter
+from gateway.values.line_writer import LineWriter, spelled
 from gateway.values.model import GOOD, UnreadableError, Value
 from gateway.values.reader import text_of
 from gateway.values.ties.carried import unpack_ties
@@ -63,6 +63,8 @@ def json_metrics(values: list[Value]) -> bytes:
 def _json(value: object) -> str:
     if isinstance(value, str):
         return encode_basestring(value)
+    if isinstance(value, float):
+        return spelled(value)
     return "null" if value is None else "true" if value is True else "false" if value is False else repr(value)
 
 

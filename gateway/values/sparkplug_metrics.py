@@ -61,6 +61,7 @@ _SESSION_METRICS: Final = ["bdSeq", "Node Control/Rebirth"]  # a node's own; the
 _UNIT_CHARS_MAX: Final = 64  # every value repeats its unit, so the full decoder limits longer ones
 _DEFINITION_BYTES: Final = 700  # RAM of a definition, without its texts
 _AT_ONCE_BYTES_MAX: Final = 65_536  # of a payload whose points are written without a pause
+_AT_ONCE_NAME_CHARS_MAX: Final = 1_048_576  # of all its metrics, whose aliases can stand for long names
 _EXACT_MAX: Final = 0x20_0000_0000_0000  # a larger integer has a further field for its digits
 
 
@@ -308,6 +309,7 @@ class UsualReader(SteppedReading):
 
     def _walk(self, cursor: Cursor) -> list[_Sample]:
         samples: list[_Sample] = []
+        name_chars = 0
         checked: i64 = -1
         time: i64 = 0
         while cursor.next_metric():
@@ -322,6 +324,9 @@ class UsualReader(SteppedReading):
                 time = self._clock.arrived if self._uses_arrival else self._clock.checked(timestamp)
                 if time <= 0:
                     raise UnusualError()
+            name_chars += len(definition.name) + len(definition.unit)
+            if name_chars > _AT_ONCE_NAME_CHARS_MAX:
+                raise UnusualError()
             samples.append(_Sample(cursor, definition, self._definitions.layout, time))
         return samples
 

@@ -29,7 +29,7 @@ from gateway.values.plans.plan import (
     Slot,
 )
 from gateway.values.reader import read
-from gateway.values.times import EARLIEST_MS, Clock
+from gateway.values.times import EARLIEST_MS, PAST_MS, Clock
 
 # A plan is learned and used without a pause, so it has limits.
 PAYLOAD_BYTES_MAX: Final = 131_072
@@ -39,6 +39,7 @@ VALUES_MAX: Final = 2048
 _SHAPES: Final = ("JSON", "bare value")
 _FIRST_MARK: Final = 700_001
 _TRIAL_NUMBERS: Final = ["0", "1", "404", "-7", "2.5"]  # such as no error, true, a status code, a float
+_OLD_MS: Final = PAST_MS - DAY_MS  # the age of a backlog that is still believable
 _TEXT: Final = rb'(?:[^"\\]++|\\.)*+'
 _TOKEN: Final = re.compile(
     rb'(?:"(?P<key>%b)"\s*+:\s*+)?(?:"(?P<text>%b)"|(?P<bare>-?\d{1,30}(?:\.\d++)?(?:[eE][+-]?\d++)?|true|false)|[{\[n])'
@@ -96,6 +97,9 @@ class Learner:
             yield None
             if not self._agrees(self._trial(number, trial), draft.arrived):
                 return
+        yield None
+        if not self._agrees(self._trial("1", 0, _OLD_MS), draft.arrived):  # another date in a row may then be nearer
+            return
         yield None
         if not self._agrees(self._trial(str(draft.arrived // 1000), 0), draft.arrived):
             draft.digits_max = SMALL_DIGITS  # as in a row, where a number that looks like a date is taken for one
@@ -177,7 +181,7 @@ class Learner:
                 contents.append(_spelled(self._time_for(index), hole, 0))
         return self._filled(contents)
 
-    def _trial(self, number: str, trial: int) -> bytes:
+    def _trial(self, number: str, trial: int, age_ms: int = 0) -> bytes:
         """Return a payload with this number in every hole for one. Booleans and the spelling of times take turns."""
         contents: list[str] = []
         for index, hole in enumerate(self._draft.holes):
@@ -186,7 +190,8 @@ class Learner:
             elif hole.kind == BOOLEAN:
                 contents.append("true" if trial % 2 else "false")
             else:
-                contents.append(_spelled(self._time_for(index), hole, trial))
+                time = max(self._time_for(index) - age_ms, EARLIEST_MS)
+                contents.append(_spelled(time, hole, trial))
         return self._filled(contents)
 
     def _filled(self, contents: list[str]) -> bytes:

@@ -87,8 +87,9 @@ class Slot:
         return f"{frame.before}{number}{frame.after}"
 
     def text_size(self) -> int:
-        """Return the number of characters that it holds, apart from a text that is fixed in the payload."""
-        return len(self.series) + len(self._unit)
+        """Return the number of characters that it holds."""
+        reading = self._reading
+        return len(self.series) + len(self._unit) + (len(reading) if isinstance(reading, str) else 0)
 
     def frame(self, topic: str, as_fields: bool) -> Frame:
         frame = self._field_frame if as_fields else self._value_frame

@@ -78,6 +78,13 @@ class Source:
         self.old_arrival: int = 0
         self.is_in_burst: bool = False
 
+    def note_pace(self, time: int, arrived: int) -> None:
+        """Tell a replayed buffer from a clock that was set back: its times advance over twice as fast as they come."""
+        if time != self.old_time:
+            self.is_in_burst = self.old_time != 0 and time - self.old_time > 2 * max(arrived - self.old_arrival, 0)
+            self.old_time = time
+            self.old_arrival = arrived
+
     def end_steady_run(self) -> None:
         """Tell the series of their last reading."""
         reading = self.steady

@@ -54,7 +54,7 @@ class Arrival:
             is_steady = (
                 steady is not None
                 and reading.time > steady.time
-                and reading.series.digest == steady.series.digest
+                and reading.series.names == steady.series.names
                 and _is_small(reading)
             )
             if is_steady:  # rule 3 in the usual case, without a look at each series
@@ -125,8 +125,11 @@ class Arrival:
             if known.is_complete and not self._is_forgotten(source, reading, known):
                 return 0  # rule 3
             known.is_certain = False
-            if known.top == NONE and self._is_replay(source, reading) and not self._shares_times(known):
-                return 0  # the exception of rule 4
+            if known.top == NONE:
+                source.note_pace(reading.time, self._arrived)
+                is_replay = self._can_repeat(reading) and (source.is_in_burst or reading.is_historical)
+                if is_replay and not self._shares_times(known):
+                    return 0  # the exception of rule 4
         tie = max(known.top + 1, self._spare_tie(reading, known))
         known.doubtful_below = tie + _DOUBTFUL_READINGS
         return tie
@@ -146,15 +149,6 @@ class Arrival:
         if reading.time > self._memory.lost_until or not reading.is_dated or self.is_retransmitted:
             return False
         return reading.time % _SECOND_MS == 0 and all(series.live.time % _SECOND_MS == 0 for series in known.series)
-
-    def _is_replay(self, source: Source, reading: TimedReading) -> bool:
-        """Tell a replayed buffer from a clock that was set back: its times advance over twice as fast as they come."""
-        if reading.time != source.old_time:
-            advance = reading.time - source.old_time
-            source.is_in_burst = source.old_time != 0 and advance > 2 * max(self._arrived - source.old_arrival, 0)
-            source.old_time = reading.time
-            source.old_arrival = self._arrived
-        return self._can_repeat(reading) and (source.is_in_burst or reading.is_historical)
 
     def _shares_times(self, known: "_Known") -> bool:
         return any(series.digest in self._memory.reservations.by_digest for series in known.series)

@@ -119,8 +119,7 @@ def decide_ties(
     if reading is not None and only is not None:  # the usual case, which needs no values
         message.is_timely = options == DEFAULTS and -NEAR_MS <= only.time - message.arrived_utc <= NEAR_MS
         if decide_readings(core, connection, route.name, message, [only], is_retransmitted, now):
-            while not reading.advance():
-                pass
+            _finish(core, reading)
             planned = reading.result.values
             message.add_property(encode_ties(pack_ties(planned, [only.tie] * len(planned))))
         return

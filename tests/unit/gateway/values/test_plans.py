@@ -204,6 +204,23 @@ def test_a_plan_holds_only_for_its_topic_options_and_day():
     assert not is_planned(plans, flat(1), arrived=ARRIVED + VALID_MS + 1)
 
 
+def test_a_row_with_two_dates_is_dated_as_the_reader_does_also_in_a_backlog():
+    def row(age_days):
+        return json.dumps([["a", 5, iso8601(ARRIVED - age_days * DAY_MS), iso8601(ARRIVED - 3 * DAY_MS)]]).encode()
+
+    plans = cache.Plans()
+    warmed(plans, shape=lambda _: row(0))
+    reading = plans.reading(TOPIC, row(5), ARRIVED, True, DEFAULTS)
+    assert reading.advance()
+    assert {value.time for value in reading.result.values} == {ARRIVED - 3 * DAY_MS}
+
+
+def test_each_copy_of_a_fixed_text_counts_towards_the_memory():
+    plans = cache.Plans()
+    assert warmed(plans, shape=lambda number: json.dumps({"count": number, "recipe": "x" * 10_000}).encode())
+    assert plans.size > 40_000
+
+
 def test_a_topic_can_have_several_shapes():
     plans = cache.Plans()
     planned = [is_planned(plans, flat(number, "abc"[number % 3] * 4)) for number in range(600)]
@@ -313,3 +330,13 @@ def test_sparkplug_plan_gives_what_the_reader_gives(variations):
             else:
                 assert only is None
     assert written > variations / 2
+
+
+def test_a_small_payload_with_very_many_long_names_is_read_in_steps():
+    born, sent = Pb(timestamp=ARRIVED), Pb(timestamp=ARRIVED)
+    for alias in range(1100):
+        born.metrics.add(name=str(alias).ljust(1000, "x"), alias=alias, datatype=11)
+        sent.metrics.add(alias=alias, boolean_value=True)
+    definitions = Definitions(born.SerializeToString(), True, LAYOUT)
+    reader = UsualReader(sent.SerializeToString(), definitions, ARRIVED, ARRIVED, True, DEFAULTS)
+    assert reader.only_reading("node") is None and not reader.advance()
