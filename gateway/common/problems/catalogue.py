@@ -508,7 +508,7 @@ PAYLOAD_LOST: Final = Problem(
 )
 NUMBER_BECAME_TEXT: Final = _of_values(
     name="number_became_text",
-    message="a number of {subject} has become text: {name} on {topic}",
+    message="{subject} sends text in place of a number, in the tag {name} on {topic}",
     step=_READING,
     ends="when it is a number again, after an hour without messages, or after seven days",
     begins="a value that was a number is text in three samples in a row",
