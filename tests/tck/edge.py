@@ -149,6 +149,11 @@ class Replayed(Subject):
 class Mapped(Subject):
     async def prepare(self, test: str) -> None:
         common = {"group": GROUP, "node": self.node, "values": True}
+        # Where the clock is not synchronised, an undated backlog ends with a second birth. MultipleBroker then runs
+        # each of its steps twice, and fails itself.
+        self.is_dated = test == "MultipleBroker"
+        if self.is_dated:
+            common["time_field"] = "time"
         silence = {"silence": "3s"} if test == "SessionTermination" else {}
         device = {"name": "devices", "topic": "line/+/data", "device": "{2}"} | common | silence
         await self.start_uplink(mapping=[device, {"name": "own", "topic": "line/status"} | common])
@@ -160,8 +165,10 @@ class Mapped(Subject):
         await self.step(0)
 
     async def step(self, n: int) -> None:
-        await self.client.send("line/status", json.dumps({"uptime": n}).encode(), 1)
-        await self.client.send("line/plc/data", json.dumps({"count": n, "on": n % 2 > 0, "job": f"j{n}"}).encode(), 1)
+        time = {"time": utc_ms()} if self.is_dated else {}
+        data = {"count": n, "on": n % 2 > 0, "job": f"j{n}"}
+        await self.client.send("line/status", json.dumps({"uptime": n} | time).encode(), 1)
+        await self.client.send("line/plc/data", json.dumps(data | time).encode(), 1)
 
     async def terminate(self) -> None:
         await asyncio.sleep(5)
@@ -246,6 +253,8 @@ async def run(
         await asyncio.sleep(5)
     # New data that crossed the TCK's rebirth request on the wire would count as sent after it.
     subject.sending = test != "ReceiveCommand"
+    if backlog and not subject.sending:
+        await asyncio.sleep(BACKLOG_S)  # until the newest data is a backlog too
     others = [f"tcp://127.0.0.1:{port}" for port in ports[1:]]
     await kit.begin("edge", test, subject.host, subject.group, subject.node, subject.device, *others)
     if test != "PrimaryHost":
