@@ -9,6 +9,7 @@ import itertools
 import math
 import random
 import shutil
+import statistics
 import sys
 import tempfile
 import time
@@ -185,9 +186,15 @@ def run_build(build: Path, options: argparse.Namespace) -> Outcome:
                 options.log.write_text(site.broker.log())
 
 
+def median_cost(outcomes: list[Outcome]) -> figures.Cost:
+    each_figure = zip(*(outcome.cost for outcome in outcomes), strict=True)
+    return figures.Cost(*map(statistics.median, each_figure))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="whole_plant", description=__doc__)
     parser.add_argument("--beside", metavar="BUILD", help="first run this git revision or folder, and print ratios")
+    parser.add_argument("--rounds", type=int, default=1, help="the builds take turns; ratios are of the medians")
     parser.add_argument("--scale", type=float, default=1, help="multiplies the numbers of devices and tags")
     parser.add_argument("--minutes", type=float, default=0, help="repeat the phases for so long, and check the memory")
     parser.add_argument(
@@ -212,11 +219,14 @@ def main() -> int:
     except builds.BuildError as error:
         parser.error(str(error))
     without_files = argparse.Namespace(**vars(options) | {"log": None, "profile": None})
-    other = run_build(other_build, without_files) if other_build else None
-    own = run_build(builds.find(builds.INSTALLED), options)
+    own, other = [], []
+    for _ in range(options.rounds):
+        if other_build:
+            other.append(run_build(other_build, without_files))
+        own.append(run_build(builds.find(builds.INSTALLED), options))
     if other:
-        judge(figures.ratios(own.cost, other.cost, options.beside))
-    return own.status
+        judge(figures.ratios(median_cost(own), median_cost(other), options.beside))
+    return max(outcome.status for outcome in own)
 
 
 if __name__ == "__main__":

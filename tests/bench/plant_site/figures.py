@@ -134,14 +134,16 @@ class Cost(NamedTuple):
     """The figures by which two builds are compared."""
 
     cores: float
-    rss: int
+    pss: int
+    written_per_s: float
     output_catch_up: float
 
 
 def cost_of(uses: dict[str, Use], catch_ups: Sequence[CatchUp]) -> Cost:
     return Cost(
         cores=uses[STEADY].cores.total(),
-        rss=max(use.total_rss for use in uses.values()),
+        pss=max(use.total_pss for use in uses.values()),
+        written_per_s=uses[STEADY].written_per_s.total(),
         output_catch_up=max(catch_up.share() for catch_up in catch_ups if catch_up.destination == "output"),
     )
 
@@ -149,7 +151,8 @@ def cost_of(uses: dict[str, Use], catch_ups: Sequence[CatchUp]) -> Cost:
 def ratios(own: Cost, other: Cost, other_name: str) -> list[Goal]:
     return [
         Goal(f"CPU time over {other_name}", own.cores / other.cores),
-        Goal(f"Memory over {other_name}", own.rss / other.rss),
+        Goal(f"Memory (PSS) over {other_name}", own.pss / other.pss),
+        Goal(f"Steady writes over {other_name}", own.written_per_s / other.written_per_s),
         Goal(f"The output's time to catch up over {other_name}", own.output_catch_up / other.output_catch_up),
     ]
 
