@@ -47,7 +47,14 @@ def _pack_numbers(numbers: list[int]) -> bytes:
 
 
 def _transposed(rows: bytes, width: int) -> bytes:
-    return b"".join([rows[column::width] for column in range(width)])
+    """Each slice costs far more than its bytes, so this goes by rows or by columns, whichever are fewer."""
+    count = len(rows) // width if rows else 0
+    if count >= width:
+        return b"".join([rows[column::width] for column in range(width)])
+    columns = bytearray(len(rows))
+    for row in range(count):
+        columns[row::count] = rows[row * width : (row + 1) * width]
+    return bytes(columns)
 
 
 def unpack_topics(chunk: bytes, topic_indexes: Container[int]) -> Iterator[Numbered]:
