@@ -103,7 +103,7 @@ bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model and of the rows, and real hosts with 30,000 values
-	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) tests/property/sparkplug/test_sparkplug_model.py tests/property/rows tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
+	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) --dist worksteal tests/property/sparkplug/test_sparkplug_model.py tests/property/rows tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
 
 tck: .venv/.dev .venv/.installed  ## run the Eclipse Sparkplug TCK from its checkout TCK_SOURCE; TCK='mapping/*' selects tests
 	$(if $(TCK_SOURCE),,$(error set TCK_SOURCE to a checkout of eclipse-sparkplug/sparkplug, branch 3.x))
