@@ -50,7 +50,7 @@ SELECT named.oid IS NOT NULL, data.oid IS NOT NULL AND named.relkind = 'v', data
     current_setting('timescaledb.restoring', true) = 'on' OR named.oid IS NULL AND EXISTS (
         SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'),
     current_schema() IS NULL AND EXISTS (SELECT FROM pg_class WHERE relname = %(table)s),
-    extract(epoch FROM now())::bigint
+    extract(epoch FROM now())::bigint, extract(epoch FROM pg_postmaster_start_time())::text
 FROM to_regclass(%(progress)s) AS progress
     LEFT JOIN pg_class AS named ON named.oid = to_regclass(%(values)s)
     LEFT JOIN pg_class AS data ON data.oid = to_regclass(%(data)s)"""
@@ -67,6 +67,7 @@ class _Catalogue(NamedTuple):
     is_restoring: bool
     is_hidden: bool  # the search path silently skips a schema that the user may not use
     now_s: int
+    server_start: str
 
 
 def _moment(utc_ms: int) -> datetime:
@@ -86,6 +87,7 @@ class PostgreSql:
         self._session, self._names = Session(row), schema.Names(row.table)
         self._statements = Statements(self._names, row.partitioned)
         self._identity = ""
+        self._inspected_server = ""  # its start time
         self._tells_timeline = True
         self._layout_until = self._plain_from = self._one_by_one_until = 0.0
         self._rows_by_month: dict[datetime, int] = {}  # that this connection has written
@@ -353,6 +355,7 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     def inspect(self, writer: str, last: Mark, receipts: Collection[int]) -> Found:
         with self._connected():
             catalogue = self._read_catalogue()
+            self._inspected_server = catalogue.server_start
             found = Found(table=catalogue.identity, unsafe_reason=catalogue.unsafe_reason)
             if not catalogue.has_table:
                 return found._replace(lacks_table=True)
@@ -389,9 +392,14 @@ WHERE writer = %s AND (slot = 0 OR number >= %s::bigint)"""
         return ""
 
     def write_mark(self, writer: str, mark: Mark) -> None:
+        """Only the server that was inspected gets the mark. A pooler can hide a failover to one that lacks rows."""
         statement = f"""\
-INSERT INTO {self._names.progress} (writer, slot, number, log_offset, complete_until) VALUES (%s, 0, %s, %s, %s)
+INSERT INTO {self._names.progress} (writer, slot, number, log_offset, complete_until) SELECT %s, 0, %s, %s, %s
+WHERE extract(epoch FROM pg_postmaster_start_time())::text = %s
 ON CONFLICT (writer, slot) DO UPDATE
-SET (number, log_offset, complete_until) = (excluded.number, excluded.log_offset, excluded.complete_until)"""
+SET (number, log_offset, complete_until) = (excluded.number, excluded.log_offset, excluded.complete_until)
+RETURNING true"""
+        parameters = [writer, mark.number, mark.offset, _moment(mark.utc), self._inspected_server]
         with self._connected():
-            self._session.run((statement, [writer, mark.number, mark.offset, _moment(mark.utc)]))
+            if not self._session.run((statement, parameters)):
+                raise UnavailableError("the server was restarted or replaced")

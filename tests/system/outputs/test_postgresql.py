@@ -297,3 +297,15 @@ def test_upkeep_calls_no_function_from_the_schema_of_the_tables(postgresql, conn
     assert count(postgresql, partition) == 1
     postgresql.query("SELECT forebay_values_expire('1 year')")
     assert count(postgresql, partition) == 0
+
+
+def test_a_mark_is_not_written_to_another_server_than_the_inspected_one(postgresql, connect):
+    client = connect()
+    client.close()  # so it sees no broken connection, as behind a pooler
+    postgresql.stop()
+    postgresql.start()
+    with pytest.raises(UnavailableError, match="restarted or replaced"):
+        client.write_mark("w", Mark(1, 2, 3))
+    assert client.inspect("w", BEGINNING, ()).mark is None
+    client.write_mark("w", Mark(1, 2, 3))
+    assert client.inspect("w", BEGINNING, ()).mark == Mark(1, 2, 3)

@@ -14,7 +14,7 @@ from gateway.connectors.outputs.postgresql import PostgreSql, _Catalogue
 
 class Server:
     def __init__(self):
-        self.catalogue = _Catalogue(True, True, True, "first", True, True, "", False, False, 200_000)
+        self.catalogue = _Catalogue(True, True, True, "first", True, True, "", False, False, 200_000, "100000.5")
         self.now, self.writes, self.months, self.errors, self.equal, self.reasons = 1000, [], 0, [], [], []
         self.connected, self.is_stored = contextlib.nullcontext, True
 
