@@ -27,6 +27,16 @@ class Machine:
         time = self._stopped_at or now + self._error_ms
         return time - time % 1000 if self.clock in ("coarse", "stepping") else time
 
+    def end_unseen_stop(self):
+        """Let the clock run on, unless two messages have shared a time before.
+
+        If a clock with milliseconds first stops at the last message before a crash, the next message looks like the
+        repeat of a steady value, and replaces its row. docs/design/ties.md lists this limit.
+        """
+        times = [time for time, _ in self.measurements]
+        if len(set(times)) == len(times):
+            self._stopped_at = 0
+
     def _measure(self, time, tags):
         """``state`` keeps returning, and often stays as it was."""
         readings = {}

@@ -113,6 +113,8 @@ def test_every_way_to_the_database_gives_the_rows_of_the_machines(gateway_folder
         shutil.copytree(gateway_folder / "data", after_kill / "data", ignore=shutil.ignore_patterns("*.sock"))
         killed_at = line.machine.utc_ms
 
+    for machine in machines:
+        machine.end_unseen_stop()
     life.write_settings(after_kill, line_settings(port))
     with (
         VirtualGateway(after_kill, killed_at) as line,
