@@ -9,7 +9,6 @@ from gateway.broker.services.report.known_sources import SOURCE_PREFIX, stored_s
 from gateway.broker.services.report.sources import selected_by
 from gateway.broker.services.report.state import NEVER
 from gateway.broker.services.report.traffic_summary import Seen, seen_in
-from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -50,6 +49,8 @@ def traffic_rows(gateway: Gateway) -> list[traffic.Row]:
 
 
 def _stored_rows(gateway: Gateway, prefix: str) -> dict[str, bytes]:
+    from gateway.broker.store.admin.report_reader import read_rows  # it loads the store, which would slow each status
+
     if not (gateway.data_dir / DATABASE).exists():
         return {}
     try:
