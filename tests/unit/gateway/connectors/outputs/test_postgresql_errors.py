@@ -26,7 +26,7 @@ class Connection(socket.socket):
     def execute(self, statement, parameters=()):
         if "WITH batch" in str(statement) and parameters["count"]:
             raise self.error
-        catalogue = (True, False, False, "", True, True, "", False, False, 0)
+        catalogue = (True, False, False, "", True, True, "", False, False, 0, "0")
         row = catalogue if "to_regclass" in str(statement) else ([str(self.error)],)
         return SimpleNamespace(description=True, fetchall=lambda: [row])
 
