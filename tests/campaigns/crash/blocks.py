@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gateway.broker.store.db import journal_record
-from gateway.broker.store.db.connection import DATABASE, JOURNAL
+from gateway.broker.store.db.connection import DATABASE
+from gateway.broker.store.db.connection import JOURNAL as JOURNAL_ENDING
 from gateway.broker.store.db.journal import read_position
 from gateway.broker.store.read_only import ReadOnlyStore
 from tests.support.core.memory import entries
@@ -27,7 +28,7 @@ from tests.unit.gateway.broker.store.plant import reading
 
 BLOCK = 4096
 QUEUES = {"historian": "plant/#", "alarms": "plant/alarm", "host": "spBv1.0/g/NDATA/#"}
-JOURNAL = DATABASE + JOURNAL
+JOURNAL = DATABASE + JOURNAL_ENDING
 
 
 class Sent(NamedTuple):

@@ -11,7 +11,7 @@ from gateway.common.base.stamp import DAY_MS, iso8601
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.values import VALUES
 from gateway.values import forms
-from gateway.values.line_writer import LineWriter
+from gateway.values.line_writer import LineWriter, spelled
 from gateway.values.plans import cache, learning
 from gateway.values.plans.plan import VALID_MS, Match
 from gateway.values.reader import read
@@ -65,6 +65,16 @@ def assert_same_lines(planned, topic, result):
         assert writer.finish() == general_lines(topic, result.values, as_fields)
         assert (writer.count, writer.needs_clock) == (len(result.values), result.needs_clock())
     return True
+
+
+def test_a_float_is_spelled_as_repr_spells_it():
+    """Plans and the general reader share this function, so comparing them cannot check it."""
+    chance = random.Random(1)
+    numbers = [0.0, -0.0, 0.001, 0.0009, 1.0, 1e14, 1e15, 1e16, 0.1 + 0.2, float("inf"), float("nan")]
+    for _ in range(20_000):
+        number = chance.uniform(-1, 1) * 10 ** chance.randint(-4, 17)
+        numbers.append(round(number, chance.randint(0, 12)))
+    assert [number for number in numbers if spelled(number) != repr(number)] == []
 
 
 # JSON
