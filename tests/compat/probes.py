@@ -32,6 +32,7 @@ from tests.compat.scenario import birth, fill
 from tests.support.doctor_page import severities
 from tests.support.process.command import Result, reusing_commands
 from tests.support.process.harness import free_port, gateway_root
+from tests.support.process.waiting import wait_for
 
 # "*" is everything public that the module defines.
 PYTHON: Final = {
@@ -96,10 +97,10 @@ JSON_COMMANDS: Final = (
     "mapping remove presses",
     "source add press --topic line/press/#",
     "source list",
+    "alarms",
     "source remove press",
     "history show",
     "report",
-    "alarms",
     "safe-mode show",
     "user add second --password-file password",
     "user role second device",
@@ -382,6 +383,8 @@ def json_output(gateway: Gateway) -> Iterator[str]:
             continue
         name = " ".join(word for word in words[:2] if re.fullmatch(r"[a-z-]+", word) and word != "--rate")
         yield from fields(name, json.JSONDecoder().raw_decode(result.out)[0])
+        if name == "source add":  # nothing collects this source, so the next check gives "alarms" a row to show
+            wait_for(lambda: gateway.control(cmd="alarms")["result"]["active"])
     for file in ("export.jsonl", "collected.jsonl"):
         yield from fields(file, json.loads(Path(file).read_text().splitlines()[0]))
 
