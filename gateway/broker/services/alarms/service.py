@@ -28,6 +28,7 @@ from gateway.broker.services.alarms.sources import SourceWatch, without_inputs_o
 from gateway.broker.services.alarms.survey import Survey, run_process
 from gateway.broker.services.alarms.values import ValueWatch
 from gateway.broker.services.base import Context, Request, Service
+from gateway.common.base.destinations import output_name
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.settings.table import Settings
@@ -272,7 +273,12 @@ class Alarms(Service):
         if periodic:
             ignored = self._left_out()
             cleaned = {name: n for name, n in outcomes.take_cleaned().items() if name not in ignored}
-            judged = [session for session in sessions if not outcomes.is_of_device(session)]
+            failing = self._failing_outputs()  # their queues grow for a known cause, and not because they are slow
+            judged = [
+                session
+                for session in sessions
+                if not outcomes.is_of_device(session) and output_name(session.client_id) not in failing
+            ]
             self._of_delivery = self._delivery.check(settings, judged, own, self._conditions.active, now, cleaned)
             yield
         found = [*self._of_delivery, *faults.of_webhook(self._webhook_status()), *self._survey.found(now)]
@@ -306,6 +312,10 @@ class Alarms(Service):
         ]
         if news:
             self._tell(news)
+
+    def _failing_outputs(self) -> set[str]:
+        """Return the names of the outputs that could not write at the last check."""
+        return {found.subject for found in self._conditions.problems() if found.problem is catalogue.OUTPUT_FAILING}
 
     def _left_out(self) -> set[str]:
         return set() if self.context.recorder is None else self.context.recorder.left_out()
