@@ -11,7 +11,6 @@ from typing import Final, NotRequired, TypedDict
 
 from gateway.broker.net import served_https
 from gateway.broker.server import last_good, listener_trial, start_check
-from gateway.common.base.acl import covers
 from gateway.common.errors import ForbiddenError, NoAnswerError, NoBrokerError, NotStartedError, RefusedError
 from gateway.common.installation import facts, settings_gate
 from gateway.common.messages import message
@@ -24,6 +23,7 @@ from gateway.common.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, port
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, flat, load
 from gateway.common.system.clock import read_clocks
+from gateway.manage import output_warnings
 from gateway.manage.backlog_guard import deletions
 from gateway.manage.gateway import Gateway
 from gateway.manage.overrides import OVERRIDDEN, overridden
@@ -87,7 +87,8 @@ def save(
             gateway.warn(f"{', '.join(fixed)}: {OVERRIDDEN}, which takes precedence over the file")
             result["overridden"] = fixed
         if old is not None:
-            _warn_of_narrowed_outputs(gateway, old, new)
+            for warning in output_warnings.of_change(old, new):
+                gateway.warn(warning)
         if dry_run:
             return result
         on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
@@ -158,17 +159,6 @@ def _require_backlog_kept(gateway: Gateway, text: str, sources: Sources, discard
             )
         )
     gateway.warn(text)
-
-
-def _warn_of_narrowed_outputs(gateway: Gateway, old: Settings, new: Settings) -> None:
-    """No alarm follows while another destination has the topics, and a user may only have meant to add one."""
-    former = {row.name: row.topics for row in old.output}
-    for row in new.output:
-        given_up = [topic for topic in former.get(row.name, ()) if not any(covers(own, topic) for own in row.topics)]
-        if given_up:
-            gateway.warn(
-                f"the database {row.name} no longer stores {', '.join(given_up)}, but only {', '.join(row.topics)}"
-            )
 
 
 def _reload(gateway: Gateway) -> Reloaded:
