@@ -9,6 +9,7 @@ from tests.campaigns.drill.plant.clock import HOUR_MS
 from tests.campaigns.drill.plant.facts import ENGINE, MAPPING, Facts, Inbox, Value
 
 WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
+UNSAVED_MS: Final = 60_000  # that a crash can cost of an uncollected source, which only the history keeps
 LAST_VALUES: Final = 2  # of a node's devices, which a replay still knows when their messages are dropped
 RESTART_MS: Final = 900_000  # the longest downtime that is no gap
 GOOD: Final = ("complete", "sent")
@@ -185,6 +186,8 @@ def _uncounted(facts: Facts, gap: Gap) -> str:
         ranges += [sorted((one.first.ms, one.last.ms)) for one in facts.incidents if one.cause == "restore"]
     ranges += [(0, NO_END) for one in facts.incidents if one.cause == "damaged" and gap["cause"] == "no_session"]
     times = [ms for one in ranges if one[0] - WIDER_MS <= gap["to"] and one[1] + WIDER_MS >= gap["from"] for ms in one]
+    if times and gap["cause"] == "crash" and gap["destination"] is None and gap["source"] != "#":
+        times.append(min(times) - UNSAVED_MS)
     return _too_wide(facts, gap, times) if times else "nothing of this kind has happened then"
 
 
