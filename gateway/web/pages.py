@@ -362,7 +362,7 @@ def own_path(to: str) -> str:
 def _selection(request: Request) -> dict[str, str]:
     """Return the report's arguments for the period and source that the request asks for. Raises HttpError."""
     try:
-        period = timeline.period(*(request.query_params.get(name, "") for name in ("last", "from", "to")))
+        period = timeline.period(*(request.query_params.get(name, "") for name in ("last", "from", "to", "until")))
     except ValueError as error:
         raise HttpError(422, str(error)) from None
     return period | {"source": request.query_params.get("source", "").strip()}

@@ -87,11 +87,14 @@ class Gap(NamedTuple):
     rows: list[GapRow]
 
 
-def period(recent: str, first: str, last: str) -> dict[str, str]:
+def period(recent: str, first: str, last: str, end: str = "") -> dict[str, str]:
     """Return the report's ``since`` and ``until``, which are empty for the default period. Raises ValueError.
 
     ``first`` and ``last`` are UTC ms, or days or minutes in the visitor's zone. The period includes both.
+    ``end``, in place of ``last``, is not included, so that one shift can end at the time at which the next begins.
     """
+    if end:
+        last = str(_bounds(end)[0] - 1)
     if not first and not last:
         if recent and recent not in RECENT:
             raise ValueError(f"Expected one of these periods: {', '.join(RECENT)}.")
@@ -182,7 +185,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "ticks": ticks(since, until),
         "legend": list(STATES.items()),
         "first": _first_field(since, found.get("recorded_from")),
-        "last": f"{local(until):%Y-%m-%dT%H:%M}",
+        "end": f"{local(until + 60_000):%Y-%m-%dT%H:%M}",
         "running": found["running"],
         "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
         "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
@@ -341,7 +344,7 @@ def _gap(gap: Gap) -> Values:
         "more_sources": max(0, len(names) - SOURCES_NAMED),
         "cause": row["cause"],
         "why": describe(row["cause"]) + (", and kept on the gateway" if row["dead_lettered"] else ""),
-        "period": range_of(gap.first, gap.last + 999),
+        "period": range_of(gap.first, gap.last + 999) if gap.first else f"until {clock_of(gap.last + 999)}",
         "actions": [*actions, ("Zoom in", link("/report", **zoom))],
     }
 

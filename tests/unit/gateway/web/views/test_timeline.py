@@ -61,6 +61,8 @@ def test_period_includes_its_last_day_or_minute_in_the_visitors_zone():
     assert period("", "", "") == {}
     assert period("1h", "", "") == {"since": "1h"}
     assert period("", "2026-01-31T12:00", "2026-01-31T12:00") == {"since": f"{NOON}", "until": f"{NOON + 59_999}"}
+    early_shift = period("", "2026-01-31T04:00", "", "2026-01-31T12:00")
+    assert early_shift["until"] == f"{NOON - 1}"
     days = period("", "2026-03-29", "2026-03-29")  # summer time begins
     assert int(days["until"]) - int(days["since"]) == 23 * 3_600_000 - 1
 
@@ -163,7 +165,8 @@ def test_preset_period_does_not_begin_before_the_first_record():
     found = {"verdict": "complete", "from": first, "recorded_from": first, "to": NOON + 90_000, "running": True}
     found |= {"merged_before": None, "totals_exact": True, "destinations": [], "gaps": [], "interruptions": []}
     page = report(found, NOON + 90_000, {})
-    assert first <= int(period("", page["first"], page["last"])["since"]) < first + 1000
+    assert first <= int(period("", page["first"], "", page["end"])["since"]) < first + 1000
+    assert page["end"] == "2026-01-31T12:02"
 
 
 @pytest.mark.parametrize(
@@ -194,6 +197,11 @@ def test_joined_gap_covers_all_its_parts_and_open_gaps_come_first():
 def test_period_with_one_end_is_open_or_a_week_long():
     assert period("1h", f"{NOON}", "") == {"since": f"{NOON}"}
     assert period("", "", f"{NOON - 1}") == {"since": f"{NOON - 7 * 86_400_000}", "until": f"{NOON - 1}"}
+
+
+def test_time_before_the_first_record_has_no_beginning():
+    (gap,) = shown(gaps=[GAP | {"cause": "no_records", "from": 0, "to": NOON}])["gaps"]
+    assert gap["period"] == "until 2026-01-31 12:00:00 CET"
 
 
 def test_gap_links_to_its_own_period_and_rounds_its_end_up():
