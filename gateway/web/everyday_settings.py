@@ -65,7 +65,7 @@ EVERYDAY: Final[Mapping[str, Everyday]] = {
         "Alarm when offline for", "In seconds, minutes or hours, such as 90s, 15m or 2h. Enter never for no alarm."
     ),
     "alarms.buffer_percent": Everyday("Alarm when the queues are this full (%)", "A number from 1 to 100."),
-    "alarms.webhook": Everyday("Webhook for alarms", "An address that gets each alarm and recovery as JSON."),
+    "alarms.webhook": Everyday("Webhook for a program", "An address that gets each alarm and recovery as JSON."),
     "syslog.server": Everyday("Syslog server", "The name or IP address of a server that gets the log, over TLS."),
     "log.level": Everyday(
         "What the log shows",

@@ -67,7 +67,10 @@ class SourceRule:
         "",
         "The topics on which it publishes.",
         option=Option("FILTER", "The topics that it publishes.", flags=("--topic", "-t")),
-        form=FormField("Topic filter", "The topics on which it publishes, such as line4/press/#"),
+        form=FormField(
+            "Topic filter",
+            "The topics of one machine, such as line4/press/#. A filter for several is silent only when all are.",
+        ),
     )
     node: str = row_key(
         Text("GROUP/NODE, without wildcards", _is_node),
