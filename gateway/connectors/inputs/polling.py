@@ -68,12 +68,13 @@ class PolledDevice:
 
     async def mark_lost(self, sink: Sink) -> None:
         """A poll that fails does that at once, but there is none if the PLC was lost before this process started."""
-        if not self._is_marked_lost:
-            await self._publish_loss(sink, "the PLC cannot be reached")
+        await self._publish_loss(sink, "the PLC cannot be reached")
 
     async def _publish_loss(self, sink: Sink, error: str) -> None:
-        await sink.publish(self._all_bad(error))
-        self._is_marked_lost = True
+        """Once for each outage, also if a converter accepts every new connection while its PLC is off."""
+        if not self._is_marked_lost:
+            await sink.publish(self._all_bad(error))
+            self._is_marked_lost = True
 
     def _all_bad(self, error: str) -> list[Sample]:
         return [failed_sample(tag.name, tag.unit, error) for tag in self._row.tags]

@@ -56,8 +56,8 @@ async def test_only_a_poll_that_is_a_whole_interval_late_is_missed(monkeypatch):
 
 @in_virtual_time
 async def test_each_loss_turns_the_values_bad_once():
-    run = Running(polled(0, None, 0, None))
-    for _ in range(2):
+    run = Running(polled(0, None, None, None, 0, None))
+    for _ in range(4):
         async with run:
             await asyncio.sleep(2)
         await run.device.mark_lost(run)
