@@ -295,6 +295,8 @@ class Pump(Worker):
                 if node.notices.delayed_live_messages:
                     self._rate_limit.earn(node.notices.delayed_live_messages)
                     node.notices.delayed_live_messages = 0
+        while self._missed_births and self._missed_births[0].offset <= batch.upto:  # dropped during the read
+            replay.missed(self._missed_births.popleft(), utc)
         replay.head = batch.upto
         self._serve()
 

@@ -129,6 +129,21 @@ async def test_birth_that_was_dropped_unread_still_resolves_aliases_in_data(rig:
     assert {one.name: one.long_value for one in metrics}["b"] == rig.source.made[-1].value
 
 
+async def test_dropped_birth_survives_an_empty_read_and_a_second_drop(rig: PumpRig) -> None:
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    for publish in (rig.source.births, rig.source.data):
+        publish()
+        rig.broker.advance(1000)
+        reading = asyncio.create_task(rig.pump.step())
+        await asyncio.sleep(0)
+        assert rig.router.discard(rig.pump.stream.client_id, rig.broker.now)
+        await rig.until(reading.done)
+    rig.source.data()
+    await rig.until(lambda: rig.cache.sources["plc"].values.updated)
+    metrics = rig.cache.sources["plc"].values.message().metrics
+    assert [(one.name, one.alias) for one in metrics] == [("b", 2), ("a", 3)]
+
+
 async def test_values_from_before_a_quick_restart_are_history(rig: PumpRig) -> None:
     rig.source.data(times=3)
     await rig.until(lambda: rig.cache.sources["plc"].values.updated)
