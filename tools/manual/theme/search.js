@@ -7,13 +7,17 @@ const GUIDE_BOOST = 2.5; // the user's guide answers an everyday question better
 const OUTSIDE_THE_GUIDE = /^(reference|design|advanced)\/|^(contributing|index|change\/upgrade-notes)\./;
 // What people type, and what the manual calls it
 const SYNONYMS = new Map(Object.entries({
-  account: "user", airgap: "offline", alert: "alarm", alerts: "alarm", auditor: "audit", broke: "dead",
-  broken: "dead", buffer: "queue", configuration: "settings", display: "screen", docker: "container", email: "mail",
-  endian: "endianness", excel: "spreadsheet", firmware: "update", forgot: "forgotten", freeze: "frozen",
-  graph: "trend", latest: "last", license: "licence", logfile: "log", mssql: "microsoft", overnight: "night",
-  postgres: "postgresql", redundancy: "standby", redundant: "standby", revert: "undo", rockwell: "bradley",
-  rs485: "485", shutdown: "shut", specs: "requirements", ssl: "tls", stale: "frozen", static: "fixed",
-  timezone: "zone", undo: "roll", upgrade: "update", wifi: "wi", worn: "wear",
+  account: "user", airgap: "offline", alert: "alarm", alerts: "alarm", auditor: "audit", backfill: "resend",
+  backlog: "queue", broke: "dead", broken: "dead", buffer: "queue", cellular: "mobile", clone: "copy",
+  config: "settings", configuration: "settings", disable: "pause", display: "screen", docker: "container",
+  email: "mail", endian: "endianness", entra: "ldap", excel: "spreadsheet", expiration: "expiry", firmware: "update",
+  forgot: "forgotten", formula: "calculate", freeze: "frozen", graph: "trend", kick: "block", latest: "last",
+  license: "licence", logfile: "log", lte: "mobile", mssql: "microsoft", mtls: "mutual", oidc: "sso",
+  overnight: "night", postgres: "postgresql", purge: "discard", redundancy: "standby", redundant: "standby",
+  reject: "refuse", rejected: "refused", rejects: "refuses", remap: "rename", revert: "undo", rockwell: "bradley",
+  rs485: "485", saml: "sso", scan: "poll", shutdown: "shut", specs: "requirements", ssl: "tls", stale: "frozen",
+  static: "fixed", suspend: "pause", throttle: "limit", timezone: "zone", undo: "roll", upgrade: "update",
+  validate: "check", wifi: "wi", wipe: "erase", worn: "wear",
 }));
 
 // The index has an entry for each whole page, and then one for each of its sections.
