@@ -104,7 +104,9 @@ def discard(context: Context, request: Request) -> int:
     if dropped == NO_QUEUE:
         raise CommandError(f"no session for {client_id} with a queue on disk")
     if dropped == PRESENT:
-        raise CommandError(f"{client_id} is connected: stop it first, because inflight messages cannot be recalled")
+        raise CommandError(
+            f"{client_id} is connected: pause or stop it first, because inflight messages cannot be recalled"
+        )
     context.log.warning(f"the queue of {client_id} was dropped: {dropped} messages")
     turn.touch()
     return dropped
