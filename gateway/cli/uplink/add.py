@@ -60,7 +60,7 @@ def add(
     password_file: PasswordFileOption = None,
     sets: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Set another key of its [[uplink]] row; may be repeated."),
+        typer.Option("--set", metavar="KEY=VALUE", help="Set any other key of an uplink; may be repeated."),
     ] = None,
     values: Given | None = None,
 ) -> None:
