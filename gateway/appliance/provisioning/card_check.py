@@ -23,6 +23,7 @@ from gateway.connectors.presets.collector_config import WITHOUT_SPARKPLUG
 
 _SETTINGS = {key.partition(".")[0] for key in TABLE}
 _CARD_ONLY = {"hostname", "ssh_keys", "serial_console", "network", "wifi", "pair", "user", "settings"} - _SETTINGS
+_EXAMPLE_USER = b"# [[user]]"  # as in the card that an image comes with
 _CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|pair|user|settings)\])|\A{\\rtf")
 
 
@@ -38,7 +39,8 @@ def is_card(path: Path) -> bool:
         return _CARD_LINE.search(data.replace(b"\0", b"")) is not None
     collectors = table.get("collector")
     with_password = isinstance(collectors, list) and any(isinstance(c, dict) and cards.SECRET in c for c in collectors)
-    return with_password or any(_is_cards(key.lower()) for key in table)
+    lacks_header = bool(table.keys() - _SETTINGS) and _EXAMPLE_USER in data.replace(b"\0", b"")
+    return with_password or lacks_header or any(_is_cards(key.lower()) for key in table)
 
 
 def _is_cards(key: str) -> bool:

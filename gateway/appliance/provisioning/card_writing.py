@@ -1,6 +1,7 @@
 """Put a card file onto a flashed disk or image file. It uses mtools, so nothing is mounted."""
 
 import os
+import re
 import shutil
 import struct
 import subprocess
@@ -19,6 +20,7 @@ _SECTOR: Final = 512
 _LABEL: Final = b"FOREBAY    "
 _LABEL_OFFSETS: Final = (43, 71)  # in the boot sector of FAT16 and of FAT32
 _GPT_ENTRIES_MAX: Final = 128
+_HOSTNAME_EXAMPLE: Final = re.compile(r"^# hostname = .*\n", re.MULTILINE)
 
 
 def prepare(card: Path | None, hostname: str) -> dict[str, bytes]:
@@ -57,7 +59,8 @@ def _named(data: bytes, hostname: str) -> bytes:
         return data
     document = typed_toml.parse(data)
     if "hostname" not in document.table:
-        return document.source.encode(f'hostname = "{hostname}"\n{document.toml}')
+        rest = _HOSTNAME_EXAMPLE.sub("", document.toml)  # uncommented, it would be a second key, and void the card
+        return document.source.encode(f'hostname = "{hostname}"\n{rest}')
     return document.source.encode(edited(document.toml, {"hostname": hostname}))
 
 
