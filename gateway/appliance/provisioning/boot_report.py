@@ -38,6 +38,7 @@ ERRORS_MAX: Final = 5
 
 _CARD: Final = "settings"
 _LED: Final = "sys/class/leds/ACT"
+_UNFINISHED: Final = "applying forebay.toml has failed or taken too long: switch the gateway off and on to try again"
 _PROVISIONING: Final = "forebay-provision.service"
 _ERRORS_HEADING: Final = ("Correct them and restart the gateway.", "shows the cause:")  # how headings end in that file
 
@@ -184,7 +185,7 @@ def main(root: Path = Path("/")) -> None:
         stage = stage_of(root)
         if stage not in reached:
             reached.add(stage)
-            failures = [f"{_PROVISIONING} has failed"] if _PROVISIONING in emergency.failed_units() else []
+            failures = [_UNFINISHED] if _PROVISIONING in emergency.failed_units() else []
             if reached <= {APPLYING, STARTING}:  # afterwards, the console has the screen
                 print(f"forebay: {stage}", flush=True)
         report = observe(root, stage, [*failures, *errors_of(root, stage)])

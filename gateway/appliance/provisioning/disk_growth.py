@@ -81,7 +81,7 @@ def grow(
         # the other partitions are in use, so update only the last one in the kernel
         _run(["sfdisk", "--no-reread", "--force", "--no-tell-kernel", disk], table)
         _run(["partx", "--update", "--nr", re.sub(r"^.*?([0-9]+)$", r"\1", data), disk])
-        steps.append(f"{disk}: partition table rewritten")
+        steps.append(f"{disk}: Forebay's own disk is prepared")
     stat = os.statvfs(mounted)
     # what the file system takes for itself is not in its blocks
     if stat.f_blocks * stat.f_frsize < 0.9 * _bytes(data):
