@@ -106,6 +106,18 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
         see(page, text)
 
 
+def test_shift_and_its_export_end_just_before_until(page: Any, site: ReportingGateway) -> None:
+    page.goto(f"{site.address}/report")
+    page.get_by_label("From", exact=True).fill("2020-01-01T06:00")
+    page.get_by_label("Until").fill("2020-01-01T14:00")
+    page.get_by_role("button", name="Show").click()
+    see(page, "06:00:00 to 13:59:59")
+    assert page.get_by_label("Until").input_value() == "2020-01-01T14:00"
+    with page.expect_request("**/history.csv?*") as export:
+        page.get_by_role("button", name="Values as CSV").click()
+    assert "until=2020-01-01T14%3A00" in export.value.url
+
+
 def test_selected_source_shows_when_nothing_collected_it(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/report?last=15m")
     page.get_by_role("link", name="yard/gate").click()
