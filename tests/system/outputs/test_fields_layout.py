@@ -76,8 +76,8 @@ def test_deleted_points_are_noticed_without_the_mark_and_written_again(site, dat
     """Only the search for a sample shows this loss. The first point is too long to be a sample as a whole."""
     site.publish([("plant/a", {f"long name {number}": 0.5 for number in range(100)})])
     site.drains()
+    cut_ns = time.time_ns()  # before the wait: a point of this very millisecond would escape the deletion
     wait_for_mark(site, database)
-    cut_ns = time.time_ns()
     store(site, 2.5)
     for _ in range(2):
         wait_for_mark(site, database)
