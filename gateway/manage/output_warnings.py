@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from gateway.broker.services.report.sources import of_node
 from gateway.common.base.acl import covers
 from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.mapping import LEVEL, MappingRow
@@ -32,11 +33,11 @@ def _values_stored_twice(settings: Settings) -> Iterator[str]:
                 yield (
                     f"the database {output.name} stores each value of {mapping.topic} twice: under its own topic, and "
                     f"as a Sparkplug metric of the mapping {mapping.name}. To store it once, give the database topic "
-                    f"filters that leave out {_mapped_topics(mapping)}"
+                    f"filters that leave out the mapped nodes in {_mapped_topics(mapping)}"
                 )
 
 
 def _mapped_topics(mapping: MappingRow) -> str:
     """Return a filter for the Sparkplug topics of a mapping. An id that comes from the topic can be anything."""
     group, node = ("+" if LEVEL.search(template) else template for template in (mapping.group, mapping.node))
-    return f"spBv1.0/{group}/+/{node}/#"
+    return of_node(f"{group}/{node}")

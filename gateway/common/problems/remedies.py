@@ -7,10 +7,12 @@ from gateway.common.problems.problem import argument
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED, WRONG_PASSWORD
 
 UNTRUSTED: Final = (
-    "add the certificate of the server's CA to this destination with the button Change on its page, and check that "
-    "the address has the server's name"
+    "add the certificate of the server's CA in this destination's form (the button Change on its page opens it), and "
+    "check that the address has the server's name"
 )
-WRONG_LOGIN: Final = "enter the right user and password, or token, with the button Change on this destination's page"
+WRONG_LOGIN: Final = (
+    "enter the right user and password, or token, in this destination's form (the button Change on its page opens it)"
+)
 LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
 HOST_NOT_ALLOWED: Final = "ask the server's administrator to allow the gateway's address in its pg_hba.conf"
 DISK_FULL: Final = "make room on the server's disk"

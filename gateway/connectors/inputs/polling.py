@@ -67,11 +67,11 @@ class PolledDevice:
         return boottime_ms() - self._polled_at <= self._row.interval + self._row.timeout
 
     async def mark_lost(self, sink: Sink) -> None:
-        """A poll that fails does that at once, but there is none if the PLC was lost before this process started."""
+        """Publish bad values for a PLC that was lost before this process started, so that no poll has failed."""
         await self._publish_loss(sink, "the PLC cannot be reached")
 
     async def _publish_loss(self, sink: Sink, error: str) -> None:
-        """Once for each outage, also if a converter accepts every new connection while its PLC is off."""
+        """Publish bad values once for each outage, even if a converter accepts connections while its PLC is off."""
         if not self._is_marked_lost:
             await sink.publish(self._all_bad(error))
             self._is_marked_lost = True

@@ -3,7 +3,7 @@
 import dataclasses
 from typing import Final
 
-from gateway.common.problems.remedies import UNTRUSTED, WRONG_LOGIN, remedy_for
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, SECRETS, TYPES
 from gateway.common.util.units import count
 from gateway.manage.destination_states import OUTPUT
@@ -33,18 +33,12 @@ _TOKEN: Final = Field(  # every form has a hidden field named token
 _FIELDS: Final = key_fields(
     FIELDS,
     Field("url", "Address", hint=f"Such as {_EXAMPLES}", required=True),
-    Field(
-        "topics", "Topics", LINES, "# takes everything. Or one filter on each line, such as inputs/#.", required=True
-    ),
+    Field("topics", "Topics", LINES, "Enter # for all topics, or one filter on each line.", required=True),
     "database",
     "user",
     "password",
     _TOKEN,
 )
-_REMEDIES_IN_A_FORM: Final = {  # the usual ones lead to this form
-    WRONG_LOGIN: "correct the user and password, or the token, and test again",
-    UNTRUSTED: "choose the certificate of the server's CA, and check that the address has the server's name",
-}
 _TEST: Final = (Link("Test the database", "test=", is_step=True),)
 
 
@@ -85,15 +79,12 @@ async def _test(job: Job) -> Content:
         found = await job.run(outputs.try_, output=_table(job))
     else:
         found = await job.run(outputs.try_, name=job.name, output=_changes(job))
-    return Content(_result_of(found, is_in_form=True))
+    return Content(_result_of(found))
 
 
-def _result_of(test: OutputTest, is_in_form: bool = False) -> list[Note]:
+def _result_of(test: OutputTest) -> list[Note]:
     if error := test["error"]:
-        remedy = remedy_for(error)
-        if is_in_form:
-            remedy = _REMEDIES_IN_A_FORM.get(remedy, remedy)
-        return [Note(error, bad=True), Note(f"Next: {remedy}.")]
+        return [Note(error, bad=True), Note(f"Next: {remedy_for(error)}.")]
     notes = [Note("The database accepts writes.")]
     if warning := test.get("warning"):
         notes.append(Note(warning[:1].upper() + warning[1:], bad=True))

@@ -69,7 +69,7 @@ class SourceRule:
         option=Option("FILTER", "The topics that it publishes.", flags=("--topic", "-t")),
         form=FormField(
             "Topic filter",
-            "The topics of one machine, such as line4/press/#. A filter for several is silent only when all are.",
+            "Such as line4/press/#. If it covers several machines, you get an alarm only when all of them are silent.",
         ),
     )
     node: str = row_key(
