@@ -34,6 +34,7 @@ class OutboundSession:
         self.keep_timestamps = keep_timestamps
         self.out: list[tuple[str, bytes]] = []
         self.announced: dict[str | None, Birth] = {}
+        self.last_birth_at = 0
         self._id = id
         self._bd_seq = bd_seq
         self._max_bytes = max_bytes
@@ -73,6 +74,7 @@ class OutboundSession:
         else:
             self._born[device] = birth
         self.announced[device] = birth
+        self.last_birth_at = now
         self._aliases.update(birth.by_alias)
         if self._send("BIRTH", device, message, now):
             return True

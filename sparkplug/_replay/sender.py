@@ -23,6 +23,7 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 RESEND_CURRENT_MS: Final = 1000  # between two repeats of the current values, while the node itself sends history
 PROBES_MS: Final = (2000, 8000, 14_000, 40_000)  # when each probe is due, after the last ``expect_loss``
 _PROBES_BEFORE_DEATH: Final = 3  # a dead node's session ends after this many
+BIRTH_PROCESSING_MS: Final = 10_000  # that a busy host may need for a birth
 TOO_LARGE: Final = "it or its birth exceeds the Maximum Packet Size of the receiver"
 
 
@@ -48,15 +49,25 @@ class Sender:
         return self._probes_sent >= _PROBES_BEFORE_DEATH
 
     def send_live(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
-        self.send(selector, record, device, message, now)
+        self.send_current(selector, record, device, message, now)
         self.sent_live += 1
 
     def send_history(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
-        self.send(selector, record, device, message, now)
+        self._send(selector, record, device, message, now)
         self.sent_history += 1
 
-    def send(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
-        """Send data without counting it. If it is too large, its stored ``record`` is refused."""
+    def send_current(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
+        """Send live data without counting it.
+
+        Eclipse Tahu drops data without datatypes that it decodes before it has processed the birth.
+        """
+        birth = selector.outbound.announced.get(device)
+        if birth is not None and not due(selector.outbound.last_birth_at, BIRTH_PROCESSING_MS, now):
+            birth.add_datatypes(message)
+        self._send(selector, record, device, message, now)
+
+    def _send(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
+        """If the data is too large, its stored ``record`` is refused."""
         if self.keep_timestamps and not message.timestamp:
             message.timestamp = record.received
         if not selector.outbound.data(device, message, now):

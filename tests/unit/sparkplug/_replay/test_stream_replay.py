@@ -402,7 +402,8 @@ def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, ch
 
 
 @pytest.mark.parametrize("live_first", [False, True])
-def test_history_has_datatypes_and_live_data_is_unchanged(live_first: bool) -> None:
+@pytest.mark.parametrize(("after_birth_ms", "live_datatype"), [(45, 4), (10_000, 0)])
+def test_history_and_data_soon_after_a_birth_have_datatypes(live_first, after_birth_ms, live_datatype) -> None:
     rig = StreamReplayRig(live_first).after_delivery()
     rig.source.data(times=2)
     rig.source.death("plc")
@@ -411,9 +412,12 @@ def test_history_has_datatypes_and_live_data_is_unchanged(live_first: bool) -> N
     start = rig.replay.history_start()
     rig.replay.recall(rig.log[start:], start, len(rig.log), T0)
     rig.node.advance(T0)
+    now = T0 + after_birth_ms
+    rig.source.publish = lambda *message: rig.replay.take(Record(len(rig.log) + 1, *message, now), now)
     rig.source.data()
     data = [Pb.FromString(payload) for topic, payload in rig.node.drain() if "DATA" in topic]
-    assert {(one.is_historical, one.datatype) for each in data for one in each.metrics} == {(True, 4), (False, 0)}
+    datatypes = {(one.is_historical, one.datatype) for each in data for one in each.metrics}
+    assert datatypes == {(True, 4), (False, live_datatype)}
 
 
 def test_source_whose_messages_are_all_old_causes_no_storm_of_births() -> None:
