@@ -27,6 +27,7 @@ class Published:
     sample: Sample
     source_time: int
     is_frozen: bool  # the value has changed, and its source time has not
+    server_time: int  # the value's own
 
 
 @final
@@ -69,22 +70,24 @@ class Dater:
         ``server_time``, which is the server's time of the notification or the read.
         """
         source_time, last = ms_of(data.SourceTimestamp), self.last.get(tag.name)
+        received = ms_of(data.ServerTimestamp)
         is_frozen = source_time == self.frozen_times.get(tag.name)
         if last is not None and source_time and source_time == last.source_time:
-            sample = sample_of(tag, data, last.sample.time)
-            if (sample.value, sample.quality) == (last.sample.value, last.sample.quality):
+            if _is_same(tag, data, last.sample):
                 return last
             is_frozen = True
         if self._time_from == FROM_SOURCE and source_time >= EARLIEST_MS and not is_frozen:
             time = source_time
-        elif self._is_usable(received := ms_of(data.ServerTimestamp), source_time if is_frozen else 0):
+        elif self._is_usable(received, source_time if is_frozen else 0):
             is_steady = last is None and self._is_long_before_start(received, server_time)
             time = self.from_server(server_time if is_steady else received)
+            if last is not None and received == last.server_time:  # within one tick of the server's clock
+                time = last.sample.time if _is_same(tag, data, last.sample) else last.sample.time + 1
         else:
             time = self.from_server(server_time)
             if last is not None and 0 <= last.sample.time - time < _TIES_MS:  # they came in one notification
                 time = last.sample.time + 1
-        return Published(sample_of(tag, data, time), source_time, is_frozen)
+        return Published(sample_of(tag, data, time), source_time, is_frozen, received)
 
     def _is_usable(self, received: int, frozen_time: int) -> bool:
         """Check a value's server time. Some servers just copy the source time, even if that is frozen or unset."""
@@ -108,3 +111,8 @@ class Dater:
         if last is None or last.is_frozen or last.sample.quality == BAD:
             return False
         return self.peek(tag, data, 0) is last
+
+
+def _is_same(tag: Tag, data: ua.DataValue, earlier: Sample) -> bool:
+    sample = sample_of(tag, data, earlier.time)
+    return (sample.value, sample.quality) == (earlier.value, earlier.quality)
