@@ -21,9 +21,10 @@ from gateway.common.settings.groups.output import POSTGRESQL, SECRETS, OutputRow
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
-from gateway.common.status.outputs import PAUSED, OutputStatus
+from gateway.common.status.outputs import CONNECTED, PAUSED, OutputStatus
 from gateway.common.util.masking import MASK
 from gateway.connectors.outputs import schema
+from gateway.manage import queued
 from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.masked import complaint
@@ -31,6 +32,7 @@ from gateway.manage.operation import operation
 from gateway.manage.settings_edit import save_or_warn
 
 PAUSE_S: Final = 30.0  # for an output's process to end
+STORE_S: Final = 5.0  # for a working output to store the messages that are under way
 START_S: Final = 60.0  # for the process of a test, on top of the output's timeout
 
 
@@ -163,7 +165,7 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
     path, row = gateway.settings_file, _named(gateway, name)
     _changed(gateway, name, {})  # refuses one that is not in the file
     queues = (row.client_id, dead_queue_of(row.client_id))
-    count = sum(_queued(gateway, queue) for queue in queues)
+    count = _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
     if count and not discard:
         raise RefusedError(
             message(
@@ -251,6 +253,25 @@ def _usable(given: dict[str, Any]) -> OutputRow:
     return row
 
 
+def _left_after_wait(gateway: Gateway, row: OutputRow) -> int:
+    """Give a working output a moment to store what is queued now, and count the rest.
+
+    Later messages do not count, since the queue of a busy plant is never empty.
+    """
+    status = show.function(gateway, row.name)["status"]
+    if status is None or status["state"] != CONNECTED:
+        return _queued(gateway, row.client_id)
+    deadline = time.monotonic() + STORE_S
+    session = gateway.ask("session", client_id=row.client_id)
+    due = session["acknowledged"] + queued.in_session(session)
+    while queued.in_session(session) and session["acknowledged"] < due:
+        if time.monotonic() > deadline:
+            return queued.in_session(session)
+        time.sleep(0.1)
+        session = gateway.ask("session", client_id=row.client_id)
+    return 0
+
+
 def _queued(gateway: Gateway, client_id: str) -> int:
     """Count a session's queued and inflight messages, also while the broker is stopped."""
     try:
@@ -259,7 +280,7 @@ def _queued(gateway: Gateway, client_id: str) -> int:
         return _stored(gateway, client_id)
     except RefusedError:
         return 0
-    return int(session["queue_messages"] + session["inflight"])
+    return queued.in_session(session)
 
 
 def _stored(gateway: Gateway, client_id: str) -> int:

@@ -1,5 +1,7 @@
 """Adding and removing an output."""
 
+import itertools
+
 import pytest
 
 from gateway.broker.store.db.connection import DATABASE
@@ -19,6 +21,21 @@ def test_removal_counts_and_deletes_the_queue_and_the_dead_letters(tmp_path):
     counted = list(gateway.asked["session"])
     assert outputs.remove.function(gateway, "hq", discard=True)["discarded"] == 6
     assert gateway.asked["remove"] == counted
+
+
+@pytest.mark.parametrize(("stored_per_look", "discarded"), [(2, 0), (0, 3)])
+def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monkeypatch, stored_per_look, discarded):
+    monkeypatch.setattr(outputs, "STORE_S", 60 if stored_per_look else 0)
+    acknowledged = itertools.count(100, stored_per_look)
+
+    def never_empty(client_id):
+        if client_id.startswith("$dead"):
+            return session(client_id)
+        return session(client_id, queue_messages=1, inflight=2, acknowledged=next(acknowledged))
+
+    states = [{"name": "hq", "state": "connected"}]
+    gateway = prepared(tmp_path, TABLE, status={"outputs": states}, session=never_empty, reload=[], remove=None)
+    assert outputs.remove.function(gateway, "hq", discard=bool(discarded))["discarded"] == discarded
 
 
 @pytest.mark.parametrize("other", [TABLE, uplink_table(), 'collector = [{name = "hq"}]'])
