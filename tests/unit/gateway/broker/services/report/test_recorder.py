@@ -959,8 +959,10 @@ def test_open_interruptions_follow_the_clock_and_outlast_a_restart(plant):
     assert periods(row for row in plant.report()["interruptions"] if row["ongoing"]) == [(since + HOUR, plant.utc)] * 3
 
 
-def test_a_crash_costs_an_uncollected_source_its_last_minute_and_the_downtime(plant):
+@pytest.mark.parametrize("clock_step", [0, HOUR, -HOUR])
+def test_a_crash_costs_an_uncollected_source_its_last_minute_and_the_downtime(plant, clock_step):
     plant.stamp()
+    plant.b.utc_offset_ms += clock_step
     plant.restart(MINUTE)
     plant.recorder.source_lost_in_crash("new")
     assert periods(plant.report()["gaps"]) == [(plant.utc - MINUTE - SAVE_MS, plant.utc)]
