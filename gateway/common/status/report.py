@@ -19,7 +19,8 @@ MEANINGS: Final = {
     COMPLETE: "every message was acknowledged",
 }
 INEXACT_TOTALS: Final = (
-    "A crash has lost up to a minute of the totals, so they can be too low. The gaps are unaffected."
+    "The gateway saves its message counts once a minute, so after a crash or power cut they can be too low. "
+    "To see whether values are missing, look at the gaps."
 )
 DOUBLES_MEANING: Final = (
     "The gateway could not tell whether these values repeat earlier ones with the same time, so it has stored them as "
@@ -57,8 +58,10 @@ INPUT_GAPS: Final = (INPUT_GAP, SERVER_RESTART)  # which an input records
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
     REJECTED: "the gateway refused a message for its topic name or size; its log names the client",
-    CRASH: "a crash may have cost the last second of QoS 0 messages, or the last minute of uncollected ones",
-    RESTORE: "the database was replaced by an older one, such as a backup",
+    CRASH: (
+        "a crash may have cost the last second of QoS 0 messages, or the last minute of a source without a destination"
+    ),
+    RESTORE: "the gateway's own data was replaced by an older copy, such as a backup",
     NO_RECORDS: "there are no records of this period",
     NO_SESSION: "the destination had no persistent session",
     REMOVED: "the destination had been removed from the settings",
