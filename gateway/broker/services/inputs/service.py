@@ -17,7 +17,7 @@ from gateway.broker.services.inputs import earlier_s7, shortfalls
 from gateway.broker.services.inputs.job import COMMAND, Job, missing_library
 from gateway.broker.services.supervisor import Child, Supervisor
 from gateway.common.base.topics import matches
-from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.groups.input import USER_PREFIX, InputRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import (
     CONNECTED,
@@ -100,6 +100,11 @@ class Inputs(Supervisor[InputRow, _Input]):
 
     def on_checked(self) -> None:
         self._record_lapses()
+        if self.context.recorder is not None:  # the broker may notice the end of a connection only after ``on_removed``
+            self.context.recorder.clients_retired(self._is_removed)
+
+    def _is_removed(self, client_id: str) -> bool:
+        return client_id.startswith(USER_PREFIX) and client_id.removeprefix(USER_PREFIX) not in self.children
 
     def start(self, row: InputRow, old: _Input | None) -> _Input:
         """Start an input's process. If it was offline before, the process is told since when."""

@@ -239,6 +239,12 @@ class Recorder:
         self._ledger.pending.add((ALL, source, CRASH, UNCERTAIN), first, now)
         self._ledger.store_soon()
 
+    def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
+        """Drop the open interruptions of the client ids that will not return."""
+        cut_off = self._port.state.cut_off
+        for client_id in list(filter(is_retired, cut_off)):
+            del cut_off[client_id]
+
     def source_retired(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
         """Drop the open interruptions of a machine that will not return."""
         state, outcomes = self._ledger.state, self._port.state
