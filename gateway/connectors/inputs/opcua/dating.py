@@ -27,7 +27,7 @@ class Published:
     sample: Sample
     source_time: int
     is_frozen: bool  # the value has changed, and its source time has not
-    server_time: int  # the value's own
+    received: int  # its own server time
 
 
 @final
@@ -81,12 +81,14 @@ class Dater:
         elif self._is_usable(received, source_time if is_frozen else 0):
             is_steady = last is None and self._is_long_before_start(received, server_time)
             time = self.from_server(server_time if is_steady else received)
-            if last is not None and received == last.server_time:  # within one tick of the server's clock
-                time = last.sample.time if _is_same(tag, data, last.sample) else last.sample.time + 1
+            if last is not None and received == last.received and _is_same(tag, data, last.sample):
+                time = last.sample.time
+            elif last is not None and received >= last.received:  # several values can come in one tick of that clock
+                time = _after(last, time)
         else:
             time = self.from_server(server_time)
-            if last is not None and 0 <= last.sample.time - time < _TIES_MS:  # they came in one notification
-                time = last.sample.time + 1
+            if last is not None:  # several values can come in one notification
+                time = _after(last, time)
         return Published(sample_of(tag, data, time), source_time, is_frozen, received)
 
     def _is_usable(self, received: int, frozen_time: int) -> bool:
@@ -111,6 +113,11 @@ class Dater:
         if last is None or last.is_frozen or last.sample.quality == BAD:
             return False
         return self.peek(tag, data, 0) is last
+
+
+def _after(last: Published, time: int) -> int:
+    """Move a time behind that of the tag's last value, unless the clock was set back."""
+    return last.sample.time + 1 if 0 <= last.sample.time - time < _TIES_MS else time
 
 
 def _is_same(tag: Tag, data: ua.DataValue, earlier: Sample) -> bool:

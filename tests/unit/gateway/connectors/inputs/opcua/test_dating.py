@@ -36,6 +36,6 @@ def test_only_a_working_source_clock_proves_that_nothing_was_missed(earlier, cur
 
 def test_values_within_one_tick_of_the_servers_clock_do_not_replace_each_other():
     dater, tag = Dater("server", 0, {}), Tag("a", "i=1")
-    values = [(1, T), (2, T), (2, T), (3, T), (4, T + 10)]
+    values = [(1, T), (2, T), (2, T), (3, T), (4, T + 1), (5, T + 10)]
     received = [ua.DataValue(ua.Variant(value), ServerTimestamp=datetime_of(time)) for value, time in values]
-    assert [dater.take(tag, data, T + 50).time - T for data in received] == [0, 1, 1, 2, 10]
+    assert [dater.take(tag, data, T + 50).time - T for data in received] == [0, 1, 1, 2, 3, 10]
