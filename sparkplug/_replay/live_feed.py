@@ -169,7 +169,7 @@ class LiveFeed:
             selector.add_current(None, now)
         elif selector.outbound.knows(device, birth) and not selector.is_borrowed(device):
             as_data(message)  # a repeated DBIRTH would need the births of the whole node
-            self._sender.send_current(selector, record, device, message, now)
+            self._sender.send_uncounted(selector, record, device, message, now)
         elif selector.outbound.can_add(device, birth) or len(self._cache.sources) < LARGE_NODE_SOURCES:
             selector.device_born(device, now)
         elif due(self.all_births_sent_at, ALL_BIRTHS_INTERVAL_MS, now):

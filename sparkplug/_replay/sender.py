@@ -49,14 +49,16 @@ class Sender:
         return self._probes_sent >= _PROBES_BEFORE_DEATH
 
     def send_live(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
-        self.send_current(selector, record, device, message, now)
+        self.send_uncounted(selector, record, device, message, now)
         self.sent_live += 1
 
     def send_history(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
         self._send(selector, record, device, message, now)
         self.sent_history += 1
 
-    def send_current(self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
+    def send_uncounted(
+        self, selector: BirthSelector, record: Record, device: str | None, message: Pb, now: int
+    ) -> None:
         """Send live data without counting it.
 
         Eclipse Tahu drops data without datatypes that it decodes before it has processed the birth.
