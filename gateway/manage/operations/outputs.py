@@ -161,12 +161,15 @@ def resume(gateway: Gateway, name: str) -> ChangedOutput:
 
 @operation("DELETE", "/outputs", ADMIN)
 def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
-    """Remove an output and its queue. If it has messages or dead letters, `discard` must allow their deletion."""
+    """Remove an output and its queue. If it has a backlog or dead letters, `discard` must allow their deletion.
+
+    Messages that arrive during the removal are deleted in any case, and counted.
+    """
     path, row = gateway.settings_file, _named(gateway, name)
     _changed(gateway, name, {})  # refuses one that is not in the file
     queues = (row.client_id, dead_queue_of(row.client_id))
-    count = _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
-    if count and not discard:
+    count = 0 if discard else _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
+    if count:
         raise RefusedError(
             message(
                 "has_backlog",
@@ -181,10 +184,11 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
     if not changed["running"]:
         gateway.warn(f"its queue stays until the gateway runs: then use forebay sessions remove {row.client_id}")
         return {**changed, "discarded": 0}
+    discarded = sum(_queued(gateway, queue) for queue in queues)
     for queue in queues:
         with contextlib.suppress(RefusedError):  # it has none
             gateway.ask("remove", client_id=queue)
-    return {**changed, "discarded": count}
+    return {**changed, "discarded": discarded}
 
 
 @operation("POST", "/outputs/test", ADMIN, audited=False, slow=True)

@@ -23,8 +23,8 @@ def test_removal_counts_and_deletes_the_queue_and_the_dead_letters(tmp_path):
     assert gateway.asked["remove"] == counted
 
 
-@pytest.mark.parametrize(("stored_per_look", "discarded"), [(2, 0), (0, 3)])
-def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monkeypatch, stored_per_look, discarded):
+@pytest.mark.parametrize("stored_per_look", [2, 0])
+def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monkeypatch, stored_per_look):
     monkeypatch.setattr(outputs, "STORE_S", 60 if stored_per_look else 0)
     acknowledged = itertools.count(100, stored_per_look)
 
@@ -35,7 +35,11 @@ def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monke
 
     states = [{"name": "hq", "state": "connected"}]
     gateway = prepared(tmp_path, TABLE, status={"outputs": states}, session=never_empty, reload=[], remove=None)
-    assert outputs.remove.function(gateway, "hq", discard=bool(discarded))["discarded"] == discarded
+    if stored_per_look:
+        assert outputs.remove.function(gateway, "hq")["discarded"] == 3
+    else:
+        with pytest.raises(RefusedError, match="has 3 messages"):
+            outputs.remove.function(gateway, "hq")
 
 
 @pytest.mark.parametrize("other", [TABLE, uplink_table(), 'collector = [{name = "hq"}]'])
