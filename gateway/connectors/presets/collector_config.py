@@ -282,7 +282,7 @@ def _acknowledges_early(title: str, wanted: CollectorSpec) -> list[str]:
         *lines,
         _advice(
             f"To keep that small, it catches up at {wanted.drains_at} messages/s: ",
-            "drain_rate in its [[client_type]] row.",
+            "change that with forebay collector set --drain-rate.",
             "the collector's Catch-up rate.",
         ),
         "Keep this rate above that of your traffic, and below the rate at which the collector stores.",
