@@ -71,7 +71,8 @@ _RENEW_FILE: Final = (
 _REPLACE_TRUST_FILE: Final = (
     "get a current file from the CA, upload it with `forebay cert upload FILE`, and run `forebay config check`"
 )
-NOTHING_LOST: Final = "(nothing is lost; a separate alarm comes before the queue is full)"  # wherever values wait
+# Said wherever values wait
+NOTHING_LOST: Final = "(nothing is lost until the queue is full; a separate alarm comes before that)"
 
 
 # Missing data
