@@ -42,6 +42,7 @@ from gateway.common.status.report import (
     INPUT_OFFLINE,
     NO_DESTINATION,
     OFFLINE,
+    RESTORE,
     SEQ_GAP,
 )
 
@@ -96,6 +97,7 @@ class Recorder:
         self.undated_topics: list[str] = []  # of the inputs whose payloads all say that this clock is not set
         self.previous_end = previous.alive or 0  # of the run before this one, in UTC ms
         self.follows_crash = previous.crashed
+        self._follows_restore = False
         self.on_defect = on_defect  # without it, defects are raised
 
         def replay_of(client_id: str) -> ReplayProgress | None:
@@ -126,6 +128,7 @@ class Recorder:
     def _resume(self, previous: Previous, era: str) -> None:
         recorded_to = recover(self._ledger, self._clock, previous, era)
         self.previous_end = self._clock.missed.time(self.previous_end)
+        self._follows_restore = (ALL, sources.ANY, RESTORE, UNCERTAIN) in self._ledger.pending.intervals
         # The ACL may have changed, and sessions expired, while the broker was down.
         self._reader.collected_at = recorded_to
         self.collect()
@@ -234,6 +237,8 @@ class Recorder:
 
     def source_lost_in_crash(self, source: str) -> None:
         """Record that the last minute of a source may be lost, since only the history was to keep its messages."""
+        if self._follows_restore:  # a copy of a running gateway only looks like a crash, and has a gap of its own
+            return
         now = self._ledger.utc()
         first = min(self.previous_end or now, now) - SAVE_MS
         self._ledger.pending.add((ALL, source, CRASH, UNCERTAIN), first, now)

@@ -968,6 +968,14 @@ def test_a_crash_costs_an_uncollected_source_its_last_minute_and_the_downtime(pl
     assert periods(plant.report()["gaps"]) == [(plant.utc - MINUTE - SAVE_MS, plant.utc)]
 
 
+def test_a_restored_backup_is_no_crash_for_an_uncollected_source(plant):
+    plant.stamp()
+    plant.b.store = plant.backup()
+    plant.restart(MINUTE)
+    plant.recorder.source_lost_in_crash("new")
+    assert [gap["cause"] for gap in plant.report()["gaps"]] == ["restore"]
+
+
 def test_an_inputs_lost_values_are_a_gap_and_its_missed_polls_an_interruption():
     site = ReportRig()
     site.collector()
