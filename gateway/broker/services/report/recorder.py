@@ -34,6 +34,7 @@ from gateway.broker.services.report.state import (
     Previous,
 )
 from gateway.broker.services.report.witness import Witness
+from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status.report import (
     CONNECTION,
     CRASH,
@@ -42,7 +43,6 @@ from gateway.common.status.report import (
     INPUT_OFFLINE,
     NO_DESTINATION,
     OFFLINE,
-    RESTORE,
     SEQ_GAP,
 )
 
@@ -97,7 +97,7 @@ class Recorder:
         self.undated_topics: list[str] = []  # of the inputs whose payloads all say that this clock is not set
         self.previous_end = previous.alive or 0  # of the run before this one, in UTC ms
         self.follows_crash = previous.crashed
-        self._follows_restore = False
+        self._is_from_backup = bool(previous.meta.get(FROM_BACKUP))
         self.on_defect = on_defect  # without it, defects are raised
 
         def replay_of(client_id: str) -> ReplayProgress | None:
@@ -128,7 +128,6 @@ class Recorder:
     def _resume(self, previous: Previous, era: str) -> None:
         recorded_to = recover(self._ledger, self._clock, previous, era)
         self.previous_end = self._clock.missed.time(self.previous_end)
-        self._follows_restore = (ALL, sources.ANY, RESTORE, UNCERTAIN) in self._ledger.pending.intervals
         # The ACL may have changed, and sessions expired, while the broker was down.
         self._reader.collected_at = recorded_to
         self.collect()
@@ -237,7 +236,7 @@ class Recorder:
 
     def source_lost_in_crash(self, source: str) -> None:
         """Record that the last minute of a source may be lost, since only the history was to keep its messages."""
-        if self._follows_restore:  # a copy of a running gateway only looks like a crash, and has a gap of its own
+        if self._is_from_backup:  # a backup of a running gateway only looks like a crash, and has a gap of its own
             return
         now = self._ledger.utc()
         first = min(self.previous_end or now, now) - SAVE_MS
