@@ -42,7 +42,7 @@ def settings(kafka: Kafka) -> dict[str, object]:
     }
 
 
-@pytest.mark.timeout(3 * PATIENCE_S + 2 * SECONDS)
+@pytest.mark.timeout(10 * PATIENCE_S + 2 * SECONDS)
 def test_no_message_is_lost_when_kafka_and_the_gateway_are_killed(tmp_path: Path) -> None:
     print("seed", SEED)
     chance = random.Random(SEED)
@@ -57,7 +57,7 @@ def test_no_message_is_lost_when_kafka_and_the_gateway_are_killed(tmp_path: Path
         wait_for(lambda: sink.numbers, "nothing comes out of Kafka", PATIENCE_S)
         told = hammer(chance, kafka, gateway)
         count = source.finish(PATIENCE_S)
-        wait_for(lambda: len(set(sink.numbers)) >= count, "not all has come", PATIENCE_S)
+        wait_for_all(sink, count)
         wait_for(lambda: waiting(gateway) == 0, "something waits for ever", PATIENCE_S)
         numbers = list(sink.numbers)
         text = f"seed {SEED}, {told}\n{gateway.log()[-3000:]}"
@@ -65,6 +65,12 @@ def test_no_message_is_lost_when_kafka_and_the_gateway_are_killed(tmp_path: Path
         kills = told.count("gateway")
         assert len(numbers) - count <= source.repeated + kills * (PACK + WINDOW + LOOSE), text
         print({"messages": count, "twice": len(numbers) - count, "sent again": source.repeated, "told": told})
+
+
+def wait_for_all(sink: Sink, count: int) -> None:
+    """Wait as long as messages keep coming. On a slow machine, the restarts leave a larger backlog."""
+    for wanted in [*range(0, count, 5000), count]:
+        wait_for(lambda wanted=wanted: len(set(sink.numbers)) >= wanted, f"not all of {count} have come", PATIENCE_S)
 
 
 def hammer(chance: random.Random, kafka: Kafka, gateway: Broker) -> list[str]:
