@@ -4,7 +4,6 @@ check``.
 
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -112,8 +111,8 @@ def test_flash_writes_the_card_file_and_its_companion_files(
     assert read(disk, "forebay.toml").decode() == CARD.replace("any", "line-4")
     assert read(disk, "tls/plant.crt") == (tmp_path / "tls/plant.crt").read_bytes()
     assert forebay("image", "flash", source, str(disk), "--force", "disk", "--hostname", "line-5").code == 0
-    written = read(disk, "forebay.toml")
-    assert tomllib.loads(written.decode()) == {"hostname": "line-5"} and written.endswith(SHIPPED.read_bytes())
+    without_example_name = SHIPPED.read_text().replace('# hostname = "line-4"\n', "")
+    assert read(disk, "forebay.toml").decode() == f'hostname = "line-5"\n{without_example_name}'
 
 
 @needs_tools
