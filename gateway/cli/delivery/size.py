@@ -48,6 +48,8 @@ _SIZE: Final = Size(1)
 _BUNDLE_BYTES: Final = 768 << 20  # that the default quota sets aside, mostly for an update
 _PAYLOAD: Final = 100.0
 _SPARKPLUG_PAYLOAD: Final = 1250.0  # 30 named metrics
+_TAG_BYTES: Final = 100.0  # in the message of a PLC that the gateway reads
+_SPARKPLUG_METRIC_BYTES: Final = 40.0  # with its name
 
 
 @command()
@@ -57,6 +59,15 @@ def size_command(
     payload: Annotated[
         float | None,
         typer.Option("--payload", min=0, help="Average payload size in bytes (default: 100, or 1250 for Sparkplug)."),
+    ] = None,
+    tags: Annotated[
+        int | None,
+        typer.Option(
+            "--tags-per-message",
+            min=1,
+            help="Tags in each message, such as one poll of a PLC. "
+            "The default payload is then 100 bytes for each tag, or 40 for Sparkplug.",
+        ),
     ] = None,
     topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,
     burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
@@ -148,7 +159,7 @@ def size_command(
     where = _board(board or (own if own != NONE else "x86"), endurance, host)
     notes = {}
     if payload is None:
-        payload = _SPARKPLUG_PAYLOAD if sparkplug else _PAYLOAD
+        payload = _default_payload(tags, sparkplug)
     if batching is None:
         try:
             late = [collector for collector in gateway.call(collectors.list_) if collector["product"] in BATCHING]
@@ -203,14 +214,15 @@ def size_command(
     sized = size(load, where, written_s)
     notes["compression"] = f"{units.figure(load.compression, 2)}x {origin}"
     warnings = _warnings(load, where, sized, _accepted_years(gateway, load, is_running=pacing is not None))
+    values_per_s = load.rate * (tags or max(round(load.payload / growth.PAYLOAD_BYTES_PER_VALUE), 1))
     if cli.as_json:
         document = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
-        values_per_day = round(_values_per_s(load) * growth.DAY_S)
+        values_per_day = round(values_per_s * growth.DAY_S)
         document["postgresql_bytes_day"] = values_per_day * growth.PARTITIONED_BYTES
         document["influxdb_bytes_day"] = values_per_day * growth.INFLUXDB_BYTES
         typer.echo(json.dumps({**document, "longest_s": round(sized.longest_s), "warnings": warnings}, indent=2))
     else:
-        stdout().print(table(None, _lines(load, where, sized, notes, warnings)))
+        stdout().print(table(None, _lines(load, values_per_s, where, sized, notes, warnings)))
     if do_write:
         _write(gateway, sized, status, cli.as_json)
     if not sized.fits:
@@ -231,8 +243,10 @@ def _write(gateway: Target, sized: Sized, status: Status | None, as_json: bool) 
     print_outcome(saved, err=as_json)
 
 
-def _values_per_s(load: Load) -> float:
-    return load.rate * max(round(load.payload / growth.PAYLOAD_BYTES_PER_VALUE), 1)
+def _default_payload(tags: int | None, is_sparkplug: bool) -> float:
+    if tags:
+        return tags * (_SPARKPLUG_METRIC_BYTES if is_sparkplug else _TAG_BYTES)
+    return _SPARKPLUG_PAYLOAD if is_sparkplug else _PAYLOAD
 
 
 def _board(name: str, endurance: str, host: machine.BoardRow) -> Board:
@@ -343,7 +357,7 @@ def _warnings(load: Load, board: Board, sized: Sized, accepted_years: int) -> li
 
 
 def _lines(
-    load: Load, board: Board, sized: Sized, notes: Mapping[str, str], warnings: list[str]
+    load: Load, values_per_s: float, board: Board, sized: Sized, notes: Mapping[str, str], warnings: list[str]
 ) -> list[tuple[str, str]]:
     drain = "never: the destination is slower than the sources" if sized.drain_s is None else span(sized.drain_s * 1000)
     kind = "Sparkplug messages" if load.sparkplug else "messages"
@@ -377,8 +391,8 @@ def _lines(
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),
-        ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, _values_per_s(load))),
-        ("InfluxDB grows", growth.growth_text(growth.INFLUXDB_BYTES, _values_per_s(load))),
+        ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, values_per_s)),
+        ("InfluxDB grows", growth.growth_text(growth.INFLUXDB_BYTES, values_per_s)),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
         ("fits", yes if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),
         *(("WARNING", warning) for warning in warnings),

@@ -14,6 +14,8 @@ from gateway.common.system.boards import board
 from gateway.common.system.commit_pacer import earned_per_s
 from gateway.common.system.disk_info import Mount
 from gateway.common.util import units
+from gateway.connectors.inputs.broker_link import payload_of
+from gateway.connectors.inputs.model import Sample
 from gateway.manage.commission.queued_load import Measured
 from gateway.manage.commission.sizing import Load
 from gateway.manage.operations import machine
@@ -49,6 +51,18 @@ def test_short_flash_life_and_a_quota_above_the_default_are_warnings(forebay: Fo
     wear, quota = told["warnings"]
     assert told["fits"] and "wears out" in wear and "no room for its second copy" in quota
     assert json.loads(forebay(*load, "--endurance", "100TB", "--json").out)["warnings"] == []
+
+
+def test_number_of_tags_gives_the_payload_and_the_growth_of_the_database(forebay: Forebay) -> None:
+    def estimate(*options: str) -> dict[str, Any]:
+        return json.loads(forebay("size", "--rate", "10", "--tags-per-message", "200", "--json", *options).out)
+
+    poll = payload_of([Sample(f"Temperature{number}", 21.5, 1769860800000, 192, "°C") for number in range(200)])
+    assert estimate()["load"]["payload"] == pytest.approx(len(poll), rel=0.1)
+    assert estimate("--sparkplug")["load"]["payload"] == 200 * 40
+    given = estimate("--payload", "3000")
+    assert given["load"]["payload"] == 3000
+    assert given["postgresql_bytes_day"] == estimate()["postgresql_bytes_day"] == 2000 * 86_400 * 131
 
 
 def test_default_sparkplug_payload_size_matches_the_benchmark(forebay: Forebay) -> None:
