@@ -39,6 +39,29 @@ def test_only_a_file_replaces_all_tags(tmp_path, options, tags):
 
 
 @pytest.mark.parametrize(
+    ("in_file", "named"),
+    [
+        (range(13), None),
+        (range(2, 13), "t0, t1."),
+        (range(12, 13), "t0, t1, t2, t3, t4, t5, t6, t7, t8, t9 and 2 more."),
+    ],
+)
+def test_tags_that_a_file_leaves_out_are_named(tmp_path, in_file, named):
+    def table(numbers):
+        return "name,address\n" + "".join(f"t{number},i={number}\n" for number in numbers)
+
+    (tmp_path / "t.csv").write_text(table(in_file))
+    gateway = Scripted({"inputs.show": {"settings": {"tags": table(range(13))}}, "inputs.set": SAVED})
+    result = gateway.run(f"input set plc --json --tags {tmp_path / 't.csv'}")
+    assert result.code == 0
+    if named:
+        assert f"not in the file: {named} To undo" in result.err
+        assert result.err.endswith(" config rollback\n")
+    else:
+        assert result.err == ""
+
+
+@pytest.mark.parametrize(
     ("option", "typed", "trusted"), [("", "y\n", ["new"]), ("", "n\n", []), ("", None, []), ("--trust old", "y\n", [])]
 )
 def test_certificate_is_trusted_only_by_consent_and_never_over_a_given_one(option, typed, trusted):
