@@ -61,5 +61,6 @@ def scaling_of(tag: Tag, is_number: bool, size: int) -> Scaling:
 def number_of(column: str, text: str) -> Decimal:
     """Read a cell, which may have a decimal comma. Raises TagError."""
     if not _NUMBER.fullmatch(text) or _THOUSANDS.fullmatch(text):
-        raise TagError(f"{column} {text}: expected a number such as 0.1, without a thousands separator")
+        hint = "write a fraction as a decimal number" if "/" in text else "leave out any thousands separator"
+        raise TagError(f"{column} {text}: expected a number such as 0.1; {hint}")
     return Decimal(text.replace(",", "."))
