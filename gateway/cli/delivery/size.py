@@ -157,18 +157,11 @@ def size_command(
     host = gateway.call(machine.board)
     own = host["board"]
     where = _board(board or (own if own != NONE else "x86"), endurance, host)
-    notes = {}
+    notes: dict[str, str] = {}
     if payload is None:
         payload = _default_payload(tags, sparkplug)
     if batching is None:
-        try:
-            late = [collector for collector in gateway.call(collectors.list_) if collector["product"] in BATCHING]
-        except (AuthError, RefusedError) as error:  # an estimate needs no access to the users
-            late, notes["batching"] = [], f"not assumed, since the destinations cannot be listed: {error}"
-        if batching := bool(late):
-            notes["batching"] = "assumed for " + ", ".join(
-                f"{collector['name']} ({collector['product']})" for collector in late
-            )
+        batching = _has_batching_destination(gateway, notes)
     status = _status(gateway)
     pacing = status["store"].get("pacing") if status and where.name == own else None
     load = Load(
@@ -214,7 +207,10 @@ def size_command(
     sized = size(load, where, written_s)
     notes["compression"] = f"{units.figure(load.compression, 2)}x {origin}"
     warnings = _warnings(load, where, sized, _accepted_years(gateway, load, is_running=pacing is not None))
-    values_per_s = load.rate * (tags or max(round(load.payload / growth.PAYLOAD_BYTES_PER_VALUE), 1))
+    if tags is None:
+        tags = max(round(load.payload / growth.PAYLOAD_BYTES_PER_VALUE), 1)
+        notes["tags per message"] = f"{tags} guessed from the payload size; set it with --tags-per-message"
+    values_per_s = load.rate * tags
     if cli.as_json:
         document = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
         values_per_day = round(values_per_s * growth.DAY_S)
@@ -241,6 +237,19 @@ def _write(gateway: Target, sized: Sized, status: Status | None, as_json: bool) 
     if sized.quota < quota:
         print_error(f"store.max_bytes was lowered from {shown_size(quota)} to {shown_size(sized.quota)}; {undo}")
     print_outcome(saved, err=as_json)
+
+
+def _has_batching_destination(gateway: Target, notes: dict[str, str]) -> bool:
+    """Look at the gateway's destinations, and add the reason for the answer to ``notes``."""
+    try:
+        late = [collector for collector in gateway.call(collectors.list_) if collector["product"] in BATCHING]
+    except (AuthError, RefusedError) as error:  # an estimate needs no access to the users
+        notes["batching"] = f"not assumed, since the destinations cannot be listed: {error}"
+        return False
+    if late:
+        named = ", ".join(f"{collector['name']} ({collector['product']})" for collector in late)
+        notes["batching"] = f"assumed for {named}"
+    return bool(late)
 
 
 def _default_payload(tags: int | None, is_sparkplug: bool) -> float:
@@ -378,7 +387,7 @@ def _lines(
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
         ("appliance disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
-        ("RAM", shown_size(round(sized.ram))),
+        ("RAM", f"{shown_size(round(sized.ram))} for the broker, plus 40 to 80 MiB for each PLC and database"),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s"),
         ("  with the drain", f"{sized.written_per_message:.0f} bytes a message"),
         ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),

@@ -65,6 +65,11 @@ def test_number_of_tags_gives_the_payload_and_the_growth_of_the_database(forebay
     assert given["postgresql_bytes_day"] == estimate()["postgresql_bytes_day"] == 2000 * 86_400 * 131
 
 
+def test_guessed_number_of_tags_is_marked(forebay: Forebay) -> None:
+    assert "8 guessed from the payload size" in forebay("size", "--rate", "1", "--payload", "200").out
+    assert "guessed" not in forebay("size", "--rate", "1", "--tags-per-message", "8").out
+
+
 def test_default_sparkplug_payload_size_matches_the_benchmark(forebay: Forebay) -> None:
     told = json.loads(forebay("size", "--rate", "500", "--sparkplug", "--board", "pi-4", "--json").out)
     assert told["disk_per_message"] == pytest.approx(235, rel=0.1)
