@@ -30,7 +30,7 @@ from gateway.values.model import BAD, GOOD, UNCERTAIN
 app = typer.Typer(help="Read PLCs over OPC UA, Modbus, S7 and EtherNet/IP.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
-TAGS_NAMED: Final = 10  # in a warning
+LOSSES_NAMED: Final = 10  # in a warning
 _QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
 PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.", show_default=False)]
@@ -74,11 +74,11 @@ def set_input(
     """Change a source. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
     with _keys(cli, ({"address": address} if address else {}) | options, password_file, keep=True) as keys:
         new = _given_tags(cli, name, tag_options, keys)
-        left_out: list[str] = []
+        lost: list[str] = []
         if new or remove_tag:
             old = read_table(cli.call(inputs.show, name)["settings"].get("tags", ""))
             tags = {tag.name: tag for tag in (new if tag_options.tags else (*old, *new))}
-            left_out = [tag.name for tag in old if tag.name not in tags]
+            lost = list(_lost(old, tags))
             for tag_name in remove_tag or ():
                 if tags.pop(tag_name, None) is None:
                     raise UsageError(f"--remove-tag {tag_name}: {name} has no such tag")
@@ -86,17 +86,27 @@ def set_input(
         if not keys:
             raise UsageError("nothing to change: expected an option such as --tag or --interval")
         _report(cli, "changed in", cli.call(inputs.set_, name, keys))
-        if left_out:
-            _warn_of_left_out_tags(name, left_out)
+        if lost:
+            _warn_of_lost(name, lost)
 
 
-def _warn_of_left_out_tags(name: str, tags: list[str]) -> None:
-    """A file replaces all tags, but its author may only have meant to add some."""
-    named = ", ".join(tags[:TAGS_NAMED])
-    if len(tags) > TAGS_NAMED:
-        named += f" and {len(tags) - TAGS_NAMED} more"
-    undo = for_target("To undo the change: forebay config rollback")
-    print_error(f"{name} no longer reads the tags that are not in the file: {named}. {undo}")
+def _lost(old: list[Tag], new: dict[str, Tag]) -> Iterator[str]:
+    """Name the tags and the keys of tags that are gone. The user may only have meant to add a tag or a key."""
+    for tag in old:
+        if tag.name not in new:
+            yield f"the tag {tag.name}"
+            continue
+        for key, value in tag._asdict().items():
+            if value and not getattr(new[tag.name], key):
+                yield f"{key}={value} of {tag.name}"
+
+
+def _warn_of_lost(name: str, lost: list[str]) -> None:
+    named = ", ".join(lost[:LOSSES_NAMED])
+    if len(lost) > LOSSES_NAMED:
+        named += f" and {len(lost) - LOSSES_NAMED} more"
+    undo = for_target("To undo it: forebay config rollback")
+    print_error(f"{name}: this change has removed {named}. {undo}")
 
 
 @command(app)

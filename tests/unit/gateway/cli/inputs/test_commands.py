@@ -39,26 +39,31 @@ def test_only_a_file_replaces_all_tags(tmp_path, options, tags):
 
 
 @pytest.mark.parametrize(
-    ("in_file", "named"),
+    ("options", "removed"),
     [
-        (range(13), None),
-        (range(2, 13), "t0, t1."),
-        (range(12, 13), "t0, t1, t2, t3, t4, t5, t6, t7, t8, t9 and 2 more."),
+        ("--tags {file}", "the tag b"),
+        ("--tag a=40001,scale=0.1", "type=int16 of a, unit=bar of a"),
+        ("--tag a=40003,type=uint16,unit=Pa,scale=0.1", None),
+        ("--remove-tag b", None),
     ],
 )
-def test_tags_that_a_file_leaves_out_are_named(tmp_path, in_file, named):
-    def table(numbers):
-        return "name,address\n" + "".join(f"t{number},i={number}\n" for number in numbers)
-
-    (tmp_path / "t.csv").write_text(table(in_file))
-    gateway = Scripted({"inputs.show": {"settings": {"tags": table(range(13))}}, "inputs.set": SAVED})
-    result = gateway.run(f"input set plc --json --tags {tmp_path / 't.csv'}")
+def test_what_a_replacement_removes_is_named(tmp_path, options, removed):
+    only_a = "name,address,type,unit\na,40001,int16,bar\n"
+    (tmp_path / "t.csv").write_text(only_a)
+    gateway = Scripted({"inputs.show": {"settings": {"tags": only_a + "b,40002,,\n"}}, "inputs.set": SAVED})
+    result = gateway.run("input set plc --json " + options.format(file=tmp_path / "t.csv"))
     assert result.code == 0
-    if named:
-        assert f"not in the file: {named} To undo" in result.err
-        assert result.err.endswith(" config rollback\n")
+    if removed:
+        assert f"this change has removed {removed}. To undo it" in result.err
     else:
-        assert result.err == ""
+        assert "removed" not in result.err
+
+
+def test_long_list_of_removed_tags_is_cut(tmp_path):
+    (tmp_path / "t.csv").write_text("name,address\nz,i=99\n")
+    saved = "name,address\n" + "".join(f"t{number},i={number}\n" for number in range(12))
+    gateway = Scripted({"inputs.show": {"settings": {"tags": saved}}, "inputs.set": SAVED})
+    assert "the tag t9 and 2 more." in gateway.run(f"input set plc --json --tags {tmp_path / 't.csv'}").err
 
 
 @pytest.mark.parametrize(
