@@ -61,6 +61,7 @@ def scaling_of(tag: Tag, is_number: bool, size: int) -> Scaling:
 def number_of(column: str, text: str) -> Decimal:
     """Read a cell, which may have a decimal comma. Raises TagError."""
     if not _NUMBER.fullmatch(text) or _THOUSANDS.fullmatch(text):
-        hint = "write a fraction as a decimal number" if "/" in text else "leave out any thousands separator"
-        raise TagError(f"{column} {text}: expected a number such as 0.1; {hint}")
+        raise TagError(
+            f"{column} {text}: expected a decimal number such as 0.1, without a fraction, unit or thousands separator"
+        )
     return Decimal(text.replace(",", "."))
