@@ -66,7 +66,7 @@ def size_command(
             "--tags-per-message",
             min=1,
             help="Tags in each message, such as one poll of a PLC. "
-            "The default payload is then 100 bytes for each tag, or 40 for Sparkplug.",
+            "The default payload is then 100 bytes for each tag, or 40 for a named Sparkplug metric.",
         ),
     ] = None,
     topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,

@@ -77,8 +77,12 @@ def set_input(
         lost: list[str] = []
         if new or remove_tag:
             old = read_table(cli.call(inputs.show, name)["settings"].get("tags", ""))
-            tags = {tag.name: tag for tag in (new if tag_options.tags else (*old, *new))}
-            lost = list(_lost(old, tags))
+            if tag_options.tags:
+                tags = {tag.name: tag for tag in new}
+                lost = [f"the tag {tag.name}" for tag in old if tag.name not in tags]
+            else:
+                tags = {tag.name: tag for tag in (*old, *new)}
+                lost = [key for tag in old for key in _lost_keys(tag, tags[tag.name])]
             for tag_name in remove_tag or ():
                 if tags.pop(tag_name, None) is None:
                     raise UsageError(f"--remove-tag {tag_name}: {name} has no such tag")
@@ -90,18 +94,15 @@ def set_input(
             _warn_of_lost(name, lost)
 
 
-def _lost(old: list[Tag], new: dict[str, Tag]) -> Iterator[str]:
-    """Name the tags and the keys of tags that are gone. The user may only have meant to add a tag or a key."""
-    for tag in old:
-        if tag.name not in new:
-            yield f"the tag {tag.name}"
-            continue
-        for key, value in tag._asdict().items():
-            if value and not getattr(new[tag.name], key):
-                yield f"{key}={value} of {tag.name}"
+def _lost_keys(old: Tag, new: Tag) -> Iterator[str]:
+    """Name the keys that a tag had before it was replaced. The new address may imply the table."""
+    for key, value in old._asdict().items():
+        if value and not getattr(new, key) and key != "table":
+            yield f"{key}={value} of {old.name}"
 
 
 def _warn_of_lost(name: str, lost: list[str]) -> None:
+    """The user may only have meant to add a tag or a key."""
     named = ", ".join(lost[:LOSSES_NAMED])
     if len(lost) > LOSSES_NAMED:
         named += f" and {len(lost) - LOSSES_NAMED} more"

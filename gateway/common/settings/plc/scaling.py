@@ -62,6 +62,6 @@ def number_of(column: str, text: str) -> Decimal:
     """Read a cell, which may have a decimal comma. Raises TagError."""
     if not _NUMBER.fullmatch(text) or _THOUSANDS.fullmatch(text):
         raise TagError(
-            f"{column} {text}: expected a decimal number such as 0.1, without a fraction, unit or thousands separator"
+            f"{column} {text}: expected a number such as 0.1 (not 1/10), with no unit or thousands separator"
         )
     return Decimal(text.replace(",", "."))

@@ -44,13 +44,14 @@ def test_only_a_file_replaces_all_tags(tmp_path, options, tags):
         ("--tags {file}", "the tag b"),
         ("--tag a=40001,scale=0.1", "type=int16 of a, unit=bar of a"),
         ("--tag a=40003,type=uint16,unit=Pa,scale=0.1", None),
+        ("--tag b=40002", None),
         ("--remove-tag b", None),
     ],
 )
 def test_what_a_replacement_removes_is_named(tmp_path, options, removed):
-    only_a = "name,address,type,unit\na,40001,int16,bar\n"
-    (tmp_path / "t.csv").write_text(only_a)
-    gateway = Scripted({"inputs.show": {"settings": {"tags": only_a + "b,40002,,\n"}}, "inputs.set": SAVED})
+    (tmp_path / "t.csv").write_text("name,address,type\na,40001,int16\n")
+    saved = "name,address,table,type,unit\na,40001,,int16,bar\nb,1,holding,,\n"
+    gateway = Scripted({"inputs.show": {"settings": {"tags": saved}}, "inputs.set": SAVED})
     result = gateway.run("input set plc --json " + options.format(file=tmp_path / "t.csv"))
     assert result.code == 0
     if removed:

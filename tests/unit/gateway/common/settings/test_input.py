@@ -70,7 +70,7 @@ def test_both_ways_of_numbering_modbus_addresses(option, first_address, place):
         ({"tags": "name,address\na,holding:40001"}, "ambiguous"),
         ({"tags": "name,address,type\na,00001,int16"}, "a single bit is a bool"),
         ({"tags": "name;address;scale\na;40001;1,000"}, "thousands separator"),
-        ({"tags": "name,address,scale\na,40001,10/27648"}, "without a fraction"),
+        ({"tags": "name,address,scale\na,40001,10/27648"}, "not 1/10"),
         ({"tags": "Name,Register,Offset,Type,R/W\na,40001,0,U16,R\nb,40003,2,INT32U,R"}, "repeats the addresses"),
         ({"tags": "Name,Unit,Register\na,1,40001\nb,2,40001"}, "call it unit_id"),
         ({"user": "lab"}, "only with an address that begins with opc.tcp"),
