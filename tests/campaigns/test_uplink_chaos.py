@@ -21,7 +21,7 @@ from gateway.broker.net.control_client import ask
 from tests.support.process.harness import Broker, Mosquitto, Server
 from tests.support.process.waiting import wait_for
 from tests.system.flow import Sink, Source
-from tests.system.netspace import Namespace
+from tests.system.netspace import Namespace, private_network
 from tests.system.relay import Relay, faults
 
 SECONDS = float(os.environ.get("FOREBAY_CHAOS_S", "12"))
@@ -133,7 +133,7 @@ class UplinkPath:
 
 @contextmanager
 def site(folder: Path, kind: str) -> Iterator[UplinkPath]:
-    with ExitStack() as stack:
+    with private_network(), ExitStack() as stack:
         yield UplinkPath(stack, folder, kind, random.Random(SEED))
 
 

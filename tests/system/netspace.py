@@ -37,6 +37,27 @@ def _ip(*words: str) -> None:
         raise RuntimeError(f"ip {' '.join(words)}: {done.stderr.strip()}")
 
 
+@contextlib.contextmanager
+def private_network() -> Iterator[None]:
+    """Run the block in a new network that has only loopback, if that is permitted.
+
+    A test that runs beside others needs it around a ``Namespace``. Otherwise the machine gets a new address, and
+    Chromium in another test aborts its requests with ERR_NETWORK_CHANGED.
+    """
+    if not possible():
+        yield
+        return
+    libc = ctypes.CDLL(None, use_errno=True)
+    with Path("/proc/thread-self/ns/net").open("rb") as home:
+        if libc.unshare(_CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), "unshare")
+        try:
+            _ip("link", "set", "lo", "up")
+            yield
+        finally:
+            libc.setns(home.fileno(), _CLONE_NEWNET)
+
+
 @final
 class Namespace:
     """A network namespace that exists inside a ``with`` block, joined to the current namespace by a pair of interfaces.

@@ -4,10 +4,11 @@ import os
 import socket
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.system.netspace import Namespace, possible
+from tests.system.netspace import Namespace, possible, private_network
 
 pytestmark = pytest.mark.needs("ip")
 
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.needs("ip")
 def space() -> Iterator[Namespace]:
     if not possible():
         pytest.skip("no permission to create a network namespace")
-    with Namespace(os.getpid() % 16_384) as made:
+    with private_network(), Namespace(os.getpid() % 16_384) as made:
         yield made
 
 
@@ -44,3 +45,15 @@ def test_blackholed_data_arrives_after_recovery(space: Namespace, answers_only: 
             space.restore()
             link.settimeout(30)
             assert link.recv(10) == b"2"
+
+
+def test_private_network_leaves_the_interfaces_of_the_machine_alone() -> None:
+    if not possible():
+        pytest.skip("no permission to create a network namespace")
+    before = socket.if_nameindex()
+    with ThreadPoolExecutor(1) as outside:
+        outside.submit(socket.if_nameindex).result()  # the thread starts here, and stays in the machine's network
+        with private_network(), Namespace(os.getpid() % 16_384):
+            assert socket.if_nameindex() != before
+            assert outside.submit(socket.if_nameindex).result() == before
+        assert socket.if_nameindex() == before

@@ -17,7 +17,7 @@ from gateway.appliance.updates.network_check import FIREWALL_STATE
 from gateway.broker.net import served_https
 from gateway.common.settings.table import Settings
 from tests.support.peers.required import require
-from tests.system.netspace import Namespace, possible
+from tests.system.netspace import Namespace, possible, private_network
 
 NFT = shutil.which("nft") or shutil.which("/usr/sbin/nft") or ""
 LISTENERS = [Listener("mqtt", "0.0.0.0", 1883), Listener("management", "", 8443), Listener("ssh", "", 22)]
@@ -37,7 +37,7 @@ def plant() -> Iterator[dict[str, Namespace]]:
     require("nft", "ip")
     if not possible():
         pytest.skip("needs root and network namespaces")
-    with ExitStack() as stack:
+    with private_network(), ExitStack() as stack:
         spaces = {name: stack.enter_context(Namespace(n)) for n, name in enumerate(["gateway", *SIDES], 15_900)}
         with spaces["gateway"].inside():
             if subprocess.run([NFT, "list", "tables"], capture_output=True).returncode:
