@@ -18,7 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.net.listeners import is_loopback
+from gateway.broker.net.binding import is_loopback
 from gateway.broker.net.login_lockout import FAILURES_S, BusyError, LoginLockout
 from gateway.common.auth import policy
 from gateway.common.auth.passwords import AuthError, Passwords

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from gateway.broker.net import served_https
-from gateway.broker.net.listeners import ListenError, address_text, bind
+from gateway.broker.net.binding import ListenError, address_text, bind
 from gateway.broker.server import last_good, listener_trial, settings_faults, start_check
 from gateway.common.settings.ports import Port
 from gateway.common.settings.table import Settings, SettingsError, load

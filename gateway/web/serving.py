@@ -11,7 +11,7 @@ import uvicorn
 from starlette.responses import JSONResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from gateway.broker.net.listeners import ACCEPT_PAUSE_S, ListenError, address_text, bind, is_loopback
+from gateway.broker.net.binding import ACCEPT_PAUSE_S, ListenError, address_text, bind, is_loopback
 from gateway.broker.net.tls import TlsError, server_context
 from gateway.broker.net.tls_files import load_identity
 from gateway.common.settings.table import Settings

@@ -13,7 +13,7 @@ from typing import Final
 from gateway.appliance.container import paths
 from gateway.appliance.provisioning import effects, identity, setup_code
 from gateway.appliance.provisioning.effects import Places, hostname
-from gateway.broker.net.listeners import address_text
+from gateway.broker.net.binding import address_text
 from gateway.common.auth import renewal
 from gateway.common.auth.ca import CertificateError
 from gateway.common.auth.certificates import read_chain

@@ -20,7 +20,7 @@ from gateway.appliance.provisioning.host import Ports, damaged_networks, read_ho
 from gateway.appliance.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.appliance.provisioning.topology import require_ports, static_addresses
 from gateway.appliance.service_install import listening
-from gateway.broker.net.listeners import is_loopback
+from gateway.broker.net.binding import is_loopback
 from gateway.broker.server import start_check
 from gateway.common.auth.passwords import Passwords, check_user
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, stored_role

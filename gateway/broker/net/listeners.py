@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import errno
-import ipaddress
 import os
 import socket
 import ssl
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Final, cast, final
 
 from gateway.broker.features.source_port import SourcePort
+from gateway.broker.net.binding import ACCEPT_PAUSE_S, ListenError, address_text, is_loopback
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control_path import ShortPath
 from gateway.broker.net.pending import Pending
@@ -20,13 +20,10 @@ from gateway.broker.net.tls_accept import accept_tls
 from gateway.common.base.acl import DEFAULT_REALM
 from gateway.common.base.token_bucket import Bucket
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED
-from gateway.common.system.container import is_container
-from gateway.common.system.sd_daemon import InheritedSockets
 from gateway.common.util.log import Log
 
 BACKLOG: Final = 4096  # the kernel cuts it to net.core.somaxconn
 ACCEPTS_PER_TURN: Final = 16  # so that a connection burst does not delay connected clients
-ACCEPT_PAUSE_S: Final = 1.0
 SHORT_OF_MEANS: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 # listener kinds
@@ -49,57 +46,6 @@ _NOT_TLS: Final = {  # OpenSSL's error -> the protocol that usually causes it
     "RECORD_LAYER_FAILURE": "plain MQTT",  # from OpenSSL 3.2
     "HTTP_REQUEST": "plain HTTP or WebSocket",
 }
-
-
-class ListenError(Exception):
-    """An address cannot be bound or listened on."""
-
-
-def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach the address; a name counts only when it is ``localhost``."""
-    if host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
-
-
-def address_text(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def bind(host: str, port: int, handed: InheritedSockets | None = None) -> list[socket.socket]:
-    """Bind every address of ``host`` ("" = all interfaces), reusing inherited sockets. Raises ListenError."""
-    name = address_text(host or "*", port)
-    bound: list[socket.socket] = []
-    try:
-        found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, kind, proto, _, address in dict.fromkeys(found):
-            given = handed.take(family, address) if handed is not None else None
-            bound.append(given or _bind_one(family, kind, proto, address))
-    except OSError as e:
-        for sock in bound:
-            sock.close()
-        if host == "::" and e.errno == errno.EAFNOSUPPORT and is_container():
-            return []  # a container's first settings name both families, and its host may have no IPv6
-        raise ListenError(f"cannot listen on {name}: {e.strerror or e}") from e
-    return bound
-
-
-def _bind_one(family: int, kind: int, proto: int, address: tuple[object, ...]) -> socket.socket:
-    sock = socket.socket(family, kind, proto)
-    try:
-        sock.setblocking(False)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
-        if family == socket.AF_INET6:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)  # its IPv4 twin has a socket of its own
-        sock.bind(address)
-    except OSError:
-        sock.close()
-        raise
-    return sock
 
 
 def bind_unix(path: Path, mode: str) -> socket.socket:

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.broker.net.binding import address_text, bind
 from gateway.broker.net.connection import Turn
-from gateway.broker.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix
+from gateway.broker.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, bind_unix
 from gateway.broker.net.pending import Pending
 from gateway.broker.net.throttle import Throttle, network_of
 from gateway.broker.net.tls import Files, Stamp, TlsError

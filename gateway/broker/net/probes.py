@@ -6,34 +6,17 @@ dead link, on which nothing is read, written or closed.
 
 import asyncio
 import base64
-from typing import Any, Final, TypedDict, final
+from typing import Any, Final, final
 
 from gateway.broker.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, CapturedEvent, Watch
 from gateway.broker.core.session.probe import withhold
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control import CommandError, ControlProtocol
+from gateway.common.status.probe_event import ProbeEvent
 from gateway.mqtt.packets import Connect
 
 KINDS: Final = {CONNECTED: "connected", PUBLISHED: "published", CLOSED: "closed", REFUSED: "refused"}
 ACTIONS: Final = ("withhold", "release", "cut", "refuse", "admit", "deaden", "revive")
-
-
-class ProbeEvent(TypedDict, total=False):
-    """A probe's observation. All have the first three keys; a CONNECT adds the next six, a PUBLISH the last four."""
-
-    kind: str
-    at: int
-    connection: int
-    client_id: str
-    version: int
-    clean: bool
-    keep_alive_s: int
-    will_qos: int | None
-    will: str | None  # base64
-    topic: str
-    qos: int
-    dup: bool
-    payload: str  # base64
 
 
 @final

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
-from gateway.broker.net.listeners import address_text
+from gateway.broker.net.binding import address_text
 from gateway.common.settings.kinds import Addresses
 from gateway.common.settings.ports import ports_of
 from gateway.common.settings.table import Settings

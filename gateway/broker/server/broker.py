@@ -27,9 +27,9 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.history.opening import Opening
 from gateway.broker.net.batched_reads import BatchedReads
+from gateway.broker.net.binding import ListenError
 from gateway.broker.net.connection import INLINE_RUNS_PER_MS, Clock, Turn
 from gateway.broker.net.control import CommandError, ControlServer
-from gateway.broker.net.listeners import ListenError
 from gateway.broker.net.ticker import Ticker
 from gateway.broker.net.tls import TlsError
 from gateway.broker.server import last_good

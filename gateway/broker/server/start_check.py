@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.net.listeners import ListenError, bind
+from gateway.broker.net.binding import ListenError, bind
 from gateway.broker.net.tls import Files, TlsError
 from gateway.common.auth import trust
 from gateway.common.auth.passwords import AuthError, Passwords

@@ -8,6 +8,7 @@ import ctypes
 import datetime
 import errno
 import os
+import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -50,6 +51,8 @@ def utc_now() -> str:
 
 
 def read_clocks() -> Reading:
+    if sys.platform != "linux":  # only the command runs there, for example to check a card
+        return Reading("", time.monotonic_ns() // 1_000_000, utc_ms(), False)
     return Reading(boot_id(), boottime_ms(), utc_ms(), ntp_synchronised())
 
 

@@ -5,6 +5,7 @@ Tests pass their own file system ``root``.
 
 import os
 import re
+import sys
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
@@ -97,6 +98,8 @@ def mount_of(path: Path, mounts: Path = MOUNTS) -> Mount:
 
 def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
     """Return the disk for a path, which need not exist yet; None if there is no block device."""
+    if sys.platform != "linux":
+        return None
     while not path.exists() and path != path.parent:
         path = path.parent
     try:

@@ -5,9 +5,9 @@ import hashlib
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from gateway.broker.net.probes import ProbeEvent
 from gateway.broker.services.nodes.birth_facts import is_qos_setting
 from gateway.broker.services.nodes.compressed_payloads import inflated
+from gateway.common.status.probe_event import ProbeEvent
 from sparkplug.datatypes import type_name
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode

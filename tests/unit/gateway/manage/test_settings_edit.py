@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.broker.net.listeners import ListenError
+from gateway.broker.net.binding import ListenError
 from gateway.broker.server import listener_trial, start_check
 from gateway.common.errors import ForbiddenError, RefusedError
 from gateway.common.settings.table import SettingsError, Sources

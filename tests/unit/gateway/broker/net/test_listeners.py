@@ -12,18 +12,9 @@ import pytest
 
 from gateway.broker.core.router import Router
 from gateway.broker.features.builtin import FEATURES
+from gateway.broker.net.binding import ListenError, address_text, bind, is_loopback
 from gateway.broker.net.connection import Turn
-from gateway.broker.net.listeners import (
-    TLS,
-    UNIX,
-    WS,
-    Listener,
-    ListenError,
-    address_text,
-    bind,
-    bind_unix,
-    is_loopback,
-)
+from gateway.broker.net.listeners import TLS, UNIX, WS, Listener, bind_unix
 from gateway.broker.net.websocket import dial
 from gateway.common.base.limits import Limits
 from gateway.common.base.token_bucket import Bucket
@@ -58,7 +49,7 @@ def test_container_skips_the_ipv6_wildcard_on_a_host_without_ipv6(monkeypatch: p
     def unsupported(*_: object) -> None:
         raise OSError(errno.EAFNOSUPPORT, "Address family not supported")
 
-    monkeypatch.setattr("gateway.broker.net.listeners._bind_one", unsupported)
+    monkeypatch.setattr("gateway.broker.net.binding._bind_one", unsupported)
     with pytest.raises(ListenError):
         bind("::", 0)
     monkeypatch.setenv("FOREBAY_CONTAINER", "1")

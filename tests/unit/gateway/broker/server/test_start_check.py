@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from gateway.broker.net.listeners import ListenError
+from gateway.broker.net.binding import ListenError
 from gateway.broker.server import start_check
 from gateway.broker.server.start_check import NO_SUCH_ADDRESS, Problem, added, after_restore, problems, unavailable
 from gateway.common.settings.ports import Port
