@@ -34,9 +34,10 @@ test-gate: .venv/.peers draft  ## test the compiled build with the slow tests in
 	@set -f; $(COMPILED) $$(sed -n 's|^[a-z]|tests/&|p' tests/gate.txt)
 
 test-slow: .venv/.peers draft  ## test the compiled build with all slow tests; FEATURE=inputs selects the files with that word in their path
+	@tools/prepare-debian slow || echo 'forebay: the tests that need a missing package are skipped' >&2
 	$(COMPILED) --tier slow --feature='$(FEATURE)' -m 'slow and not fast or both_builds'
 
-test-all: compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
+test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
 
 keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
 	@tools/image keys
@@ -125,7 +126,7 @@ docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settin
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
 
 lock:  ## update the pinned dependencies (needs uv)
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group build pyproject.toml -o requirements/run.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra inputs --extra postgresql --group build pyproject.toml -o requirements/run.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group compile -c requirements/run.txt pyproject.toml -o requirements/builder.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
@@ -146,7 +147,7 @@ build/release/.installed: requirements/release.txt
 	@build/release/bin/pip --quiet --disable-pip-version-check install --require-hashes --no-deps --no-compile -r $< >&2
 	@touch $@
 
-.venv/.peers: .venv/.dev $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
+.venv/.peers: .venv/.dev requirements/debian.txt $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
 	@tools/setup peers
 
 .venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/build_hook.py

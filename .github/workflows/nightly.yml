@@ -18,18 +18,19 @@ jobs:
     timeout-minutes: 300
     # The tests install their peers from Debian, and create network namespaces.
     container:
-      image: debian:bookworm
+      image: debian:trixie
       options: --privileged --init
     steps:
-      - name: Prepare the container
+      - name: Install git for the checkout
         run: |
           apt-get -qq update
-          apt-get -qq install -y --no-install-recommends ca-certificates git make openssl procps python3-venv
+          apt-get -qq install -y --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0 # tests/compat runs the released commits
           persist-credentials: false
+      - run: tools/prepare-debian slow
       - run: make test-all
         env:
           FOREBAY_REQUIRE_PEERS: "1"

@@ -23,7 +23,7 @@ def fuzz(target: str, tmp_path: Path, seconds: int, length_max: int, coverage_mi
     environment["PYTHONPATH"] = str(ROOT)
     probe = subprocess.run([sys.executable, "-c", "import atheris"], capture_output=True, text=True, env=environment)
     if probe.returncode:
-        if platform.machine() != "x86_64" or sys.version_info >= (3, 13):
+        if platform.machine() != "x86_64" or sys.version_info >= (3, 14):
             pytest.skip("atheris has no wheel for this platform")
         require(missing=f"atheris cannot be imported: {probe.stderr.strip().splitlines()[-1]}")
     corpus = tmp_path / "corpus"

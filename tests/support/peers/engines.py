@@ -2,7 +2,6 @@
 
 import functools
 import itertools
-import os
 import shutil
 import subprocess
 import sys
@@ -10,13 +9,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Protocol, final
 
+from tests.support.peers.cache import CACHE
 from tests.support.peers.go import go
 from tests.support.peers.kafka import missing as no_kafka
 from tests.support.peers.kafka import shared as kafka
 from tests.support.process.harness import Server, free_port
 
 NATS_VERSION: Final = "v2.12.15"
-CACHE: Final = Path(os.environ.get("FOREBAY_TEST_CACHE", "/var/cache/forebay-test"))
 APPLICATIONS: Final = "app-*=application,sink=application"
 KINDS: Final = ("sqlite", "nats", "kafka")
 _NUMBERS: Final = itertools.count(1)

@@ -9,7 +9,7 @@ import tempfile
 import zlib
 from typing import Final
 
-from tests.support.peers.engines import CACHE
+from tests.support.peers.cache import CACHE
 from tests.support.peers.go import UNOPTIMISED, go
 
 MODULE: Final = "github.com/influxdata/telegraf@v1.38.2"

@@ -67,6 +67,7 @@ def test_a_figure_that_was_not_measured_misses_its_target():
     assert not Goal("growth", math.nan, most=2).is_met()
 
 
+@pytest.mark.needs("cc")
 def test_the_slow_disk_takes_each_sync_and_no_write(tmp_path):
     if tuple(map(int, platform.release().split(".")[:2])) < (5, 19):
         pytest.skip("needs Linux 5.19")

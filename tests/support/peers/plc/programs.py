@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.peers import maven
-from tests.support.peers.engines import CACHE
+from tests.support.peers.cache import CACHE
 from tests.support.peers.go import UNOPTIMISED, go
 from tests.support.process.harness import REPO
 

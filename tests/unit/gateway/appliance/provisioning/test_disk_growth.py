@@ -80,6 +80,7 @@ def test_disk_without_a_partition_table_is_refused() -> None:
         new_table("", 1 << 30, SHIPPED, lambda: NUMBERS[0])
 
 
+@pytest.mark.needs("sfdisk")
 def test_sfdisk_accepts_the_generated_table(tmp_path: Path) -> None:
     disk = tmp_path / "disk.img"
     for text, shipped in ((GPT, SHIPPED), (MBR, "0x5ac3f19e")):

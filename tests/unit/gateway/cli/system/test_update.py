@@ -166,13 +166,15 @@ def test_update_is_installed_from_a_web_server(forebay: Forebay, root: Path, tmp
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=str(www))) as web:
         thread = threading.Thread(target=web.serve_forever)
         thread.start()
-        address = f"http://127.0.0.1:{web.server_port}"
-        told = json.loads(update(forebay, root, "check", address, "--json").out)
-        assert (told["version"], told["running"], told["same"]) == ("1.3.0", "1.2.0", False)
-        assert "404" in refused(forebay, root, "install", f"{address}/none.raucb")
-        update(forebay, root, "install", address)
-        web.shutdown()
-        thread.join()
+        try:
+            address = f"http://127.0.0.1:{web.server_port}"
+            told = json.loads(update(forebay, root, "check", address, "--json").out)
+            assert (told["version"], told["running"], told["same"]) == ("1.3.0", "1.2.0", False)
+            assert "404" in refused(forebay, root, "install", f"{address}/none.raucb")
+            update(forebay, root, "install", address)
+        finally:
+            web.shutdown()
+            thread.join()
     assert (root / "boot/loader/entries/b+3.conf").exists()
     assert not (root / "data/appliance/update/download.raucb").exists()
 
