@@ -1124,6 +1124,17 @@ REPLAY_STALLED: Final = Problem(
     recovery="the Sparkplug host {subject} gets its messages again",
     link=_destination(""),
 )
+SPARKPLUG_TOPIC_RENAMED: Final = Problem(
+    name="sparkplug_topic_renamed",
+    message="the broker {subject} renames the STATE topic of the Sparkplug host {host} to {topic}, as RabbitMQ does, "
+    "so the host's messages wait on the gateway",
+    step="connect the host to another broker, or directly to the gateway. To keep RabbitMQ, set "
+    "mqtt.sparkplug = true there, and restart the host after each outage of the link",
+    begins="a central broker delivers the primary host's STATE on `spBv1/0/...` instead of `spBv1.0/...`",
+    ends="when a STATE arrives on the right topic",
+    recovery="the broker {subject} no longer holds up Sparkplug data with a renamed topic",
+    link=_destination(""),
+)
 NODE_QOS_LOWERED: Final = Problem(
     name="node_qos_lowered",
     message="the Sparkplug node {subject} no longer publishes at QoS 1, so it can lose data when its link fails",

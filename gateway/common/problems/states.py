@@ -49,6 +49,7 @@ OF_DESTINATIONS: Final[Mapping[str, str]] = {
     "uplink_heartbeat": "stalled",
     "collector_poisoned": "stalled",
     "replay_stalled": "stalled",
+    "sparkplug_topic_renamed": "stalled",
     "collector_stalled": "stalled",
     "messages_waiting": "not subscribed",
     "engine_awaits_subscription": "not subscribed",

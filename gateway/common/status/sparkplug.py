@@ -134,6 +134,7 @@ class DestinationFields(TypedDict):
     state: str
     error: str | None
     ignored_state: str | None  # why the host's last STATE was ignored
+    renamed_topic: NotRequired[str | None]  # on which the remote broker has delivered that STATE, if it has changed it
     host_in_doubt: bool
     nodes_failing: int
     commands: int

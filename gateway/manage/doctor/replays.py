@@ -64,7 +64,10 @@ def check(replays: Iterable[ReplayRow]) -> Iterator[Finding]:
 
 def _delivery(row: ReplayRow, name: str, table: str) -> Iterator[Finding]:
     waits = f"about {row['backlog']} messages wait on disk"
-    if row.get("ignored_state"):
+    if topic := row.get("renamed_topic"):
+        found = catalogue.SPARKPLUG_TOPIC_RENAMED.found(row["uplink"] or "", host=row["primary_host"], topic=topic)
+        yield Finding("replay_state_ignored", WARNING, found.text, waits, found.step, GATEWAY, HERE)
+    elif row.get("ignored_state"):
         consequence = "all data stays queued until a valid STATE arrives" if row["host_in_doubt"] else waits
         again = f", or forebay uplink pause {row['uplink']} and resume to accept it" if row["uplink"] else ""
         yield Finding(

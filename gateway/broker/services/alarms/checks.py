@@ -105,7 +105,10 @@ def _offline_receivers(seen: Observed) -> Iterator[Found]:
             yield catalogue.COLLECTOR_OFFLINE.found(name).harmless_if(name not in seen.backlogs)
     down = {row["name"] for row in seen.status["uplinks"] if row["state"] not in UPLINK_UP}
     for row in seen.status["replays"]:
-        if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
+        if topic := row.get("renamed_topic"):
+            host = row["primary_host"] or ""
+            yield catalogue.SPARKPLUG_TOPIC_RENAMED.found(row["uplink"] or "", host=host, topic=topic)
+        elif row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
             if row["primary_host"]:
                 found = catalogue.COLLECTOR_OFFLINE.found(row["primary_host"])
             else:

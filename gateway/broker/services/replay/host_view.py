@@ -23,6 +23,7 @@ class HostView:
         self.topic = topic
         self.state: state.State | None = None if topic else state.State(online=True, timestamp=0)
         self.ignored = ""
+        self.renamed_topic = ""  # on which the last STATE came, if that was not ``topic``
 
     @property
     def online(self) -> bool:
@@ -37,8 +38,16 @@ class HostView:
     def in_doubt(self) -> bool:
         return self.online and bool(self.ignored)
 
+    def ignore_renamed(self, topic: str) -> None:
+        """Note a STATE whose topic the broker has changed. The host may get the nodes' topics changed too, and would
+        discard their data, so this STATE must not start the replay.
+        """
+        self.renamed_topic = topic
+        self.ignored = f"ignored a STATE on {topic}: the broker has renamed {self.topic}, as RabbitMQ does"
+
     def update(self, payload: bytes) -> bool:
         """Handle a STATE message; return True if the host's session has ended, or may have."""
+        self.renamed_topic = ""
         try:
             host_state = state.decode(payload, legacy=True)
         except state.StateError as e:

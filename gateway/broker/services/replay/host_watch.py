@@ -182,11 +182,15 @@ class HostWatch:
             link.abort("closed by this gateway")
 
     def _on_message(self, topic: str, payload: bytes, retained: bool) -> None:
-        if topic == self.host.topic and self.host.update(payload):
+        if topic not in (self.host.topic, self.host.topic.replace(".", "/")):
+            return
+        if topic != self.host.topic:
+            self.host.ignore_renamed(topic)
+        elif self.host.update(payload):
             self._context.log.info(f"uplink {self._row.name}: the primary host's session has ended")
             self._waiting_since = self._context.turn.now()
             self._end(host_lost=True)
-        if topic == self.host.topic and self.host.ignored:
+        if self.host.ignored:
             self._context.log.noise(
                 f"state {self._row.name}", f"uplink {self._row.name}: {self.host.ignored}", "warning"
             )

@@ -154,6 +154,7 @@ class Upstream:
             "state": state,
             "error": (watch.error if watch is not None else "") or error,
             "ignored_state": (watch and watch.host.ignored) or None,
+            "renamed_topic": (watch and watch.host.renamed_topic) or None,
             "host_in_doubt": watch is not None and watch.host.in_doubt,
             "nodes_failing": len(failing),
             "commands": self._commands,

@@ -448,6 +448,9 @@ CASES = {
     "sparkplug_host_unbuffered": sparkplug_host_unbuffered,
     "replay_error": snapshot(replays=(REPLAY | {"error": "its ACL denies a node"},)),
     "replay_stalled": status(replays=[REPLAY | {"state": "replaying", "session": "$sparkplug/host", "stalled_s": 60}]),
+    "sparkplug_topic_renamed": status(
+        replays=[REPLAY | {"state": "waiting_for_host", "uplink": "central", "renamed_topic": "spBv1/0/STATE/scada"}]
+    ),
     "node_qos_lowered": status(sparkplug_qos={"nodes": 1, "at_qos1": 0, "upgraded": 1, "lowered": ["Plant/press"]}),
     "session_expiry": scene(session={"expiry_s": 60}),
     "session_expiry_capped": scene(

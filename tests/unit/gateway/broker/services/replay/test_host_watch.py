@@ -194,3 +194,11 @@ async def test_state_of_another_host_is_ignored(rig):
     rig.state(ONLINE % 5)
     rig.watch.link.on_message("spBv1.0/STATE/other", OFFLINE % 5, False)
     assert rig.watch.available
+
+
+async def test_state_on_a_renamed_topic_is_named_as_the_cause_and_starts_no_replay(rig):
+    rig.watch.link.on_message("spBv1/0/STATE/scada", ONLINE % 5, True)
+    assert (rig.watch.available, rig.watch.host.renamed_topic) == (False, "spBv1/0/STATE/scada")
+    assert "RabbitMQ" in rig.watch.host.ignored
+    rig.state(ONLINE % 6)
+    assert (rig.watch.available, rig.watch.host.renamed_topic, rig.watch.host.ignored) == (True, "", "")
