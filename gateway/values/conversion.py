@@ -1,10 +1,11 @@
 """Convert one message into what a receiver of values gets, in steps."""
 
+from collections.abc import Iterator
 from typing import Final, final
 
 from gateway.common.base.value_options import Options
 from gateway.values import forms
-from gateway.values.model import CHARS_PER_WORK, SteppedReading, Value
+from gateway.values.model import CHARS_PER_WORK, STEP_WORK, SteppedReading, Value
 from gateway.values.reader import Reading
 
 _PLANNED_VALUES_PER_WORK: Final = 4
@@ -49,6 +50,7 @@ class Conversion:
         if reading is None:
             self._reading = Reading(topic, payload, arrived, synchronised, options)
         self._is_read: bool = False
+        self._preparation: Iterator[None] | None = None  # the steps between reading and writing
         self._pieces: list[bytes] = []
 
     def advance(self, work: int) -> bool:
@@ -67,7 +69,13 @@ class Conversion:
             if not self._is_read:
                 return False
             if self._points is not None:
-                self._points.begin(self._topic, reading.result.values)
+                self._preparation = self._points.begin(self._topic, reading.result.values)
+        if self._preparation is not None:
+            for _ in self._preparation:
+                self.work += STEP_WORK
+                if self.work >= until:
+                    return False
+            self._preparation = None
         result = reading.result
         values = result.values
         start = end = self.count

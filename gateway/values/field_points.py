@@ -4,6 +4,7 @@ InfluxDB refuses a field that changes its type. So only a number has the value's
 suffix, such as ``running:bool`` or ``speed:quality``. docs/reference/outputs.md describes the layout.
 """
 
+from collections.abc import Iterator
 from typing import Final, final
 
 from gateway.values.forms import PART_CHARS, Points, escaped, fields_of, head_of, prepare_points, quoted, text_lines
@@ -26,8 +27,8 @@ class FieldPoints(Points):
         self._times = times
         self._source = source
 
-    def begin(self, topic: str, values: list[Value]) -> None:
-        self._times.begin(topic, values)
+    def begin(self, topic: str, values: list[Value]) -> Iterator[None] | None:
+        return self._times.begin(topic, values)
 
     def writer_for_plan(self) -> LineWriter | None:
         return None if self._times.writer_for_plan() is None else LineWriter(as_fields=True)

@@ -2,6 +2,7 @@
 
 import re
 from base64 import b64encode
+from collections.abc import Iterator
 from json.encoder import encode_basestring
 from typing import Any, Final, final
 from zlib import crc32
@@ -10,9 +11,9 @@ from mypy_extensions import i64
 
 from gateway.values.checksum_ties import NS_PER_MS, ChecksumTies, Origin
 from gateway.values.line_writer import LineWriter, spelled
-from gateway.values.model import GOOD, UnreadableError, Value
+from gateway.values.model import GOOD, STEP_WORK, UnreadableError, Value
 from gateway.values.reader import text_of
-from gateway.values.ties.carried import unpack_ties
+from gateway.values.ties.carried import UNDECIDED, unpack_ties
 from gateway.values.ties.undecided import DeliveryCounter
 
 MEASUREMENT: Final = "values"
@@ -74,8 +75,9 @@ class Points:
     InfluxDB keeps one point per series and time, so a subclass chooses nanoseconds that tell points apart.
     """
 
-    def begin(self, topic: str, values: list[Value]) -> None:
-        """Take all the values, before the first is written."""
+    def begin(self, topic: str, values: list[Value]) -> Iterator[None] | None:
+        """Take all the values. Return any steps, each of STEP_WORK, that must be done before the first is written."""
+        return None
 
     def writer_for_plan(self) -> LineWriter | None:
         """Return a writer with which a plan gives the same points, or None unless every tie is known to be 0."""
@@ -121,12 +123,21 @@ class ExactPoints(Points):
         self._tie: int = 0
         self._text = ""
 
-    def begin(self, topic: str, values: list[Value]) -> None:
-        if self._carried:
+    def begin(self, topic: str, values: list[Value]) -> Iterator[None] | None:
+        if self._carried and self._carried != UNDECIDED:
             self._ties = unpack_ties(values, self._carried)
         if self._ties is None and (self._carried or self._may_be_undecided):
-            prepare_points(topic, values)
-            self._ties = self._counter.ties_of(self._stream, self._offset, values)
+            return self._count_ties(topic, values)
+        return None
+
+    def _count_ties(self, topic: str, values: list[Value]) -> Iterator[None]:
+        for start in range(0, len(values), STEP_WORK):
+            if start:
+                yield None
+            prepare_points(topic, values[start : start + STEP_WORK])
+        ties = [0] * len(values)
+        yield from self._counter.count(self._stream, self._offset, values, ties)
+        self._ties = ties
 
     def writer_for_plan(self) -> LineWriter | None:
         return None if self._carried or self._may_be_undecided else LineWriter(as_fields=False)

@@ -6,6 +6,7 @@ add. A crash loses all of this except the ``reservations``.
 
 from typing import Final, final
 
+from gateway.values.ties.members import IN_MASK, LIST_BYTES_MAX, MemberLists
 from gateway.values.ties.readings import TimedReading
 from gateway.values.ties.recent import NONE, RecentReadings
 from gateway.values.ties.reservations import Reservations, digest_of
@@ -14,7 +15,7 @@ SERIES_MAX: Final = 50_000  # a source counts as one more, and a long name as se
 READINGS_MAX: Final = 250_000  # of all sources
 SOURCE_READINGS_MAX: Final = 65_536  # so that a late reading is inserted quickly
 _CHARS_PER_SERIES: Final = 256
-_BITS: Final = 62  # in a mask; the further series of a source share them
+_LAG_JITTER_MS: Final = 2000  # a clock of whole seconds, and the network
 
 
 @final
@@ -35,9 +36,9 @@ NO_VISIT: Final = Visit(0, NONE, NONE, 0)
 class Series:
     """A device may send its backlog between live readings, so a series can be at two times at once."""
 
-    def __init__(self, digest: int, bit: int) -> None:
+    def __init__(self, digest: int) -> None:
         self.digest = digest
-        self.bit = bit  # stands for it in the masks of its source's recent readings
+        self.number: int = 0  # among the series of its source
         self.live: Visit = NO_VISIT  # at its newest time
         self.live_checksum: int = 0  # of its last value there
         self.late: Visit = NO_VISIT  # at the earlier time that it has sent last
@@ -70,20 +71,30 @@ class Source:
         self.recent = RecentReadings()
         self.series: dict[str, Series] = {}
         self.size: int = _size_of(name)  # towards SERIES_MAX
-        # While the same series advance in time, they are not told of each reading. This is the last, with its mask.
+        # While the same series advance in time, they are not told of each reading. This is the last, with its members.
         self.steady: TimedReading | None = None
         self.steady_mask: int = 0
+        self.steady_list_id: int = IN_MASK
         # the last reading under a forgotten time, from which the pace of the next is measured
         self.old_time: int = 0
         self.old_arrival: int = 0
         self.is_in_burst: bool = False
+        self.keeps_lag: bool = False  # its times stay equally far behind their arrival, so its readings are live
+        self._lag: int = 0  # of the first such reading, or of the last reading of a burst
 
     def note_pace(self, time: int, arrived: int) -> None:
-        """Tell a replayed buffer from a clock that was set back: its times advance over twice as fast as they come."""
-        if time != self.old_time:
-            self.is_in_burst = self.old_time != 0 and time - self.old_time > 2 * max(arrived - self.old_arrival, 0)
-            self.old_time = time
-            self.old_arrival = arrived
+        """Tell a replayed buffer from a clock that is behind: its times advance over twice as fast as they come."""
+        if time == self.old_time:
+            return
+        is_first = self.old_time == 0
+        self.is_in_burst = not is_first and time - self.old_time > 2 * max(arrived - self.old_arrival, 0)
+        if is_first or self.is_in_burst or time < self.old_time:
+            self._lag = arrived - time
+            self.keeps_lag = False
+        else:
+            self.keeps_lag = abs(arrived - time - self._lag) <= _LAG_JITTER_MS
+        self.old_time = time
+        self.old_arrival = arrived
 
     def end_steady_run(self) -> None:
         """Tell the series of their last reading."""
@@ -97,9 +108,12 @@ class Source:
 
 @final
 class TieMemory:
-    def __init__(self, readings_max: int = READINGS_MAX, series_max: int = SERIES_MAX) -> None:
+    def __init__(
+        self, readings_max: int = READINGS_MAX, series_max: int = SERIES_MAX, list_bytes_max: int = LIST_BYTES_MAX
+    ) -> None:
         self.sources: dict[str, Source] = {}  # the one that has been silent for the longest time comes first
         self.reservations = Reservations(series_max)
+        self.member_lists = MemberLists(list_bytes_max)
         self.inherited: dict[int, Series] = {}  # from the file of 0.6.0, by digest, until their sources send
         self.unknown_until: int = 0  # a source that is not remembered may have sent readings up to this time
         self.lost_until: int = 0  # the same for a series; 0 if no series was ever forgotten
@@ -136,20 +150,20 @@ class TieMemory:
         series = source.series.get(name)
         if series is None:
             digest = digest_of(name)
-            series = self.inherited.pop(digest, None) or Series(digest, 0)
-            series.bit = 1 << (len(source.series) % _BITS)
+            series = self.inherited.pop(digest, None) or Series(digest)
+            series.number = len(source.series)
             source.series[name] = series
             source.size += _size_of(name)
             self.size += _size_of(name)
         return series
 
-    def remember(self, source: Source, reading: TimedReading, mask: int) -> None:
+    def remember(self, source: Source, reading: TimedReading, mask: int, list_id: int) -> None:
         if source.recent.count >= SOURCE_READINGS_MAX:
             self._shrink(source)
         elif self.reading_count >= self._readings_max:
             for each in self.sources.values():
                 self._shrink(each)
-        source.recent.add(reading.time, mask, reading.fingerprint(), reading.tie)
+        source.recent.add(reading.time, mask, list_id, reading.fingerprint(), reading.tie)
         self.reading_count += 1
 
     def _shrink(self, source: Source) -> None:

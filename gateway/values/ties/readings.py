@@ -59,6 +59,21 @@ class Grouped:
         return [reading.tie for reading in self._reading_of_value]
 
 
+@final
+class SampleCounter:
+    """Assigns the values of one message, in their order, to its readings."""
+
+    def __init__(self) -> None:
+        self._counts: dict[tuple[str, int], int] = {}
+
+    def key_of(self, value: Value) -> tuple[int, int]:
+        """Return the value's time, and which sample of its series it is under that time."""
+        time = value.time - value.shift
+        sample = self._counts.get((value.series, time), 0)
+        self._counts[value.series, time] = sample + 1
+        return time, sample
+
+
 def readings_in(source: str, values: list[Value]) -> Grouped:
     """Group the values of a message, which must have their ``series`` and ``fields``."""
     if not values:
@@ -67,15 +82,11 @@ def readings_in(source: str, values: list[Value]) -> Grouped:
         reading = _reading_of(source, values[0].time, values)
         return Grouped([reading], [reading] * len(values))
 
-    keys: list[tuple[int, int]] = []  # of each value: its time, and which sample of its series it is under that time
-    sample_counts: dict[tuple[str, int], int] = {}
+    samples = SampleCounter()
+    keys = [samples.key_of(value) for value in values]
     groups: dict[tuple[int, int], list[Value]] = {}
-    for value in values:
-        time = value.time - value.shift
-        sample = sample_counts.get((value.series, time), 0)
-        sample_counts[value.series, time] = sample + 1
-        keys.append((time, sample))
-        groups.setdefault((time, sample), []).append(value)
+    for key, value in zip(keys, values, strict=True):
+        groups.setdefault(key, []).append(value)
     readings: dict[tuple[int, int], TimedReading] = {}
     for time, sample in sorted(groups):
         reading = _reading_of(source, time, groups[time, sample])

@@ -14,6 +14,7 @@ docs/design/ties.md has examples, and lists the histories that no rule can tell 
 
 from typing import Final, final
 
+from gateway.values.ties.members import Members
 from gateway.values.ties.memory import NO_VISIT, Series, Source, TieMemory, Visit
 from gateway.values.ties.readings import TimedReading
 from gateway.values.ties.recent import NONE, Earlier
@@ -60,15 +61,16 @@ class Arrival:
             if is_steady:  # rule 3 in the usual case, without a look at each series
                 reading.tie = 0
                 source.steady = reading
-                self._memory.remember(source, reading, source.steady_mask)
+                self._memory.remember(source, reading, source.steady_mask, source.steady_list_id)
             else:
                 source.end_steady_run()
                 self._decide(source, reading)
 
     def _decide(self, source: Source, reading: TimedReading) -> None:
         known = _Known(reading, [self._memory.series_of(source, name) for name in reading.series.names])
+        lists = self._memory.member_lists
         if self._needs_search(reading, known):
-            known.add(source.recent.under(reading.time, known.mask, reading.fingerprint()))
+            known.add(source.recent.under(reading.time, known.members, lists, reading.fingerprint()))
         if reading.time != self._time:
             self._time = reading.time
             self._top_of_earlier_messages = known.top
@@ -90,11 +92,13 @@ class Arrival:
             self._reserve(reading, known)
             if reading.tie < known.doubtful_below or self._overlaps_earlier_batch(reading, known):
                 self.possible_doubles += len(known.series)
-        self._memory.remember(source, reading, known.mask)
+        list_id = lists.id_of(known.members)
+        self._memory.remember(source, reading, known.members.mask, list_id)
         begins_steady_run = known.is_newest and known.is_certain and reading.tie == 0 and _is_small(reading)
         if begins_steady_run:
             source.steady = reading
-            source.steady_mask = known.mask
+            source.steady_mask = known.members.mask
+            source.steady_list_id = list_id
         else:
             known.note(is_repeat=False)
 
@@ -108,6 +112,9 @@ class Arrival:
             return True
         if known.top == NONE:  # the time is new
             return False
+        is_time_of_this_message = reading.time == self._time and self._top_of_earlier_messages == NONE
+        if is_time_of_this_message or not self._can_repeat(reading):
+            return False
         is_within_replay = known.last < known.top
         return is_within_replay or self.is_retransmitted or reading.is_in_batch
 
@@ -119,6 +126,7 @@ class Arrival:
 
     def _unused_tie(self, source: Source, reading: TimedReading, known: "_Known") -> int:
         """Rules 2 to 4."""
+        is_live = False  # so it doubles no row, even if a clock that was set back has used its time before
         if not self._is_cut_by_crash(reading, known):
             if known.top != NONE and known.is_complete:
                 return known.top + 1  # rule 2
@@ -130,8 +138,9 @@ class Arrival:
                 is_replay = self._can_repeat(reading) and (source.is_in_burst or reading.is_historical)
                 if is_replay and not self._shares_times(known):
                     return 0  # the exception of rule 4
+                is_live = source.keeps_lag and known.is_newest and not is_replay
         tie = max(known.top + 1, self._spare_tie(reading, known))
-        known.doubtful_below = tie + _DOUBTFUL_READINGS
+        known.doubtful_below = 0 if is_live else tie + _DOUBTFUL_READINGS
         return tie
 
     def _is_cut_by_crash(self, reading: TimedReading, known: "_Known") -> bool:
@@ -178,7 +187,7 @@ class _Known:
 
     def __init__(self, reading: TimedReading, all_series: list[Series]) -> None:
         self.series = all_series
-        self.mask: int = 0  # has the ``Series.bit`` of each
+        self.members = Members([series.number for series in all_series])
         self.is_newest: bool = True  # the time is later than any that the series have had
         self.is_late: bool = False  # a series has had a later time, and comes back to this one
         self.last: int = NONE  # the tie of their last reading under this time
@@ -190,7 +199,6 @@ class _Known:
         self._reading = reading
         for series in all_series:
             visit = series.visit_at(reading.time)
-            self.mask |= series.bit
             self.is_newest = self.is_newest and reading.time > series.live.time
             self.is_late = self.is_late or (visit is NO_VISIT and reading.time < series.live.time)
             self.last = max(self.last, visit.tie)

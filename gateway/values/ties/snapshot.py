@@ -1,15 +1,16 @@
 """Turn the memory into bytes and back, so that a normal restart changes no decision.
 
-The bytes are one line of JSON, followed by the recent readings of each source. The reservations are not among them,
-since the store has those.
+The bytes are one line of JSON, the recent readings of each source, and then the list ids of those readings. 0.7.0
+neither writes nor reads the member lists and their ids. The reservations are not saved here, since the store has them.
 """
 
 import json
 from struct import Struct
 from typing import Any, Final
 
+from gateway.values.ties.members import MemberLists
 from gateway.values.ties.memory import NO_VISIT, Series, Source, TieMemory, Visit
-from gateway.values.ties.recent import READING_BYTES
+from gateway.values.ties.recent import LIST_ID_BYTES, READING_BYTES
 
 # A series in the file of 0.6.0: this header, its forgotten periods, and its readings, byte column by byte column.
 _OLD_HEADER: Final = Struct("<8q")  # begins with the digest, and ends with the numbers of periods and readings
@@ -23,8 +24,12 @@ def pack_memory(memory: TieMemory) -> bytes:
         "unknown_until": memory.unknown_until,
         "lost_until": memory.lost_until,
         "sources": [_describe(source) for source in sources],
+        "member_lists": [[list_id, packed.hex()] for list_id, packed in memory.member_lists.by_id.items()],
+        "next_list_id": memory.member_lists.next_id,
     }
-    return b"".join([json.dumps(described).encode(), b"\n", *[source.recent.pack() for source in sources]])
+    readings = [source.recent.pack() for source in sources]
+    list_ids = [source.recent.pack_list_ids() for source in sources]
+    return b"".join([json.dumps(described).encode(), b"\n", *readings, *list_ids])
 
 
 def _describe(source: Source) -> list[Any]:
@@ -50,20 +55,34 @@ def restore_memory(memory: TieMemory, data: bytes) -> None:
     described = json.loads(data[:at])
     memory.unknown_until = described["unknown_until"]
     memory.lost_until = described["lost_until"]
+    has_lists = _restore_lists(memory.member_lists, described)
+    ids_at = at + READING_BYTES * sum(count for _name, _known_after, count, _series in described["sources"])
     for name, known_after, count, all_series in described["sources"]:
         start = at
         at += count * READING_BYTES
+        list_ids = data[ids_at : ids_at + count * LIST_ID_BYTES] if has_lists else b""
+        ids_at += count * LIST_ID_BYTES
         if name in memory.sources:
             continue
         source = Source(name, known_after)
-        source.recent.restore(data[start:at])
+        source.recent.restore(data[start:at], list_ids)
         memory.add_source(source)
         for series_name, live, live_checksum, late, late_checksum in all_series:
-            series = memory.series_of(source, series_name)  # in the same order, so it gets the same bit
+            series = memory.series_of(source, series_name)  # in the same order, so it gets the same number
             series.live = _visit_of(live)
             series.live_checksum = live_checksum
             series.late = _visit_of(late)
             series.late_checksum = late_checksum
+
+
+def _restore_lists(lists: MemberLists, described: dict[str, Any]) -> bool:
+    """Return False if there are none, or if readings since the start have taken their ids."""
+    if "member_lists" not in described or lists.by_id:
+        return False
+    for list_id, packed in described["member_lists"]:
+        lists.add(list_id, bytes.fromhex(packed))
+    lists.next_id = described["next_list_id"]
+    return True
 
 
 def inherit_series(memory: TieMemory, data: bytes) -> None:
@@ -78,7 +97,7 @@ def inherit_series(memory: TieMemory, data: bytes) -> None:
         at = start + count * _OLD_READING.size
         if count > 0:
             time, _position, checksum, tie = _OLD_READING.unpack(data[start + count - 1 : at : count])
-            series = Series(digest, 0)
+            series = Series(digest)
             series.note(Visit(time, tie, tie, 0), checksum, is_repeat=False)
             inherited[digest] = series
     memory.inherited = inherited

@@ -5,10 +5,11 @@ reading gets the next tie if one of its series has changed since the message bef
 were decided and carry no ties never differ under one time, so they get 0 here too.
 """
 
+from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
-from gateway.values.model import Value
-from gateway.values.ties.readings import TimedReading, readings_in
+from gateway.values.model import STEP_WORK, Value
+from gateway.values.ties.readings import SampleCounter
 from gateway.values.ties.recent import NONE
 
 SERIES_MAX: Final = 100_000  # of all destinations
@@ -23,6 +24,40 @@ class _Last(NamedTuple):
 
 
 @final
+class _Steps:
+    def __init__(self) -> None:
+        self._work: int = 0
+
+    def is_step_done(self) -> bool:
+        """Count one unit of work."""
+        self._work += 1
+        return self._work % STEP_WORK == 0
+
+
+@final
+class _Counted:
+    """Finds the tie of one reading from the last values of its series."""
+
+    def __init__(self, time: int, offset: int, is_further_sample: bool) -> None:
+        self._time = time
+        self._offset = offset
+        self._is_further_sample = is_further_sample
+        self._has_changed = is_further_sample
+        self._top: int = NONE
+
+    def compare(self, value: Value, last: _Last | None) -> None:
+        if last is None or last.time != self._time:
+            return
+        has_begun_again = self._offset != 0 and last.offset >= self._offset and not self._is_further_sample
+        if not has_begun_again:
+            self._top = max(self._top, last.tie)
+            self._has_changed = self._has_changed or value.content_checksum() != last.checksum
+
+    def tie(self) -> int:
+        return self._top + 1 if self._has_changed else max(self._top, 0)
+
+
+@final
 class DeliveryCounter:
     """Each of its two memories has two generations, and drops the older one when the newer is half of the limit."""
 
@@ -33,42 +68,47 @@ class DeliveryCounter:
         self._older_given: dict[tuple[str, int], list[int]] = {}
         self._given_count: int = 0
 
-    def ties_of(self, stream: str, offset: int, values: list[Value]) -> list[int]:
-        """Return the tie of each value. A ``stream`` names messages that come in the order of their ``offset``.
+    def count(self, stream: str, offset: int, values: list[Value], ties: list[int]) -> Iterator[None]:
+        """Set the tie of each value in ``ties``. It yields after each STEP_WORK, and remembers nothing until its end.
 
-        A message that is not in the log has the offset 0. The values must have their ``series`` and ``fields``.
+        A ``stream`` names messages that come in the order of their ``offset``. A message that is not in the log has the
+        offset 0. The values must have their ``series`` and ``fields``.
         """
-        grouped = readings_in("", values)
-        readings = grouped.readings
+        steps = _Steps()
+        samples = SampleCounter()
+        readings: dict[tuple[int, int], list[int]] = {}  # the indexes of their values
+        for index, value in enumerate(values):
+            readings.setdefault(samples.key_of(value), []).append(index)
+            if steps.is_step_done():
+                yield None
+
         given = self._given.get((stream, offset)) or self._older_given.get((stream, offset), [])
         is_given = len(given) == len(readings)
-        for index, reading in enumerate(readings):
-            keys = [hash((stream, name)) for name in reading.series.names]
-            checksums = reading.checksums()
-            is_further_sample = reading.is_in_batch and index > 0 and readings[index - 1].time == reading.time
-            reading.tie = given[index] if is_given else self._count(reading, keys, checksums, offset, is_further_sample)
-            for key, checksum in zip(keys, checksums, strict=True):
-                self._last[key] = _Last(reading.time, reading.tie, checksum, offset)
-        if offset and not is_given and any(reading.tie for reading in readings):
-            self._remember(stream, offset, [reading.tie for reading in readings])
+        reading_ties: list[int] = []
+        newest: dict[int, _Last] = {}  # what this message adds to ``_last``
+        for time, sample in sorted(readings):
+            reading = _Counted(time, offset, is_further_sample=sample > 0)
+            indexes = readings.pop((time, sample))
+            for index in indexes:
+                key = hash((stream, values[index].series))
+                reading.compare(values[index], newest.get(key) or self._last.get(key) or self._older_last.get(key))
+                if steps.is_step_done():
+                    yield None
+            tie = given[len(reading_ties)] if is_given else reading.tie()
+            reading_ties.append(tie)
+            for index in indexes:
+                value = values[index]
+                ties[index] = tie
+                newest[hash((stream, value.series))] = _Last(time, tie, value.content_checksum(), offset)
+                if steps.is_step_done():
+                    yield None
+
+        if offset and not is_given and any(reading_ties):
+            self._remember(stream, offset, reading_ties)
+        self._last.update(newest)
         if len(self._last) > SERIES_MAX // 2:
             self._older_last = self._last
             self._last = {}
-        return grouped.ties()
-
-    def _count(
-        self, reading: TimedReading, keys: list[int], checksums: list[int], offset: int, is_further_sample: bool
-    ) -> int:
-        top = NONE
-        has_changed = is_further_sample
-        for key, checksum in zip(keys, checksums, strict=True):
-            last = self._last.get(key) or self._older_last.get(key)
-            if last is None or last.time != reading.time:
-                continue
-            if is_further_sample or offset == 0 or last.offset < offset:  # otherwise the stream has begun again
-                top = max(top, last.tie)
-                has_changed = has_changed or checksum != last.checksum
-        return top + 1 if has_changed else max(top, 0)
 
     def _remember(self, stream: str, offset: int, ties: list[int]) -> None:
         if self._given_count > REMEMBERED_MAX // 2:

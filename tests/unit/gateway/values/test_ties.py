@@ -1,9 +1,15 @@
 """Single decisions of the rule for ties, and the limits of its memory. tests/property/rows has whole devices."""
 
+import json
+from itertools import islice
+
 import pytest
 
+from gateway.common.base.value_options import DEFAULTS
+from gateway.values.conversion import Conversion
 from gateway.values.forms import ExactPoints, prepare_points, series_of
-from gateway.values.model import GOOD, Value
+from gateway.values.model import GOOD, STEP_WORK, Value
+from gateway.values.reader import read
 from gateway.values.ties import memory, undecided
 from gateway.values.ties.carried import UNDECIDED, pack_ties, unpack_ties
 from gateway.values.ties.recent import SEARCHED_MAX
@@ -176,7 +182,9 @@ def test_the_rows_of_0_6_0_become_one_row_for_each_series_and_damaged_lines_are_
 def count(counter, offset, second, stream="db", **tags):
     values = values_of(second, **tags)
     prepare_points("press", values)
-    return counter.ties_of(stream, offset, values)
+    ties = [0] * len(values)
+    list(counter.count(stream, offset, values, ties))
+    return ties
 
 
 def test_the_counter_at_delivery_keeps_a_message_together_and_gives_a_redelivery_the_same_ties():
@@ -224,3 +232,65 @@ def test_the_millionth_tie_goes_on_in_the_next_millisecond():
     points = ExactPoints(pack_ties(values, [1_000_002]), False, DeliveryCounter(), "db", 1)
     points.begin("press", values)
     assert int(points.lines("press", values).split()[-1]) == (T + 1) * 10**6 + 2
+
+
+def send_tags(rig, second, numbers, value=1):
+    return rig.decide(values_of(second, **{f"tag{number}": value for number in numbers}), T + 100_000)[0]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("per_message", [7, 50])
+def test_parts_of_a_late_scan_of_many_tags_keep_the_tie_0(per_message, restarts):
+    rig, tags = TieRig(), range(130)
+    send_tags(rig, 100, tags)
+    for second in (1, 2):
+        for first in tags[::per_message]:
+            assert send_tags(rig, second, tags[first : first + per_message]) == 0
+            if restarts:
+                rig.restart(T + 100_000)
+    assert rig.possible_doubles == 0
+    assert [send_tags(rig, 1, [number], value=2) for number in (3, 65, 127)] == [1, 1, 1]
+
+
+def test_forgotten_member_lists_cost_a_tie_but_replace_no_row():
+    rig = TieRig(list_bytes_max=1000)
+    send_tags(rig, 100, range(200))
+    for second in range(1, 30):
+        assert send_tags(rig, second, [70, 100 + second]) == 0
+    assert len(rig.memory.member_lists.by_id) == 3
+    assert send_tags(rig, 1, [70], value=2) == 1
+    assert send_tags(rig, 29, [70 + 62]) == 0
+
+
+@pytest.mark.parametrize(("interval_ms", "possible_doubles"), [(10_000, 1), (7000, 15)], ids=["live", "slow replay"])
+def test_after_a_crash_live_readings_of_a_clock_that_is_behind_are_no_possible_doubles(interval_ms, possible_doubles):
+    rig, crashed_at = TieRig(), T + 3_600_000
+    rig.crash(crashed_at)
+    for number in range(15):
+        assert rig.decide(values_of(10 * number, part=number), crashed_at + number * interval_ms)[0] >= SPARE_FIRST
+    assert rig.possible_doubles == possible_doubles
+
+
+def test_equal_samples_of_a_retransmitted_batch_that_is_new_each_get_a_row():
+    assert TieRig().decide(values_of(1, a=7) + values_of(1, a=7), T, is_dup=True) == [0, 1]
+
+
+def conversion_of(document, counter, offset):
+    points = ExactPoints(UNDECIDED, True, counter, "db", offset)
+    return Conversion("spindle", json.dumps(document).encode(), T, True, DEFAULTS, points)
+
+
+def ties_after_all_steps(conversion):
+    while not conversion.advance(STEP_WORK):
+        pass
+    return [int(line[-6:]) for line in conversion.output.splitlines()]
+
+
+def test_ties_of_a_long_list_are_counted_in_steps_that_may_be_abandoned():
+    counter, size = DeliveryCounter(), 2 * STEP_WORK
+    first, second = {"wave": [1] * size}, {"wave": [2] * size}
+    assert ties_after_all_steps(conversion_of(first, counter, 1)) == [0] * size
+    values = read("spindle", json.dumps(second).encode(), T).values
+    steps = ExactPoints(UNDECIDED, True, counter, "db", 2).begin("spindle", values)
+    assert len(list(islice(steps, 7))) == 7
+    assert ties_after_all_steps(conversion_of(second, counter, 2)) == [1] * size
