@@ -64,7 +64,7 @@ def test_last_night_is_drawn_and_a_test_is_mailed(page, gateway_folder):
             with page.expect_download() as download:
                 page.get_by_role("button", name="Download CSV").first.click()
             assert Path(download.value.path()).read_text().count(",force,") == 200
-            area = page.locator(".u-over")
+            area = page.locator(".pointer-area")
             area.drag_to(area, source_position={"x": 20, "y": 50}, target_position={"x": 100, "y": 50})
             page.get_by_text("0 values in this period", exact=True).first.wait_for()
 

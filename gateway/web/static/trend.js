@@ -5,7 +5,7 @@
   const add = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
   const localText = (time) => new Date(time - new Date(time).getTimezoneOffset() * 60000).toISOString().slice(0, 19);
   const GOOD = 192;
-  let lines, since, until, plot, reading;
+  let lines, since, until, redraw, reading;
 
   const queryOf = ({ source, series, tag }) => new URLSearchParams({ source, series, tag, since, until });
 
@@ -77,8 +77,7 @@
   };
 
   const show = () => {
-    plot?.destroy();
-    plot = null;
+    redraw = null;
     byId("lines").replaceChildren();
     byId("plot").hidden = !lines.length;
     if (!lines.length) return say("Add a tag below, or click one under Values.");
@@ -87,7 +86,7 @@
     byId("source").value ||= lines[0].source;
     offerTags(lines.at(-1).result);
     lines.forEach(list);
-    plot = trendChart.draw(byId("chart"), lines, since, until, (from, to) => go(lines, Math.floor(from), Math.ceil(to)));
+    redraw = trendChart.draw(byId("chart"), lines, since, until, (from, to) => go(lines, Math.floor(from), Math.ceil(to)));
     const causes = new Set(lines.flatMap((line) => line.result.holes.map(([, , cause]) => cause)));
     say(causes.size ? `The history lacks a part of this period: ${[...causes].join("; ")}.` : "");
   };
@@ -147,7 +146,7 @@
     if (margin >= 0) go(lines, Math.max(since - margin, 0), Math.max(until, Math.min(until + margin, Date.now())));
   };
   byId("cancel").onclick = () => reading.abort();
-  addEventListener("resize", () => plot?.setSize({ width: byId("chart").clientWidth, height: trendChart.HEIGHT }));
+  addEventListener("resize", () => redraw?.());
   addEventListener("popstate", load);
   load();
 })();

@@ -1,139 +1,204 @@
-// Draws the results of /api/v1/history/trend with uPlot. Times are UTC milliseconds.
+// Draws the results of /api/v1/history/trend as SVG. Times are UTC milliseconds, and sizes are pixels.
 "use strict";
 window.trendChart = (() => {
   const COLOURS = ["#1592a8", "#d9730d", "#8a63d2", "#2f9e44", "#d6459b", "#8d7b2a"];
   const HEIGHT = 360;
-  const CHARACTER_WIDTH = 8;
-  const RIGHT = 1;
-  const LEFT = 3;
-  // uPlot needs different times.
-  const TIE_MS = 0.001;
-  const END = Symbol("end");
-  const style = (name) => getComputedStyle(document.documentElement).getPropertyValue(name);
+  const TOP = 28;
+  const BOTTOM = HEIGHT - 46;
+  const GAP = 8;
+  const CHARACTER_WIDTH = 7.7;
+  const LINE_HEIGHT = 15;
+  const TIME_LABEL_WIDTH = 64;
+  const BAD_HEIGHT = 6;
+  const NARROWEST_BAND = 3;
+  const NARROWEST_ZOOM = 4;
+  const MOST_DOTS = 100;
+
+  const set = (element, attributes) => {
+    for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+    return element;
+  };
+  const addShape = (parent, tag, attributes) =>
+    parent.appendChild(set(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes));
+  const addText = (parent, text, x, y, anchor) => addShape(parent, "text", { x, y, "text-anchor": anchor }).append(text);
+  const addHtml = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
 
   const pointsOf = ({ before, points }) => (before ? [before, ...points] : points);
+  const unitOf = (line) => line.result.last?.unit ?? "";
 
-  // A value holds until the next one. A line ends at a bad value, at a hole, and when its source goes offline.
-  const columns = (result) => {
-    const points = pointsOf(result).map(([time, value, isGood]) => [time, isGood ? value : null]);
+  // A value holds until the next step. A step to null ends the line: at a bad value, at a hole, and when the source
+  // goes offline.
+  const stepsOf = (result) => {
+    const steps = pointsOf(result).map(([time, value, isGood]) => ({ time, value: isGood ? value : null }));
     const ends = [...result.holes, ...result.offline].map(([from]) => from);
-    for (const time of [...ends, result.holds_until]) points.push([Math.max(time, result.since), END]);
-    points.sort((a, b) => a[0] - b[0]);
-    return columnsOf(points.flatMap(([time, value], index) => {
-      if (value !== null && value !== END) return [[time, value]];
-      const held = points[index - 1]?.[1] ?? null;
-      return [[time, held === END ? null : held], [time, null]];
-    }));
+    for (const time of [...ends, result.holds_until]) steps.push({ time: Math.max(time, result.since), value: null });
+    return steps.sort((a, b) => a.time - b.time);
   };
-
-  const columnsOf = (points) => {
-    const times = [];
-    for (const [time] of points) times.push(Math.max(time, (times.at(-1) ?? 0) + TIE_MS));
-    return [times, points.map(([, value]) => value)];
-  };
-
-  const shade = (plot, results) => {
-    const { ctx, bbox } = plot;
-    const x = (time) => plot.valToPos(time, "x", true);
-    const mark = 3 * devicePixelRatio;
-    ctx.save();
-    for (const result of results) {
-      ctx.fillStyle = style("--track");
-      for (const [from, to] of result.holes) ctx.fillRect(x(from), bbox.top, Math.max(x(to) - x(from), mark), bbox.height);
-    }
-    ctx.fillStyle = style("--bad");
-    for (const result of results) {
-      const points = pointsOf(result);
-      points.forEach(([time, , isGood], index) => {
-        const end = points[index + 1]?.[0] ?? result.holds_until;
-        if (!isGood) ctx.fillRect(x(time), bbox.top + bbox.height - 2 * mark, Math.max(x(end) - x(time), mark), 2 * mark);
-      });
-    }
-    ctx.restore();
-  };
-
-  // The value in force at the pointer: other tags have other times.
-  const valueAt = (plot, _, series, index) => {
-    let at = index ?? -1;
-    while (at > 0 && plot.data[series][at] === undefined) at -= 1;
-    return plot.data[series][at] ?? "-";
-  };
-
-  const axisStyle = () => ({ stroke: style("--soft"), grid: { stroke: style("--line"), width: 1 }, ticks: { show: false } });
-
-  const timeLabel = (time, step) => {
-    const date = new Date(time);
-    const clock = date.toLocaleTimeString([], { timeStyle: step < 60000 ? "medium" : "short", hourCycle: "h23" });
-    return `${clock}\n${date.toLocaleDateString([], { day: "numeric", month: "short" })}`;
-  };
-
-  const timeAxis = () => ({
-    ...axisStyle(),
-    space: 70,
-    values: (plot, times, axis, space, step) => times.map((time) => timeLabel(time, step)),
-  });
-
-  // uPlot's own labels have three decimals, and a fixed width that cuts off leading digits.
-  const valueLabel = (value) => {
-    const isExtreme = value !== 0 && (Math.abs(value) >= 1e12 || Math.abs(value) < 1e-6);
-    return value.toLocaleString([], { maximumSignificantDigits: 14, notation: isExtreme ? "scientific" : "standard" });
-  };
-  const widthOf = (labels) => 12 + CHARACTER_WIDTH * Math.max(3, ...labels.map((label) => label.length));
 
   // Tags with the same unit share a scale.
-  const unitOf = (line) => line.result.last?.unit ?? "";
-  const scaleOf = (unit) => `unit ${unit}`;
+  const scalesOf = (lines) =>
+    [...new Set(lines.map(unitOf))].map((unit) => {
+      const steps = lines.filter((line) => unitOf(line) === unit).flatMap((line) => line.steps);
+      const { ticks, share } = trendScales.valueScale(steps.map((step) => step.value).filter((value) => value !== null));
+      return { unit, ticks, y: (value) => BOTTOM - share(value) * (BOTTOM - TOP) };
+    });
 
-  const valueAxis = (unit, index) => {
-    const axis = axisStyle();
-    axis.grid.show = index === 0;
-    return {
-      ...axis,
-      scale: scaleOf(unit),
-      label: unit || undefined,
-      side: index === 0 ? LEFT : RIGHT,
-      values: (plot, values) => values.map(valueLabel),
-      size: (plot, labels) => widthOf(labels ?? []),
+  const axisWidth = (scale) => GAP + CHARACTER_WIDTH * Math.max(2, ...(scale?.ticks ?? []).map((tick) => tick.label.length));
+
+  // The place of the period, between the axes of the first two scales
+  const frameOf = (width, scales, since, until) => {
+    const left = axisWidth(scales[0]);
+    const right = Math.max(width - axisWidth(scales[1]), left + 1);
+    const msPerPixel = Math.max(until - since, 1) / (right - left);
+    const inside = (x) => Math.min(Math.max(x, left), right);
+    const x = (time) => inside(left + (time - since) / msPerPixel);
+    const timeAt = (position) => since + (position - left) * msPerPixel;
+    return { width, left, right, since, until, inside, x, timeAt };
+  };
+
+  const drawTimeAxis = (svg, frame) => {
+    const axis = addShape(svg, "g", { class: "time-axis" });
+    const mostSteps = Math.max((frame.right - frame.left) / TIME_LABEL_WIDTH, 2);
+    for (const { time, labels } of trendScales.timeTicks(frame.since, frame.until, mostSteps)) {
+      const x = frame.x(time);
+      addShape(axis, "path", { class: "grid-line", d: `M${x},${TOP}V${BOTTOM}` });
+      labels.forEach((label, row) => addText(axis, label, x, BOTTOM + GAP + (row + 1) * LINE_HEIGHT, "middle"));
+    }
+  };
+
+  const drawValueAxes = (svg, frame, [first, second]) => {
+    const axes = addShape(svg, "g", { class: "value-axes" });
+    if (first?.unit) addText(axes, first.unit, 0, GAP, "start");
+    for (const { value, label } of first?.ticks ?? []) {
+      addShape(axes, "path", { class: "grid-line", d: `M${frame.left},${first.y(value)}H${frame.right}` });
+      addText(axes, label, frame.left - GAP, first.y(value), "end");
+    }
+    if (second?.unit) addText(axes, second.unit, frame.width, GAP, "end");
+    for (const { value, label } of second?.ticks ?? []) addText(axes, label, frame.right + GAP, second.y(value), "start");
+  };
+
+  const band = (frame, from, to) => ({ x: frame.x(from), width: Math.max(frame.x(to) - frame.x(from), NARROWEST_BAND) });
+
+  const drawHoles = (svg, frame, result) => {
+    for (const [from, to] of result.holes) {
+      addShape(svg, "rect", { class: "hole", ...band(frame, from, to), y: TOP, height: BOTTOM - TOP });
+    }
+  };
+
+  const drawBadQuality = (svg, frame, result) => {
+    const points = pointsOf(result);
+    points.forEach(([time, , isGood], index) => {
+      const end = points[index + 1]?.[0] ?? result.holds_until;
+      if (!isGood) addShape(svg, "rect", { class: "bad-quality", ...band(frame, time, end), y: BOTTOM, height: BAD_HEIGHT });
+    });
+  };
+
+  const pathOf = (steps, frame, scale) => {
+    let path = "";
+    let isHeld = false;
+    for (const { time, value } of steps) {
+      if (isHeld) path += `H${frame.x(time)}`;
+      if (value !== null) path += isHeld ? `V${scale.y(value)}` : `M${frame.x(time)},${scale.y(value)}`;
+      isHeld = value !== null;
+    }
+    return path;
+  };
+
+  const drawLine = (svg, frame, scale, { steps, result, colour }) => {
+    addShape(svg, "path", { class: "trace", stroke: colour, d: pathOf(steps, frame, scale) });
+    if (result.points.length >= MOST_DOTS) return;
+    for (const [time, value, isGood] of result.points) {
+      if (isGood && value !== null) addShape(svg, "circle", { cx: frame.x(time), cy: scale.y(value), r: 2.5, fill: colour });
+    }
+  };
+
+  // Tells onPoint the time under the pointer, or null. Tells onZoom the period that was dragged across.
+  const followPointer = (svg, frame, onPoint, onZoom) => {
+    const fullHeight = { y: TOP, height: BOTTOM - TOP };
+    const cursor = addShape(svg, "rect", { class: "cursor", ...fullHeight });
+    const area = addShape(svg, "rect", { class: "pointer-area", x: frame.left, width: frame.right - frame.left, ...fullHeight });
+    const xOf = (event) => frame.inside(event.clientX - svg.getBoundingClientRect().left);
+    let dragStart = null;
+
+    const point = (event) => {
+      const x = xOf(event);
+      const start = dragStart ?? x;
+      set(cursor, { x: Math.min(start, x), width: Math.max(Math.abs(x - start), 1) });
+      onPoint(frame.timeAt(x));
+    };
+    const clear = () => {
+      dragStart = null;
+      set(cursor, { width: 0 });
+      onPoint(null);
+    };
+    area.onpointermove = point;
+    area.onpointercancel = clear;
+    area.onpointerleave = (event) => {
+      // The values stay after a tap.
+      if (event.pointerType !== "touch") clear();
+    };
+    area.onpointerdown = (event) => {
+      if (event.button !== 0) return;
+      area.setPointerCapture(event.pointerId);
+      dragStart = xOf(event);
+      point(event);
+    };
+    area.onpointerup = (event) => {
+      if (dragStart === null) return;
+      const [from, to] = [dragStart, xOf(event)].sort((a, b) => a - b);
+      dragStart = null;
+      if (to - from >= NARROWEST_ZOOM) onZoom(frame.timeAt(from), frame.timeAt(to));
     };
   };
 
-  // Only real readings get a dot, and not the ends of a held value.
-  const indexesOf = (points, times) => {
-    if (points.length >= 100) return null;
-    const own = new Set(points.map(([time]) => time));
-    return [...times.keys()].filter((index) => own.has(times[index]));
+  // Each tag has a box that hides its line. Returns the function that shows the values of a time.
+  const addLegend = (element, lines, onToggle) => {
+    const legend = addHtml(element, "div", { className: "readings" });
+    const clock = addHtml(legend, "span");
+    const readings = lines.map((line) => {
+      const label = addHtml(legend, "label");
+      const box = addHtml(label, "input", { type: "checkbox", checked: true, onchange: () => onToggle(line, box.checked) });
+      box.style.accentColor = line.colour;
+      return addHtml(label, "span");
+    });
+    return (time) => {
+      clock.textContent = `Time: ${time === null ? "-" : new Date(time).toLocaleString()}`;
+      lines.forEach((line, index) => {
+        const held = time === null ? null : line.steps.findLast((step) => step.time <= time);
+        readings[index].textContent = `${line.tag}: ${held?.value ?? "-"}`;
+      });
+    };
   };
 
-  const seriesOf = (line, index) => ({
-    label: line.tag,
-    scale: scaleOf(unitOf(line)),
-    stroke: COLOURS[index],
-    width: 1.5,
-    paths: uPlot.paths.stepped({ align: 1 }),
-    points: { show: line.result.points.length < 100, filter: (plot) => indexesOf(line.result.points, plot.data[0]) },
-    value: valueAt,
-  });
+  // Replaces the element's content. Returns the function that fits the chart to a new width.
+  const draw = (element, tags, since, until, onZoom) => {
+    const lines = tags.map(({ tag, result }, index) => ({ tag, result, steps: stepsOf(result), colour: COLOURS[index], isShown: true }));
+    const name = `Trend of ${lines.map((line) => line.tag).join(", ")}`;
+    element.replaceChildren();
+    const svg = addShape(element, "svg", { height: HEIGHT, role: "img", "aria-label": name });
+    const showValues = addLegend(element, lines, (line, isShown) => {
+      line.isShown = isShown;
+      redraw();
+    });
 
-  const draw = (element, lines, since, until, onZoom) => {
-    const results = lines.map((line) => line.result);
-    const units = [...new Set(lines.map(unitOf))];
-    const times = { value: (plot, time) => (time === null ? "-" : new Date(time).toLocaleString()) };
-    const zoom = (plot) => {
-      const { left, width } = plot.select;
-      if (width > 3) onZoom(plot.posToVal(left, "x"), plot.posToVal(left + width, "x"));
+    const redraw = () => {
+      const shown = lines.filter((line) => line.isShown);
+      const scales = scalesOf(shown);
+      const frame = frameOf(element.clientWidth, scales, since, until);
+      svg.replaceChildren();
+      for (const line of shown) drawHoles(svg, frame, line.result);
+      drawTimeAxis(svg, frame);
+      drawValueAxes(svg, frame, scales);
+      for (const line of shown) {
+        drawBadQuality(svg, frame, line.result);
+        drawLine(svg, frame, scales.find((scale) => scale.unit === unitOf(line)), line);
+      }
+      followPointer(svg, frame, showValues, onZoom);
+      showValues(null);
     };
-    const options = {
-      width: element.clientWidth,
-      height: HEIGHT,
-      ms: 1,
-      scales: { x: { range: [since, until] } },
-      cursor: { drag: { setScale: false } },
-      axes: [timeAxis(), ...units.slice(0, 2).map(valueAxis)],
-      series: [times, ...lines.map(seriesOf)],
-      hooks: { drawClear: [(plot) => shade(plot, results)], setSelect: [zoom] },
-    };
-    return new uPlot(options, uPlot.join([[[since, until]], ...results.map(columns)]), element);
+    redraw();
+    return redraw;
   };
 
-  return { COLOURS, HEIGHT, draw };
+  return { COLOURS, draw };
 })();
