@@ -34,3 +34,42 @@ jobs:
           persist-credentials: false
       - run: tools/prepare-debian
       - run: .ci/run
+
+  command:
+    name: Run the command on ${{ matrix.system }}
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-2025, macos-15]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0
+        with:
+          python-version: "3.13"
+      - run: python -m pip install .
+      - run: python -P tests/support/laptop/offline_check.py
+
+  user:
+    name: Run the fast tests as an ordinary user, on the oldest Python
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: debian:bookworm
+      options: --init
+    steps:
+      - name: Install what the README asks for
+        run: |
+          apt-get -qq update
+          apt-get -qq install -y --no-install-recommends ca-certificates git make python3-venv
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: |
+          useradd --create-home engineer
+          chown -R engineer: .
+          runuser -u engineer -- make test

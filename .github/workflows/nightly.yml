@@ -31,6 +31,10 @@ jobs:
           fetch-depth: 0 # tests/compat runs the released commits
           persist-credentials: false
       - run: tools/prepare-debian slow
+      # It fetches the Windows Python that runs under Wine.
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
       - run: make test-all
         env:
           FOREBAY_REQUIRE_PEERS: "1"

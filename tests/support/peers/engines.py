@@ -22,14 +22,14 @@ _NUMBERS: Final = itertools.count(1)
 
 
 @functools.cache
-def nats_binary() -> tuple[str, str]:
+def nats_binary(version: str = NATS_VERSION) -> tuple[str, str]:
     """Return the path of nats-server, or why it is unavailable. It is built with Go into a cache."""
-    there = CACHE / "nats" / "nats-server"
+    there = CACHE / "nats" / version / "nats-server"
     if there.exists():
         return str(there), ""
     if shutil.which("go") is None:
         return "", "no nats-server: Go is needed to build one"
-    module = f"github.com/nats-io/nats-server/v2@{NATS_VERSION}"
+    module = f"github.com/nats-io/nats-server/v2@{version}"
     try:
         there.parent.mkdir(parents=True, exist_ok=True)
         go(there.parent, "install", module, GOBIN=str(there.parent))
@@ -188,27 +188,6 @@ def engine_rig(kind: str, folder: Path) -> tuple[EngineRig | None, str]:
         why = no_kafka()
         return (None, why) if why else (KafkaRig(), "")
     raise ValueError(kind)
-
-
-def old_nats_binary(folder: Path) -> tuple[str, str]:
-    """Return Debian's outdated nats-server, unpacked but not installed, or why it is unavailable."""
-    there = CACHE / "nats-old" / "nats-server"
-    if there.exists():
-        return str(there), ""
-    if shutil.which("apt-get") is None or shutil.which("dpkg-deb") is None:
-        return "", "no package of Debian here"
-    folder.mkdir(parents=True, exist_ok=True)
-    got = subprocess.run(
-        ["apt-get", "download", "nats-server"], cwd=folder, capture_output=True, text=True, timeout=120, check=False
-    )
-    package = next(folder.glob("nats-server_*.deb"), None)
-    if package is None:
-        return "", f"no nats-server of Debian: {got.stderr[-300:]}"
-    unpacked = folder / "unpacked"
-    subprocess.run(["dpkg-deb", "-x", package, unpacked], check=True, timeout=60)
-    there.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(next(unpacked.rglob("*bin/nats-server")), there)
-    return str(there), ""
 
 
 def nats_version(binary: str) -> str:

@@ -14,7 +14,7 @@ import pytest
 from gateway.broker.services.engine.base.credentials import Files
 from gateway.broker.services.engine.base.protocol import EngineDown, EngineRefused, Record, Rejected, Unconfirmed
 from gateway.broker.services.engine.nats.engine import BEHIND, ID, NatsEngine, describe, described
-from tests.support.peers.engines import NatsServer, nats_binary, nats_version, old_nats_binary
+from tests.support.peers.engines import NatsServer, nats_binary, nats_version
 from tests.support.peers.nats_keys import ACCOUNT, OPERATOR, Key, credentials, server_lines
 from tests.support.peers.required import require
 from tests.unit.gateway.broker.services.engine.nats.samples import WAIT_S, options, record
@@ -145,7 +145,7 @@ async def test_replica_count_above_the_number_of_servers_is_refused(server: Nats
 
 
 async def test_outdated_server_is_refused_with_its_version_in_the_error(tmp_path: Path) -> None:
-    binary, why = old_nats_binary(tmp_path)
+    binary, why = nats_binary("v2.9.10")  # as in Debian 12
     require(missing=why)
     version = await asyncio.to_thread(nats_version, binary)
     with NatsServer(tmp_path / "nats", binary=binary, sync="") as server:
