@@ -9,7 +9,7 @@ from gateway.mqtt.fields import Reader, check_topic_name
 from gateway.mqtt.packets import V5, V31, V311, Properties
 from gateway.mqtt.properties import decode_properties, scan_message
 from gateway.mqtt.property_table import WILL
-from gateway.mqtt.reasons import UNSUPPORTED_PROTOCOL_VERSION, allowed
+from gateway.mqtt.reasons import UNACCEPTABLE_VERSION_V3, UNSUPPORTED_PROTOCOL_VERSION, allowed
 
 
 def read_properties(reader: Reader, packet_type: int) -> Properties | None:
@@ -95,7 +95,8 @@ def read_will(reader: Reader, version: int, flags: int) -> packets.Will:
     return packets.Will(topic, payload, flags >> 3 & 3, flags & 0x20 != 0, props, expiry, delay)
 
 
-def read_connack(reader: Reader, version: int) -> packets.Connack:
+def read_connack(reader: Reader, version: int, strict: bool = True) -> packets.Connack:
+    """Unless ``strict``, an MQTT 5.0 client also understands how an older broker refuses that version."""
     flags: int = reader.u8()
     if version == V31:
         flags = 0  # the byte is not used in 3.1
@@ -104,6 +105,8 @@ def read_connack(reader: Reader, version: int) -> packets.Connack:
     reason: int = reader.u8()
     properties: Properties | None = None
     if version == V5:
+        if not strict and reason in (UNACCEPTABLE_VERSION_V3, UNSUPPORTED_PROTOCOL_VERSION):  # it may lack properties
+            return packets.Connack(False, UNSUPPORTED_PROTOCOL_VERSION, None)
         check_reason(packets.CONNACK, reason)
         properties = read_properties(reader, packets.CONNACK)
     elif reason > 5:

@@ -44,7 +44,7 @@ class Decoder:
         self._later = bytearray()  # received after _data
         self._more: i64 = 0  # its size; len() of a bytearray is slow when compiled
         self.passes_over: bool = False
-        self.any_failure_code: bool = False  # in acknowledgements and DISCONNECT, beyond those of the standard
+        self.any_failure_code: bool = False  # in CONNACK, acknowledgements and DISCONNECT, beyond those of the standard
         self._skip: i64 = 0  # remaining bytes of a skipped payload
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
 
@@ -285,7 +285,7 @@ class Decoder:
         if packet_type == packets.AUTH:
             return bodies.read_auth(reader)
         if packet_type == packets.CONNACK:
-            return bodies.read_connack(reader, version)
+            return bodies.read_connack(reader, version, not self.any_failure_code)
         if packet_type == packets.SUBACK:
             return bodies.read_suback(reader, version)
         return bodies.read_unsuback(reader, version)

@@ -30,6 +30,7 @@ from gateway.common.settings.file import check, edited, read, write
 from gateway.common.settings.groups.collector import DELIVERY_KEYS, chosen_delivery, default_delivery, has_one_client
 from gateway.common.settings.groups.output import new_defaults
 from gateway.common.settings.groups.timestamps import stamp_of
+from gateway.common.settings.groups.uplink import new_defaults as new_uplink_defaults
 from gateway.common.settings.groups.uplink import with_queue_qos0
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.lock import settings_lock
@@ -214,13 +215,17 @@ def stored_row(places: Places, table: str, name: str) -> dict[str, Any] | None:
 
 
 def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
-    """Add or replace an uplink. Only a new one gets the new default of ``queue_qos0``.
+    """Add or replace an uplink. Only a new one gets the new defaults; an existing one keeps its own.
 
     If it forwards ``values``, its Sparkplug rules are replaced by rules for the decoded topics (the gateway's JSON
     copies of Sparkplug data), and decoding is switched on.
     """
     path, stored = places.settings, stored_row(places, "uplink", row["name"])
     row = with_queue_qos0(row, settings_gate.is_open() if stored is None else stored.get("queue_qos0", False))
+    if stored is None:
+        row = {**row, **new_uplink_defaults(row, settings_gate.is_open())}
+    else:
+        row = {**row, **{key: stored[key] for key in new_uplink_defaults(row) if key in stored}}
     earlier = {"uplink": lambda other: other.get("name") == row["name"]}
     rules = row.get("rules")
     decodes = bool(row.get("values")) and isinstance(rules, list) and any(map(sends_sparkplug, rules))

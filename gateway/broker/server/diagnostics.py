@@ -157,6 +157,7 @@ def collect(
         "pair": status.get("pair"),
         "uplinks": status["uplinks"],
         "outputs": status.get("outputs", ()),
+        "unpaced_uplinks": {row.name: not row.max_inflight for row in settings.uplink if row.lacks_pace},
         "retaining_uplinks": [row.name for row in settings.uplink if row.retain and limits_retained(row.preset)],
         "replays": status.get("replays", ()),
         "webhook": alarms and alarms["webhook"],

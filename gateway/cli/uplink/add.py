@@ -12,18 +12,25 @@ from gateway.cli.common.terminal import shown
 from gateway.cli.common.timestamp_options import TimestampOptions
 from gateway.cli.common.uploads import uploaded
 from gateway.cli.common.value_options import with_value_options
+from gateway.common.base.uplink_config import IN, OUT
 from gateway.common.settings.groups.replay import KEYS
-from gateway.common.settings.groups.uplink import FIELDS
+from gateway.common.settings.groups.uplink import FIELDS, FULL_SPEED_NEEDS
 from gateway.common.settings.groups.values import Given
 from gateway.common.settings.uplink_presets import publish_prefix
 from gateway.manage.operations import uplinks
+from gateway.manage.uplink_rules import with_filters, with_live_first
 
 SPARKPLUG = "sparkplug."  # the prefix of its keys in --set
 
 Filters = list[str] | None
-
-_ONLY_WHEN_ADDED = ("preset", "client_id", "proxy", "user", "ca", "cert", "key")  # set has no option for them
-_CHANGEABLE = {name: key for name, key in FIELDS.items() if name not in _ONLY_WHEN_ADDED}
+SetsOption = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="KEY=VALUE", help="Set any other key of an uplink; may be repeated."),
+]
+LiveFirstOption = Annotated[
+    bool | None,
+    typer.Option("--live-first/--no-live-first", help="After an outage, send new messages ahead of the backlog."),
+]
 
 
 @command()
@@ -58,11 +65,9 @@ def add(
     remote_prefix: Annotated[str, typer.Option(help="Topic prefix on the remote broker.")] = "",
     qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
     password_file: PasswordFileOption = None,
-    sets: Annotated[
-        list[str] | None,
-        typer.Option("--set", metavar="KEY=VALUE", help="Set any other key of an uplink; may be repeated."),
-    ] = None,
+    sets: SetsOption = None,
     values: Given | None = None,
+    live_first: LiveFirstOption = None,
 ) -> None:
     """Add another MQTT broker as a destination."""
     others = without_empty(keys) | stamp.settings() | _others(sets or [])
@@ -80,6 +85,7 @@ def add(
             if direction == "out" and not remote_prefix and not filter.startswith(required):
                 given["remote_prefix"] = required
             rules.append(rule | {key: value for key, value in given.items() if value})
+    rules = with_live_first(rules, bool(live_first))
     row: dict[str, object] = {"name": name, "addresses": addresses, **others, "rules": rules}
     table = _sparkplug_table(sets or []) | ({"primary_host": primary_host} if primary_host else {})
     if table and not sparkplug:
@@ -94,18 +100,56 @@ def add(
     with uploaded(gateway, "uplink", files_in(keys)) as paths:
         added = gateway.call(uplinks.add, row | paths)
     but = "but " if added.get("has_failed") else ""
-    cli.say(shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
+    text = shown(f"{name}: added to {added['file']}, {but}{added['state']}")
+    if added.get("is_paced") and (out or both) and not added.get("has_failed"):
+        text += (
+            "\nAfter an outage, it catches up at a pace that subscribers can follow. To change that, run "
+            f"forebay uplink set {name} with --live-first or --catch-up full_speed. {FULL_SPEED_NEEDS}"
+        )
+    cli.say(text, **added)
 
 
 @command()
-@with_options(key_options(_CHANGEABLE, changes=True))
-def set_uplink(keys: Keys, cli: Invocation, name: str) -> None:
-    """Change whether QoS 0 messages are queued for a broker, or whether it gets the retain flag. Its queue stays."""
+@with_options(key_options(FIELDS, changes=True))
+def set_uplink(
+    keys: Keys,
+    cli: Invocation,
+    name: str,
+    addresses: Annotated[
+        list[str] | None, typer.Option("--address", metavar="URL", help="Replace the addresses; may be repeated.")
+    ] = None,
+    out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Replace the topics to send.")] = None,
+    inward: Annotated[Filters, typer.Option("--in", metavar="FILTER", help="Replace the topics to receive.")] = None,
+    remote_prefix: Annotated[str | None, typer.Option(help="Topic prefix on the remote broker, for all rules.")] = None,
+    qos: Annotated[int | None, typer.Option(min=0, max=2, help="Maximum QoS, for all rules.")] = None,
+    live_first: LiveFirstOption = None,
+    password_file: PasswordFileOption = None,
+    sets: SetsOption = None,
+    discard: Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")] = False,
+) -> None:
+    """Change a broker's settings. Its queue stays."""
+    keys |= _others(sets or [])
+    if addresses:
+        keys["addresses"] = addresses
+    if password_file is not None or keys.get("user"):
+        user = keys.get("user") or cli.call(uplinks.show, name).get("user")
+        if password := password_of(user, password_file):
+            keys |= {"password": password.decode(errors="surrogateescape"), "password_file": None}
+    of_all_rules = without_empty({"remote_prefix": remote_prefix, "qos": qos})
+    if out or inward or of_all_rules or live_first is not None:
+        old = cli.call(uplinks.show, name)
+        wanted = {way: [one for one in filters if one] for way, filters in ((OUT, out), (IN, inward)) if filters}
+        prefix = publish_prefix(old.get("preset", ""), old.get("client_id", ""))
+        rules = [rule | of_all_rules for rule in with_filters(old.get("rules", []), wanted, prefix)]
+        keys["rules"] = (rules if live_first is None else with_live_first(rules, live_first)) or None
+    if table := _sparkplug_table(sets or []):
+        stored = cli.call(uplinks.show, name).get("sparkplug")
+        keys["sparkplug"] = stored | table if isinstance(stored, dict) else table
     if not keys:
-        raise UsageError("nothing to change: expected --queue-qos0, --no-queue-qos0, --retain or --no-retain")
+        raise UsageError("nothing to change: expected an option such as --catch-up, or --set KEY=VALUE")
     queue_qos0 = keys.pop("queue_qos0", None)  # the operation has an argument for it
     with uploaded(cli.gateway, "uplink", files_in(keys)) as paths:
-        saved = cli.call(uplinks.set_, name, queue_qos0, keys | paths or None)
+        saved = cli.call(uplinks.set_, name, queue_qos0, keys | paths or None, discard)
     cli.say(shown(f"{name}: changed"), **saved)
 
 

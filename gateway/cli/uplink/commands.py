@@ -17,7 +17,7 @@ from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.common.errors import RefusedError
 from gateway.common.settings.uplink_presets import PRESETS
 from gateway.common.status.sparkplug import ReplayRow
-from gateway.common.status.uplinks import ListedUplink, uplink_state
+from gateway.common.status.uplinks import ListedUplink, uplink_state, wait_text
 from gateway.common.util.units import size, span
 from gateway.manage.operations import uplinks
 
@@ -104,17 +104,19 @@ def list_uplinks(cli: Invocation) -> None:
 
 
 def _cells(row: ListedUplink) -> list[str]:
+    address = row["address"] or next(iter(row["addresses"]), "")
+    warning = wait_text(row) or row.get("takeovers") or "; ".join(row.get("warnings", ()))
     return [
         row["name"],
         f"{uplink_state(row)} for {span(row['since_s'] * 1000)}",
-        row["address"] or next(iter(row["addresses"]), ""),
+        f"{address} (MQTT 3.1.1)" if row.get("mqtt_version") == "3.1.1" else address,
         str(row["queue_messages"] + row["inflight"]),
         size(row["queue_bytes"]),
         f"{row['inflight']}/{row['window']}",
         f"{row['rate_s']:.0f}/s",
         "" if row["eta_s"] is None else span(row["eta_s"] * 1000),
         str(sum(row["drops"].values())),
-        row["error"] or row.get("takeovers") or "; ".join(row.get("warnings", ())) or row["last_error"] or "",
+        row["error"] or warning or row["last_error"] or "",
     ]
 
 

@@ -15,6 +15,8 @@ OUT: Final = "out"
 IN: Final = "in"
 BOTH: Final = "both"
 
+AUTO_WINDOW: Final = -1  # as ``Uplink.window``: as wide as the remote broker allows
+
 # an uplink's own publications
 STATUS: Final = "status"
 HEARTBEAT: Final = "heartbeat"
@@ -98,6 +100,8 @@ class Uplink:
         self.max_rate: int = 0  # messages/s from the queue
         self.max_bytes_s: int = 0  # bytes/s from the queue
         self.window: int = 0  # inflight limit, capped by the remote's Receive Maximum; 0 = as for clients
+        self.is_paced: bool = False  # a backlog goes out only a little faster than the live traffic
+        self.subscriber_wait_ms: int = 0  # how long a backlog may wait for the remote broker's subscribers
         self.paces_live: bool = False  # the rates also limit messages that find the queue empty
         self.max_qos: int = 2  # this and the next two are remote limits that the CONNACK does not announce
         self.max_payload: int = 0
@@ -117,7 +121,7 @@ class Uplink:
     def key(self) -> str:
         """Return the settings whose change requires a reconnect."""
         limits = f"{self.max_qos} {self.max_payload} {self.topic_limits}"
-        return f"{self.rules} {self.window} {self.retain} {limits} {self.trusts_time}"
+        return f"{self.rules} {self.window} {self.retain} {limits} {self.trusts_time} {self.is_paced}"
 
     def out_rules(self) -> list[Rule]:
         return [rule for rule in self.rules if rule.direction != IN]

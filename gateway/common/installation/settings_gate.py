@@ -38,6 +38,7 @@ NEW_KEYS: Final = frozenset(
         "store.accepted_life_years",
         "application_log.history",
         "console.login",
+        "uplink.max_inflight=auto",
         *syslog.KEYS,
         *NOTIFICATION_KEYS,
         # 0.5.0 takes a list for one quality, and so would make every value bad

@@ -149,6 +149,19 @@ GAP_RESTORE: Final = _gap(
     ends="when it is filled or acknowledged, or seven days old",
     link=Link("Show the gaps", "/report#gaps", "Resend from the old card if it is readable, or acknowledge the gap."),
 )
+GAP_NO_SUBSCRIBER: Final = _gap(
+    name="gap_no_subscriber",
+    step="start the programs that subscribe at that broker, and once they are connected, run "
+    "`forebay resend --since {start} {arg}`. Then, or if nobody needs the messages, close the gap: "
+    "`forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
+    begins="an uplink's backlog has found no subscriber at the remote broker, and there is a history",
+    ends="when it is acknowledged, or seven days old",
+    link=Link(
+        "Show the gaps",
+        "/report#gaps",
+        "Once the subscribers of that broker are back, resend the period. Then acknowledge the gap.",
+    ),
+)
 GAP_TABLE_LOST: Final = _gap(
     name="gap_table_lost",
     step="wait while `forebay output list` shows that the rows are being written again. What that leaves is not in "

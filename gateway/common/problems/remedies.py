@@ -21,9 +21,14 @@ NO_DATABASE: Final = "create the database, or correct its name"
 RESTORING: Final = "wait until the restore has ended"
 UNREACHABLE: Final = "start the server, or check its address and the network"
 REJECTS: Final = "check the login's rights on that broker, and this destination's topic prefix, QoS and preset"
+OTHER_VERSION: Final = (
+    "choose the broker's MQTT version, usually 3.1.1, in this destination's form (the button Change on its page opens "
+    "it)"
+)
 UNKNOWN: Final = "check the server, its network and the login"
 
 _BY_WORDS: Final = (  # the first match counts
+    (OTHER_VERSION, r"unsupported protocol version \(0x84\)"),
     (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|(server|root|issuer|signed) certificate"),
     (UNTRUSTED, r"certificate is not valid for"),
     (DISK_FULL, r"no space left|disk full|disk quota|could not extend file"),

@@ -65,6 +65,7 @@ OF_DESTINATIONS: Final[Mapping[str, str]] = {
     "gap_undeclared_uncertain": "may have a gap",
     "gap_uncertain": "may have a gap",
     "gap_restore": "may have a gap",
+    "gap_no_subscriber": "has a gap",
     "gap_table_lost": "has a gap",
     "misdated": "has wrong times",
     "misdated_resendable": "has wrong times",

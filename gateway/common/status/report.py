@@ -38,6 +38,7 @@ REMOVED: Final = "removed"
 UNSUBSCRIBED: Final = "unsubscribed"
 UNREPEATED: Final = "unrepeated"
 TABLE_LOST: Final = "table_lost"
+NO_SUBSCRIBER: Final = "no_subscriber"
 CLOCK: Final = "clock"
 MISDATED: Final = "misdated"
 ENGINE: Final = "engine"
@@ -68,6 +69,7 @@ _DESCRIPTIONS: Final = {
     UNSUBSCRIBED: "the destination had unsubscribed from one of its topics, or the host did not subscribe to a node",
     UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
     TABLE_LOST: "the database has lost rows, as after a restore or a failover",
+    NO_SUBSCRIBER: "the remote broker accepted the backlog, but its subscribers had not returned after the outage",
     CLOCK: "the clock was wrong, so the records of this period have other times",
     MISDATED: "values were delivered before the gateway's clock was set, and have wrong times",
     ENGINE: "the engine has lost unread messages, or was given up while messages waited",
@@ -103,13 +105,14 @@ PROOF_STORED: Final = "stored"  # its database has committed the values
 PROOF_UNVERIFIED: Final = "unverified"  # the same, but the gateway could not tell if the database lost them
 PROOF_ACKNOWLEDGED: Final = "acknowledged"
 PROOF_SENT: Final = "sent"  # at QoS 0, which nothing confirms
+ONLY_ACCEPTED: Final = "the remote broker has accepted the messages, which does not mean that anything has stored them"
 
 
 class DestinationRow(Totals):
     name: str
     kind: str
     proof: str
-    proof_note: str | None  # why an output's proof is not PROOF_STORED
+    proof_note: str | None  # why the proof of an output or an uplink is not PROOF_STORED
     to: int
     ended: bool
     ignored: bool  # it does not count for the verdict

@@ -18,6 +18,11 @@ class DeliveryFields(TypedDict):
     rejecting: bool
     suspects: int
     throttled_rate: int | None
+    mqtt_version: str | None  # of the current connection
+    remote_is_gateway: bool  # the last connection was to another Forebay
+    catch_up_rate: int | None  # messages/s that a backlog gets on top of the live traffic; None = not paced
+    pace_lifted_by: str | None  # the limit for which this connection has sent faster than that
+    subscriber_wait_s: int | None  # for how much longer the backlog may wait for the remote broker's subscribers
     refused: dict[str, int]  # by reason code
     possible_duplicates: int
     too_large: int
@@ -81,3 +86,9 @@ def without_client(row: SessionRow | None) -> object:
 def uplink_state(row: UplinkStatus) -> str:
     """Return the state for people. An uplink that waits for its next attempt is offline, like any other destination."""
     return "offline" if row["state"] == "waiting" else row["state"]
+
+
+def wait_text(row: UplinkStatus) -> str:
+    """Say that the backlog waits for the remote broker's subscribers, or return ""."""
+    seconds = row.get("subscriber_wait_s")
+    return f"waits up to {seconds} s for the remote broker's subscribers to return" if seconds else ""

@@ -10,7 +10,7 @@ from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, 
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
-from gateway.common.status.report import CRASH, MISDATED, RESTORE, SEQ_GAP, TABLE_LOST, GapRow
+from gateway.common.status.report import CRASH, MISDATED, NO_SUBSCRIBER, RESTORE, SEQ_GAP, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.gap_ids import gap_kind
@@ -47,6 +47,8 @@ def check(
         missing = sum(gap["messages"] or 0 for gap in own)
         if not missing and log_is_kept and any(gap["cause"] == TABLE_LOST for gap in own):
             problem = catalogue.GAP_TABLE_LOST
+        elif not missing and log_is_kept and any(gap["cause"] == NO_SUBSCRIBER for gap in own):
+            problem = catalogue.GAP_NO_SUBSCRIBER
         elif not missing and client_id not in undeclared and any(gap["cause"] == RESTORE for gap in own):
             problem = catalogue.GAP_RESTORE
         elif not missing:

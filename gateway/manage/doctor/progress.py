@@ -1,7 +1,7 @@
 """Report uplinks and local clients whose queues are stalled."""
 
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from gateway.broker.services.alarms import faults
@@ -9,8 +9,9 @@ from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
 from gateway.common.problems.remedies import remedy_for_client, remedy_for_rejection
+from gateway.common.settings.groups.uplink import FULL_SPEED_NEEDS
 from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
-from gateway.common.status.uplinks import UplinkStatus
+from gateway.common.status.uplinks import UplinkStatus, wait_text
 from gateway.manage import headline
 from gateway.manage.doctor.finding import Finding, finding_of
 from gateway.manage.doctor.snapshot_index import Case
@@ -25,6 +26,7 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _operation(uplink)
         yield from _state(uplink, machine)
         yield from _losses(uplink, machine)
+        yield from _catching_up(uplink, machine)
     yield from _clients(case)
     for login in case.snapshot.refused_logins:
         yield _refused(login, any(rule.name == login["user"] for rule in case.gateway.collectors))
@@ -39,6 +41,47 @@ def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
             f"the broker {name} gets retained messages as retained",
             "AWS takes only one retained message a second for each topic, and refuses the others",
             f"forebay uplink set {name} --no-retain",
+            GATEWAY,
+            HERE,
+        )
+
+
+def unpaced(has_default_window: Mapping[str, bool], uplinks: Iterable[UplinkStatus]) -> Iterator[Finding]:
+    """Offer the pace of a new uplink, and the window that goes with it, to the uplinks in ``has_default_window``."""
+    for uplink in uplinks:
+        name = uplink["name"]
+        if name in has_default_window and not uplink.get("remote_is_gateway"):
+            window = " --set max_inflight=auto" if has_default_window[name] else ""
+            yield Finding(
+                "uplink_unpaced",
+                NOTE,
+                f"the broker {name} gets a backlog at full speed, and may drop it for a slower subscriber",
+                f"the gateway cannot see such a loss. {FULL_SPEED_NEEDS} Then --catch-up full_speed ends this note",
+                f"forebay uplink set {name} --catch-up paced{window}",
+                GATEWAY,
+                HERE,
+            )
+
+
+def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
+    name = uplink["name"]
+    if waits := wait_text(uplink):
+        yield Finding(
+            "uplink_awaits_subscribers",
+            WARNING,
+            f"the broker {name} has lost its subscribers",
+            f"the backlog {waits}",
+            "start the programs that subscribe at that broker",
+            COLLECTOR,
+            machine,
+        )
+    if limit := uplink.get("pace_lifted_by"):
+        yield Finding(
+            "uplink_pace_lifted",
+            WARNING,
+            f"the broker {name} has got part of a backlog at full speed, because of {limit}",
+            "it may have dropped messages for a slower subscriber",
+            "check whether values are missing there, and resend their period",
             GATEWAY,
             HERE,
         )
@@ -115,7 +158,7 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
             WARNING,
             f"the broker {name} throttles the gateway, so messages may wait",
             f"it now sends at most {rate} messages/s",
-            "max_rate or the preset of that destination",
+            f"forebay uplink set {name} --set max_rate={rate}",
             GATEWAY,
             HERE,
         )

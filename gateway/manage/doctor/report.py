@@ -56,6 +56,7 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
     guessed = doubts.check_ties(facts.get("ties_guessed_topic", ""))
     offers = [
         *outputs.failing(facts.get("outputs", ())),
+        *progress.unpaced(facts.get("unpaced_uplinks", {}), snapshot.uplinks),
         *progress.retaining(facts.get("retaining_uplinks", ())),
         *inputs.check(facts.get("earlier_s7_inputs", ())),
         *outputs.check(facts.get("uncompressed_outputs", ()), facts.get("unpartitioned_outputs", ())),

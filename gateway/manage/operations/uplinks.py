@@ -13,7 +13,7 @@ from gateway.common.installation import settings_gate
 from gateway.common.messages import message
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.file import planned, read
-from gateway.common.settings.groups.uplink import UplinkRow, Uplinks, parsed, with_queue_qos0
+from gateway.common.settings.groups.uplink import PACED, UplinkRow, Uplinks, new_defaults, parsed, with_queue_qos0
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
@@ -35,6 +35,7 @@ class AddedUplink(TypedDict):
     file: str
     state: str
     has_failed: NotRequired[bool]  # the running broker has not applied it
+    is_paced: NotRequired[bool]
 
 
 class RemovedUplink(TypedDict):
@@ -69,7 +70,8 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
 def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it.
 
-    `queue_qos0` is true unless it is given. With `values`, rules that send Sparkplug topics send the decoded ones.
+    Unless they are given, `queue_qos0` is true, `catch_up` is paced, `max_inflight` is auto and `status_topics` is
+    local. With `values`, rules that send Sparkplug topics send the decoded ones.
     """
     from gateway.broker.services.uplink.core_config import rule_problem  # imported on demand
 
@@ -81,6 +83,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         changes = decoding_settings(gateway)
     if limits_retained(new.preset):
         uplink = uplink | {"retain": uplink.get("retain", False)}
+    uplink = uplink | new_defaults(uplink, is_open)
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
     if not is_open and "queue_qos0" not in uplink:
@@ -89,6 +92,15 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
                 "update_unconfirmed",
                 settings_gate.UNCONFIRMED + ", so {name} queues no QoS 0 yet",
                 advice="; afterwards run: forebay uplink set {name} --queue-qos0",
+                name=name,
+            )
+        )
+    if "catch_up" in new_defaults(uplink):
+        gateway.warn(
+            message(
+                "update_unconfirmed",
+                settings_gate.UNCONFIRMED + ", so {name} catches up at full speed for now",
+                advice="; afterwards run: forebay uplink set {name} --catch-up paced --set max_inflight=auto",
                 name=name,
             )
         )
@@ -103,7 +115,8 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         state = "applied"
     else:
         state, has_failed = "the running broker reads other settings", True
-    return {"name": name, "file": str(path), "state": state, "has_failed": has_failed}
+    is_paced = uplink.get("catch_up") == PACED
+    return {"name": name, "file": str(path), "state": state, "has_failed": has_failed, "is_paced": is_paced}
 
 
 @operation("GET", "/uplinks/show", READ_ONLY)

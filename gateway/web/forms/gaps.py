@@ -5,7 +5,7 @@ from typing import Final
 from gateway.broker.services.report.sources import ANY
 from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
-from gateway.common.status.report import TABLE_LOST, GapRow, describe
+from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, describe
 from gateway.common.status.resend import Resend
 from gateway.common.util.units import count
 from gateway.manage.gap_ids import gap_kind
@@ -141,10 +141,11 @@ async def _not_stored(job: Job, found: Resend) -> list[Note]:
 
 
 async def _left_to_acknowledge(job: Job, found: Resend) -> list[Note]:
-    """No resend closes the gap of a lost table, since the number of its rows is unknown."""
+    """No resend closes the gap of a lost table or an absent subscriber, since the number of its rows is unknown."""
     selection = {"destination": job.given["to"], "since": f"{found['from']:011d}", "until": f"{found['to']:011d}"}
     reported = await job.peek(report.report, **selection)
-    lost = [gap for gap in reported["gaps"] if gap["open"] and gap["cause"] == TABLE_LOST] if reported else []
+    gaps = reported["gaps"] if reported else []
+    lost = [gap for gap in gaps if gap["open"] and gap["cause"] in (TABLE_LOST, NO_SUBSCRIBER)]
     if not lost:
         return []
     close = link("Acknowledge the gap", "/report/acknowledge", **selection, kind=gap_kind(lost[0]))

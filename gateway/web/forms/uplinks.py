@@ -4,13 +4,14 @@ import dataclasses
 from typing import Final
 
 from gateway.common.base.stamp import NO_STAMP
-from gateway.common.base.uplink_config import BOTH, IN, OUT
+from gateway.common.base.uplink_config import IN, OUT
 from gateway.common.settings.groups.replay import SparkplugTable
-from gateway.common.settings.groups.uplink import FIELDS, QUEUE_SECTION
+from gateway.common.settings.groups.uplink import CATCH_UP_SECTION, FIELDS, FULL_SPEED, PACED, QUEUE_SECTION
 from gateway.common.settings.uplink_presets import publish_prefix
 from gateway.common.util.units import count
 from gateway.manage.operations import uplinks
 from gateway.manage.operations.uplinks import AddedUplink, AddressTest, RemovedUplink
+from gateway.manage.uplink_rules import filters_of, local_filter, with_filters, with_live_first
 from gateway.web.forms import coverage, payloads
 from gateway.web.forms.fields import LINES, SWITCH, Field, FieldError, folded, spread
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link, uploads
@@ -36,6 +37,14 @@ _FIELDS: Final = key_fields(
     *payloads.READER,
     *payloads.SAMPLE,
     "ca",
+    "catch_up",
+    Field(
+        "live_first",
+        "Send new messages ahead of the backlog",
+        SWITCH,
+        "The remote side is up to date at once, but then gets older values after newer ones.",
+        section=CATCH_UP_SECTION,
+    ),
     *folded(
         "Sparkplug",
         Field("sparkplug", "Forward edge nodes as Sparkplug, with outage data as history", SWITCH),
@@ -50,54 +59,23 @@ _FIELDS: Final = key_fields(
 )
 
 
-def _local_filter(rule: Values) -> str:
-    return str(rule.get("local_prefix", "") + rule["filter"])
-
-
 def _remote_filter(rule: Values) -> str:
     return str(rule.get("remote_prefix", "") + rule["filter"])
 
 
 def _renamed(rules: list[Values]) -> list[Note]:
     """Tell the names on the remote broker, which the fields do not show, if any rule has a prefix."""
-    pairs = [(_local_filter(rule), _remote_filter(rule)) for rule in rules]
+    pairs = [(local_filter(rule), _remote_filter(rule)) for rule in rules]
     names = "; ".join(f"{here} is {there}" for here, there in pairs)
     return [Note(f"On the remote broker, {names}.")] if any(here != there for here, there in pairs) else []
 
 
-def _new_rule(way: str, filter: str, models: list[Values], remote_prefix: str) -> Values:
-    """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix."""
-    fitting = [
-        candidate
-        for candidate in models
-        if filter.startswith(own := candidate.get("local_prefix", "")) and filter != own
-    ]
-    model = max(
-        fitting, key=lambda candidate: len(candidate.get("local_prefix", "")), default={"remote_prefix": remote_prefix}
-    )
-    prefixes = {key: model[key] for key in ("local_prefix", "remote_prefix") if model.get(key)}
-    return {"direction": way, "filter": filter.removeprefix(prefixes.get("local_prefix", "")), **prefixes}
-
-
-def _filters(rules: list[Values], way: str) -> list[str]:
-    return [_local_filter(rule) for rule in rules if rule["direction"] in (way, BOTH)]
-
-
 def _rules(job: Job, old: list[Values]) -> list[Values]:
-    """Return the rules for the listed filters. One that stays keeps its prefixes and its QoS."""
-    wanted = {
-        way: list(job.given[way] or []) if not old or way in job.changed else _filters(old, way) for way in (OUT, IN)
-    }
-    rules = []
-    for rule in old:
-        ways = [way for way in wanted if rule["direction"] in (way, BOTH) and _local_filter(rule) in wanted[way]]
-        rules += [rule | {"direction": BOTH if len(ways) > 1 else ways[0]}] if ways else []
+    changed = {way: list(job.given[way] or []) for way in (OUT, IN) if not old or way in job.changed}
     prefix = publish_prefix(job.given["preset"] or "", job.given["client_id"]) if job.given["client_id"] else ""
-    for way, filters in wanted.items():
-        models = [rule for rule in old if rule["direction"] in (way, BOTH)]
-        models.sort(key=lambda rule: _local_filter(rule) in filters)  # one that is replaced comes first
-        new = [filter for filter in dict.fromkeys(filters) if filter not in _filters(old, way)]
-        rules += [_new_rule(way, filter, models, prefix if way == OUT else "") for filter in new]
+    rules = with_filters(old, changed, prefix)
+    if not old or "live_first" in job.changed:
+        rules = with_live_first(rules, bool(job.given["live_first"]))
     if not rules and not job.given["sparkplug"]:
         raise FieldError(OUT, "expected a topic filter, unless the gateway only receives or forwards edge nodes")
     return rules
@@ -106,8 +84,9 @@ def _rules(job: Job, old: list[Values]) -> list[Values]:
 def _keys(job: Job, edited: Values) -> Values:
     """Return the keys for these fields. None stands for a key's default."""
     old, groups = job.start.values.get("row", {}), {name.partition(".")[0] for name in edited}
-    keys = {key: value for key, value in payloads.others(edited).items() if key not in (OUT, IN, "sparkplug")}
-    if groups & {OUT, IN}:
+    of_rules = {OUT, IN, "live_first"}
+    keys = {key: value for key, value in payloads.others(edited).items() if key not in {*of_rules, "sparkplug"}}
+    if groups & of_rules:
         keys["rules"] = _rules(job, old.get("rules", [])) or None
     if groups & {"payloads", "values"}:
         place = payloads.place(job)
@@ -123,8 +102,11 @@ def _keys(job: Job, edited: Values) -> Values:
 
 def _new(job: Job) -> Values:
     row = {key: value for key, value in _keys(job, job.given).items() if value is not None}
+    # The operation knows when these defaults may be written.
+    if row.get("catch_up") == PACED:
+        del row["catch_up"]
     if job.given["queue_qos0"]:
-        del row["queue_qos0"]  # the operation knows when it may be written
+        del row["queue_qos0"]
     return {"uplink": row if job.given["queue_qos0"] else row | {"queue_qos0": False}}
 
 
@@ -144,7 +126,9 @@ async def _files(job: Job) -> Content:
 async def _uplink(job: Job) -> Content:
     row = await job.run(uplinks.show, name=job.name)
     values = _DEFAULTS | row | payloads.loaded(row) | spread("sparkplug", row.get("sparkplug"))
-    values |= {way: _filters(row.get("rules", []), way) for way in (OUT, IN)}
+    values |= {way: filters_of(row.get("rules", []), way) for way in (OUT, IN)}
+    values["catch_up"] = row.get("catch_up", FULL_SPEED)
+    values["live_first"] = any(rule.get("live_first") for rule in row.get("rules", []))
     values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
     return Content(
         [*stored_secrets(row), *_renamed(row.get("rules", []))],

@@ -8,6 +8,8 @@ from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
 from gateway.common.status.broker import Status
 from gateway.common.status.health import FAILING, Reason
 from gateway.common.status.outputs import OutputStatus
+from gateway.common.status.uplinks import UplinkStatus, wait_text
+from gateway.common.util.units import span
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, Destination, DestinationState
@@ -42,6 +44,8 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
         *row.facts,
         ("address" if state["kind"] == UPLINK else "topics", row.detail),
     ]
+    if state["kind"] == UPLINK:
+        facts += [fact for uplink in status["uplinks"] if uplink["name"] == row.name for fact in _uplink_facts(uplink)]
     host = shown.destination.host
     listed = [advice.reason_of(reason, is_admin) for reason in own]
     buttons = [button for button in _buttons(shown) if is_admin or not button.needs_admin]
@@ -54,6 +58,17 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
         "sparkplug": host and replays.card(host),
         "buttons": [button for button in buttons if button.href not in offered],
     }
+
+
+def _uplink_facts(uplink: UplinkStatus) -> list[tuple[str, str]]:
+    rate, seconds = uplink.get("catch_up_rate"), uplink.get("eta_s")
+    if rate and seconds is None:  # nothing is measured yet
+        seconds = uplink["queue_messages"] // rate
+    return [
+        ("time to catch up", wait_text(uplink) or (f"about {span(1000 * seconds)}" if seconds else "")),
+        ("pace of a backlog", f"{rate} messages/s on top of the live traffic" if rate else ""),
+        ("MQTT version", uplink.get("mqtt_version") or ""),
+    ]
 
 
 def _headline(state: DestinationState, reasons: list[Reason], has_delivered: bool) -> str:

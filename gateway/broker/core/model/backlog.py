@@ -62,6 +62,7 @@ class Delivery:
         self.sent_at: i64 = 0  # time of the last PUBLISH or PUBREL
         self.points: i64 = 0  # of line protocol in its last PUBLISH
         self.is_incomplete: bool = False  # its last PUBLISH lacked some of its values
+        self.is_unheard: bool = False  # its last PUBACK or PUBREC said "no matching subscribers"
         self.is_inflight: bool = False  # listed in ``Backlog.inflight``
         self.uses_window_slot: bool = False  # holds a slot of the window of this connection
 

@@ -44,6 +44,7 @@ class Policy:
         self.min_qos: int = 0  # subscriptions are granted a QoS within these bounds
         self.max_qos: int = 2
         self.keeps_queue: bool = False  # it outlives subscriptions and clean starts; screen() decides what is sent
+        self.paces: bool = False  # screen() decides when a queued message is sent
         self.stores_qos0: bool = False  # while offline, QoS 0 joins the queue in order with QoS 1
         self.prioritizes: bool = False  # priority() splits the queue, even if the settings have no priorities
         self.reads_log: bool = False  # a service reads the queue by offset; nothing is sent
@@ -117,12 +118,22 @@ class Policy:
         """With ``keeps_queue``, tell whether a new message may bypass the empty queue."""
         return True
 
+    def must_queue(self, message: Message) -> bool:
+        """With ``paces``, tell whether a new message must go through screen() although the queue is empty."""
+        return False
+
+    def on_queued(self, message: Message) -> None:
+        """With ``paces``, note that a live message has to wait in the queue."""
+
+    def on_dequeued(self) -> None:
+        """With ``paces``, note that a message that has passed screen() is sent."""
+
     def subscribed_topic(self, topic: bytes) -> bytes:
         """Return the topic on which the client expects a message that it gets as line protocol."""
         return topic
 
     def screen(self, backlog: Backlog, delivery: Delivery, now: i64) -> i64:
-        """With ``keeps_queue``, decide about the first message of a queue, just before it is sent."""
+        """With ``keeps_queue`` or ``paces``, decide about the first message of a queue, just before it is sent."""
         return PASS
 
     def aside_before(self) -> i64:
@@ -170,6 +181,10 @@ class Policy:
 
     def on_accepted(self, delivery: Delivery, now: i64) -> None:
         """Note a successful PUBACK or PUBREC, while the delivery is still inflight."""
+
+    def takes_back(self, delivery: Delivery, now: i64) -> bool:
+        """Handle the end of an unheard delivery's handshake. Return True after keeping it for another attempt."""
+        return False
 
     def on_completed(self, now: i64) -> None:
         """Note that an acknowledged delivery has left the inflight window."""

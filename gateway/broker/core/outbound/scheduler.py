@@ -257,7 +257,7 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
         return True
     if is_held_back(core, session, connection, delivery, now):
         return False
-    if session.policy.keeps_queue:
+    if session.policy.keeps_queue or session.policy.paces:
         verdict = session.policy.screen(backlog, delivery, now)
         if verdict != PASS:
             return verdict == SET_ASIDE
@@ -302,6 +302,8 @@ def start_durable(core: Core, session: Session, connection: Connection, backlog:
     if delivery.qos and not start_inflight(core, session, connection, delivery, now):
         put_back(backlog, delivery)
         return False
+    if session.policy.paces:
+        session.policy.on_dequeued()
     if session.limits.drain is not None:
         session.limits.drain.spend(delivery.message.size)
     if delivery.qos == 0:

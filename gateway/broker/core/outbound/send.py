@@ -381,6 +381,8 @@ def send_directly(core: Core, session: Session, backlog: Backlog, message: Messa
         return False
     if session.limits.drain is not None and session.limits.paces_live:
         return False
+    if session.policy.paces and session.policy.must_queue(message):
+        return False
     if session.policy.keeps_queue and not session.policy.is_open(message.topic):
         return False
     if message.provenance is not None and (session.policy.names_metrics or connection.stamping.sends_definitions):

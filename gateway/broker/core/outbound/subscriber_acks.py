@@ -27,7 +27,7 @@ from gateway.common.status.drop_reasons import REFUSED
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import ProtocolError
 from gateway.mqtt.packets import PUBREL, V5, Ack
-from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, reason_name
+from gateway.mqtt.reasons import NO_MATCHING_SUBSCRIBERS, PACKET_IDENTIFIER_NOT_FOUND, reason_name
 
 
 def complete(core: Core, session: Session, delivery: Delivery, now: i64) -> None:
@@ -110,6 +110,9 @@ def on_puback(core: Core, session: Session, ack: Ack, now: i64) -> None:
         session.ack_pace.record(in_time, now)
         if delivery.message.is_awaited:
             session.ack_pace.record_awaited(now - delivery.sent_at <= core.commit_ms)
+    delivery.is_unheard = ack.reason == NO_MATCHING_SUBSCRIBERS
+    if delivery.is_unheard and session.policy.takes_back(delivery, now):
+        return
     settle_acknowledged(core, session, delivery, now)
     session.policy.on_accepted(delivery, now)
     complete(core, session, delivery, now)
@@ -135,6 +138,7 @@ def on_pubrec(core: Core, connection: Connection, session: Session, ack: Ack, no
             settle_acknowledged(core, session, delivery, now)
         elif not delivery.is_inflight and delivery.backlog is not None and not delivery.backlog.ended:
             return  # restored, and about to be retransmitted
+        delivery.is_unheard = ack.reason == NO_MATCHING_SUBSCRIBERS
         session.policy.on_accepted(delivery, now)
         if session.backlog is not None or delivery.backlog is not None:
             delivery.state = RELEASING
@@ -177,6 +181,6 @@ def on_pubcomp(core: Core, session: Session, ack: Ack, now: i64) -> None:
         free_slot(core, session, delivery, now)
     elif ack.reason >= 0x80 and delivery.uses_window_slot:  # the peer has forgotten the message since its PUBREC
         on_refusal(core, session, delivery, ack.reason, now)
-    else:
+    elif not (delivery.is_unheard and session.policy.takes_back(delivery, now)):
         settle_acknowledged(core, session, delivery, now)
         complete(core, session, delivery, now)

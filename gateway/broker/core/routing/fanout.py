@@ -152,6 +152,8 @@ def enqueue_durable(core: Core, session: Session, backlog: Backlog, message: Mes
         drop_newest(core, backlog, message, now)
     elif not send_directly(core, session, backlog, message, target, now):
         add_to_backlog(core, backlog, message, target)
+        if session.policy.paces:
+            session.policy.on_queued(message)
         if session.policy.reads_log and core.limits.shares_commits:
             core.must_wake_services = True
         if backlog.loaded_deliveries and session.connection is not None:

@@ -28,6 +28,7 @@ from gateway.broker.features.conversion.ties import note_remote
 from gateway.broker.features.uplink import (
     ack_timeout,
     adaptive_rate,
+    catch_up,
     handover,
     isolation,
     remote_commands,
@@ -47,7 +48,17 @@ from gateway.common.base.limits import Limits
 from gateway.common.base.loop_prevention import ORIGIN
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.topics import overlap
-from gateway.common.base.uplink_config import CONNECTED, DENIED, FORGOTTEN, LOST, REFUSED, Event, Login, Uplink
+from gateway.common.base.uplink_config import (
+    AUTO_WINDOW,
+    CONNECTED,
+    DENIED,
+    FORGOTTEN,
+    LOST,
+    REFUSED,
+    Event,
+    Login,
+    Uplink,
+)
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
@@ -87,6 +98,8 @@ REPLACED: Final = "replaced by a new connection"
 PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
 # 3.1.1 has no Receive Maximum. Above 20 open QoS 2 messages, a default mosquitto acknowledges and discards them.
 QOS2_WINDOW_V3: Final = 20
+# A whole window can be retransmitted at once, and must then fit into a subscriber's queue at the remote broker.
+AUTO_WINDOW_MAX: Final = 500
 
 
 def dial(core: Core, link: object, peer: str, session: Session, login: Login, now: i64) -> Connection:
@@ -220,8 +233,10 @@ def apply_limits(core: Core, connection: Connection, session: Session, remote: R
         remote.qos_max = 1  # also for messages that were queued under an earlier rule
     elif connection.version != V5:
         receive_maximum = QOS2_WINDOW_V3
+    remote.catch_up.has_auto_window = uplink.window == AUTO_WINDOW
+    window = AUTO_WINDOW_MAX if remote.catch_up.has_auto_window else uplink.window or core.limits.max_inflight
     # A visit only collects what the remote session has queued, and sends nothing.
-    remote.window = 0 if remote.login.visits else min(receive_maximum, uplink.window or core.limits.max_inflight)
+    remote.window = 0 if remote.login.visits else min(receive_maximum, window)
     remote.is_gateway = OFFERS_DELAYED in properties.user_properties
     connection.stamping.read_requests(properties.user_properties)
     note_remote(core, session.client_id, connection.stamping.sends_decisions, connack.session_present)
@@ -264,6 +279,7 @@ def attach(
     remote.accepted_before = remote.progress.accepted
     session.limits.throttle(remote.progress.rate.limit)
     set_live_first(core, session, session.backlog_length() > 0 and any(rule.live_first for rule in uplink.rules))
+    catch_up.connected(core, session, uplink, remote, now)
     if remote.login.id_offset:
         session.packet_ids.start_at(session.packet_ids.wanted + remote.login.id_offset)
     reserve_ids(core, session, now)
@@ -411,6 +427,7 @@ def check(core: Core, now: i64) -> None:
             continue
         progress = remote.progress
         adaptive_rate.tick(session, progress.rate, progress.stuck_since != 0 or remote.timeout_ping != 0)
+        catch_up.tick(core, session, remote, now)
         remote_session.check(core, connection, session, remote, now)
         side_traffic.tick(core, connection, session, remote, now)
         isolation.tick(core, session, connection, remote, now)

@@ -33,6 +33,20 @@ class Leaving:
 
 
 @final
+class CatchUp:
+    """How one connection sends a backlog (catch_up.py)."""
+
+    def __init__(self) -> None:
+        self.has_auto_window: bool = False
+        self.is_paced: bool = False
+        self.pace_lifted_by: str = ""  # the limit to which the pace has given way on this connection
+        self.is_spared_by_eviction: bool = False  # the store is full, but only other queues lose messages
+        self.was_busy_at_tick: bool = False  # messages were queued or inflight a second ago
+        self.delivered_at_tick: i64 = 0  # ``Session.delivered_count`` a second ago
+        self.subscriber_wait_ms: i64 = 0  # 0 = this broker's subscribers are not watched
+
+
+@final
 class Remote:
     """The state of one connection to a remote broker. ``origin`` is this gateway's id."""
 
@@ -67,6 +81,7 @@ class Remote:
         self.accepted_before: int = 0  # ``Progress.accepted`` at the CONNACK
         self.max_payload: i64 = 0  # bytes, 0 = no limit
         self.topic_limits: TopicLimits | None = None
+        self.catch_up = CatchUp()
         # the age of incoming commands
         self.takes_commands: bool = False
         self.received_at: i64 = 0  # time of the last message

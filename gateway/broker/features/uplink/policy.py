@@ -11,15 +11,25 @@ from mypy_extensions import i64
 
 from gateway.broker.core.dead_letters import ensure_dead_letter_session
 from gateway.broker.core.log import retention
-from gateway.broker.core.model.backlog import RELEASED, Delivery
+from gateway.broker.core.model.backlog import RELEASED, Backlog, Delivery
 from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.policy import BY_TOPIC, FOREVER_MS, OUTAGE_MS, Policy
 from gateway.broker.core.model.session import Connection, Session, full_connection
 from gateway.broker.core.outbound.rejection import dead_letter
+from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.session.internal import ensure_session, set_subscriptions
-from gateway.broker.features.uplink import failures, forwarding, handshake, incoming, isolation, remote_session
+from gateway.broker.features.uplink import (
+    catch_up,
+    failures,
+    forwarding,
+    handshake,
+    incoming,
+    isolation,
+    remote_session,
+    subscriber_wait,
+)
 from gateway.broker.features.uplink.peer import Remote, remote_of
 from gateway.broker.features.uplink.progress import CLOSED
 from gateway.broker.features.uplink.state import uplinks_of
@@ -48,6 +58,7 @@ class UplinkPolicy(Policy):
         self._uplinks = uplinks_of(core)
         self.connects_out = True
         self.maps_topics = True
+        self.paces = True
         self.keeps_until_pubcomp = True  # the remote broker might forward a message only at its PUBREL
 
     def apply(self) -> None:
@@ -102,6 +113,22 @@ class UplinkPolicy(Policy):
     def forwards(self, topic: bytes) -> bool:
         return len(_remote(self._connection()).remote_topic(topic)) > 0
 
+    def must_queue(self, message: Message) -> bool:
+        remote = _remote(self._connection())
+        return remote.progress.wait is not None or catch_up.is_window_full(self._core, self._session, remote, message)
+
+    def on_queued(self, message: Message) -> None:
+        progress = self._uplinks.progress_of(self._session)
+        progress.pace.note_live()
+        if message.expires_at and not is_command(message.topic):  # a late command is meant to be dropped
+            progress.expiries.add(message.offset, message.expires_at)
+
+    def screen(self, backlog: Backlog, delivery: Delivery, now: i64) -> i64:
+        return catch_up.screen(self._core, self._session, _remote(self._connection()), backlog, delivery, now)
+
+    def on_dequeued(self) -> None:
+        _remote(self._connection()).progress.pace.spend()
+
     def accepts(self, delivery: Delivery, now: i64) -> bool:
         connection = self._connection()
         return forwarding.accepts(connection, _remote(connection), delivery, now)
@@ -131,7 +158,22 @@ class UplinkPolicy(Policy):
 
     def on_accepted(self, delivery: Delivery, now: i64) -> None:
         connection = self._connection()
-        isolation.accepted(self._core, self._session, connection, _remote(connection), delivery)
+        remote = _remote(connection)
+        isolation.accepted(self._core, self._session, connection, remote, delivery)
+        if remote.catch_up.subscriber_wait_ms:
+            subscriber_wait.note_answer(self._core, self._session, remote.progress, delivery)
+
+    def takes_back(self, delivery: Delivery, now: i64) -> bool:
+        connection = self._connection()
+        remote = _remote(connection)
+        if not subscriber_wait.must_repeat(remote.progress, delivery):
+            return False
+        if delivery.qos == 1:  # at QoS 2, the PUBREC was the acceptance
+            self.on_accepted(delivery, now)
+        subscriber_wait.take_back(self._core, self._session, remote.progress, delivery, now)
+        self.on_completed(now)  # the link works, so the wait must not count as a stall
+        send_queued(self._core, self._session, now)
+        return True
 
     def on_completed(self, now: i64) -> None:
         connection = self._session.connection
@@ -147,6 +189,7 @@ class UplinkPolicy(Policy):
         return True
 
     def on_disconnected(self, connection: BaseConnection, now: i64) -> None:
+        subscriber_wait.release(self._core, self._session, _remote(connection).progress)
         handshake.set_live_first(self._core, self._session, on=False)
         failures.connection_ended(self._core, self._session, full_connection(connection), _remote(connection), now)
 
@@ -193,6 +236,7 @@ class UplinkKind(Kind):
 
     def restore(self, core: Core, snapshot: Snapshot) -> None:
         remote_session.load(core, snapshot.meta)
+        subscriber_wait.load(core, snapshot.meta)
 
     def check(self, core: Core, now: i64) -> None:
         handshake.check(core, now)

@@ -15,7 +15,7 @@ from gateway.broker.core.queue_edit import QueueEditor
 from gateway.broker.core.session.internal import set_subscriptions
 from gateway.broker.core.session.lifecycle import end_session
 from gateway.broker.core.status import report
-from gateway.broker.features.uplink import ack_timeout, handshake, queues, side_traffic, subscriptions
+from gateway.broker.features.uplink import ack_timeout, handshake, queues, side_traffic, subscriber_wait, subscriptions
 from gateway.broker.features.uplink.peer import remote_of
 from gateway.broker.features.uplink.policy import UplinkPolicy, set_up
 from gateway.broker.features.uplink.state import uplinks_of
@@ -23,6 +23,7 @@ from gateway.common.base.destinations import DEAD_PREFIX, REPLAY_PREFIX, UPLINK_
 from gateway.common.base.loop_prevention import Origin
 from gateway.common.base.uplink_config import Activity, Event, Login, Uplink
 from gateway.common.status.uplinks import OrphanSession, UplinkSession
+from gateway.mqtt.packets import V5
 
 
 @final
@@ -139,7 +140,8 @@ class UplinkPort:
         if connection is None or remote is None:
             return Activity(progress.delivered, progress.dead_lettered, waiting, progress.received)
         paced = session in core.periodic.resume_at and not session.inflight.used and not progress.stuck_since
-        limited = paced if waiting else connection.paused is not None
+        awaits_subscribers = subscriber_wait.seconds_left(progress) is not None and not session.inflight.used
+        limited = (paced or awaits_subscribers) if waiting else connection.paused is not None
         return Activity(
             progress.delivered,
             progress.dead_lettered,
@@ -191,6 +193,11 @@ class UplinkPort:
             "rejecting": progress.rejecting,
             "suspects": len(progress.suspects),
             "throttled_rate": progress.rate.limit or None,
+            "mqtt_version": None if remote is None else "5" if remote.login.version == V5 else "3.1.1",
+            "remote_is_gateway": progress.leads_to_gateway,
+            "catch_up_rate": int(progress.pace.rate) if remote is not None and remote.catch_up.is_paced else None,
+            "pace_lifted_by": (remote.catch_up.pace_lifted_by or None) if remote is not None else None,
+            "subscriber_wait_s": subscriber_wait.seconds_left(progress),
             "refused": {f"0x{code:02X}": count for code, count in uplinks.refused.get(session.client_id, {}).items()},
             "possible_duplicates": sessions.duplicates if sessions is not None else 0,
             "too_large": uplinks.too_large.get(name, 0),

@@ -1,8 +1,8 @@
 """An uplink's record of failed deliveries, kept across connections. Times are monotonic ms.
 
-``isolation`` updates it, to tell a message that the remote broker will never accept from an outage. It is
-not stored. A suspect is not read from the queue again, so one that is still queued may leave ``suspects`` only to be
-requeued or dead-lettered. ``suspect_bytes`` is the sum of their sizes.
+``isolation`` updates it, to tell a message that the remote broker will never accept from an outage. Only
+``audiences`` is stored. A suspect is not read from the queue again, so one that is still queued may leave ``suspects``
+only to be requeued or dead-lettered. ``suspect_bytes`` is the sum of their sizes.
 """
 
 from typing import Final, final
@@ -10,6 +10,8 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.backlog import Delivery
+from gateway.broker.features.uplink.audience import Audiences, Wait
+from gateway.broker.features.uplink.pace import Expiries, Pace
 
 # kinds of failure; 0 = none
 PERMANENT: Final = 1  # a reason code that blames the message
@@ -85,3 +87,9 @@ class Progress:
         self.trial_disconnects: dict[str, int] = {}
         self.resend_retained: bool = False  # the remote has lost its state
         self.rejected_retained: set[bytes] = set()  # topics that are left out then
+        # catching up after an outage (catch_up.py)
+        self.leads_to_gateway: bool = False  # the last connection was to another Forebay
+        self.pace = Pace()
+        self.expiries = Expiries()
+        self.audiences = Audiences()
+        self.wait: Wait | None = None  # set while an audience is awaited

@@ -59,7 +59,7 @@ class EdgeSession:
     def __init__(self, upstream: SessionOwner, node: NodeReplay, bd_seq: int) -> None:
         self.node = node
         self.bd_seq = bd_seq
-        self.link = Link(upstream.row.version, upstream.context.turn.now, self._on_message)
+        self.link = Link(upstream.watch.version, upstream.context.turn.now, self._on_message)
         self.began_at = upstream.context.turn.now()
         self.history_bytes = 0  # sent and not confirmed
         self._upstream = upstream

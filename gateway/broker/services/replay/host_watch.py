@@ -13,11 +13,11 @@ from gateway.broker.services.base import Context
 from gateway.broker.services.replay.host_view import HostView
 from gateway.broker.services.replay.link import Link, LinkError
 from gateway.broker.services.uplink.connect import DialError, OpenConnection, TlsFileWatch, dial, tls_context
-from gateway.broker.services.uplink.core_config import password_of
+from gateway.broker.services.uplink.core_config import falls_back, password_of
 from gateway.broker.services.uplink.state_machine import STEADY_MS, pause_ms
 from gateway.common.settings.groups.replay import SparkplugRow
 from gateway.common.settings.groups.uplink import UplinkRow
-from gateway.mqtt.packets import V5, Connect, Properties, Will
+from gateway.mqtt.packets import V5, V311, Connect, Properties, Will
 from sparkplug import state
 from sparkplug.topic import build_state
 
@@ -58,6 +58,7 @@ class HostWatch:
         self._context, self._row, self._sparkplug = context, row, sparkplug
         self._on_lost, self._on_found, self._on_seen = on_lost, on_found, on_seen
         self._address_index = 0  # the index of the uplink's address that is in use
+        self._without_mqtt_5: set[int] = set()  # the indexes of the addresses that have refused it
         self._tls: ssl.SSLContext | None = None
         self._files = TlsFileWatch((row.ca, row.cert, row.key))
         self._host_session: tuple[int, state.State | None] | None = (
@@ -77,6 +78,11 @@ class HostWatch:
     def address(self) -> str:
         return str(self._row.addresses[self._address_index])
 
+    @property
+    def version(self) -> int:
+        """The MQTT version of all connections to the current address."""
+        return V311 if self._address_index in self._without_mqtt_5 else self._row.version
+
     async def dial(self) -> OpenConnection:
         """Connect to the current broker. All connections share one TLS context, to save RAM. Raises DialError."""
         remote = self._row.addresses[self._address_index]
@@ -89,9 +95,9 @@ class HostWatch:
         """Build the CONNECT packet with this client id suffix and will. Raises DialError."""
         row = self._row
         user, password = (row.user, password_of(row)) if row.user else (None, None)
-        properties = Properties() if row.version == V5 else None
+        properties = Properties() if self.version == V5 else None
         return Connect(
-            row.version,
+            self.version,
             f"{self.client_id}:{suffix}",
             clean_start=True,
             keep_alive=row.keep_alive_s,
@@ -142,6 +148,9 @@ class HostWatch:
                 error = await self._watch()
                 failures = 0 if self.host.online and self._context.turn.now() - began >= STEADY_MS else failures + 1
             except (DialError, LinkError) as e:
+                if isinstance(e, LinkError) and falls_back(self._row, e.code):
+                    self._without_mqtt_5.add(self._address_index)
+                    continue
                 error, failures = str(e), failures + 1
                 lasting = e.refused if isinstance(e, DialError) else e.lasting
             except Exception as e:  # a bug must not stop the retries
@@ -170,7 +179,7 @@ class HostWatch:
         connect = self.connect_packet("state", None)
         self.host = view_of(self._sparkplug)
         connection = await self.dial()
-        link = Link(self._row.version, self._context.turn.now, self._on_message)
+        link = Link(self.version, self._context.turn.now, self._on_message)
         try:
             if await link.open(connection, connect, [self.host.topic] if self.host.topic else []):
                 raise LinkError(f"the subscription to {self.host.topic} is refused", lasting=True)

@@ -43,11 +43,12 @@ _WITH_WILL: Final = 0x04  # the MQTT 5 reason code "Disconnect with Will Message
 
 
 class LinkError(Exception):
-    """The session could not be opened. ``lasting``: an early retry would not help."""
+    """The session could not be opened. ``lasting``: an early retry would not help. ``code`` is that of a CONNACK."""
 
-    def __init__(self, text: str, lasting: bool = False) -> None:
+    def __init__(self, text: str, lasting: bool = False, code: int = 0) -> None:
         super().__init__(text)
         self.lasting = lasting
+        self.code = code
 
 
 class Ping(NamedTuple):
@@ -75,6 +76,7 @@ class Link(asyncio.Protocol):
         self._on_message = on_message
         self._decoder = Decoder(INBOUND_BYTES_MAX, version)
         self._decoder.passes_over = True
+        self._decoder.any_failure_code = True
         self._transport: asyncio.Transport | None = None
         self._response: asyncio.Future[Packet | None] | None = None
         self._pings: deque[Ping] = deque()
@@ -88,7 +90,7 @@ class Link(asyncio.Protocol):
             raise LinkError("CONNECT: the answer is not a CONNACK")
         if response.reason:
             text, lasting = refusal(response.reason, self._version)
-            raise LinkError(f"CONNECT: {text}", lasting)
+            raise LinkError(f"CONNECT: {text}", lasting, response.reason)
         self.accepted = True
         properties = response.properties or Properties()
         self.max_bytes = max(properties.maximum_packet_size, 0)

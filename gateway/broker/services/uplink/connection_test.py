@@ -12,14 +12,17 @@ from gateway.broker.services.uplink.connect import DialError, OpenConnection, St
 from gateway.broker.services.uplink.core_config import (
     NO_HEARTBEAT,
     NO_STATUS,
+    falls_back,
     login_of,
     refusal,
     rule_problem,
     uplink_of,
+    use_v3,
 )
 from gateway.common.base.limits import Limits
 from gateway.common.base.uplink_config import Login, rule_for
-from gateway.common.settings.groups.uplink import UplinkRow
+from gateway.common.problems.catalogue import SPARKPLUG_TOPIC_RENAMED
+from gateway.common.settings.groups.uplink import UplinkRow, obstacle_to_v3
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.mqtt.encode import make_publish
 from gateway.mqtt.packets import (
@@ -34,6 +37,8 @@ from gateway.mqtt.packets import (
     Subscribe,
     Unsubscribe,
 )
+from gateway.mqtt.reasons import UNSUPPORTED_PROTOCOL_VERSION
+from sparkplug.topic import build_state
 
 SETTLE_S: Final = 0.3  # for a broker that disconnects only after it has answered the PINGREQ
 
@@ -60,6 +65,7 @@ async def trial(
         await trial.status()
         for topic in topics:
             await trial.publish(topic)
+        await trial.host_state()
         await trial.subscribe()
     except ClientError as error:
         raise DialError(error.step, error.why) from None
@@ -74,6 +80,7 @@ class _Trial:
     def __init__(self, row: UplinkRow, remote: Remote, login: Login, report: StepReporter, shared: bool) -> None:
         self._row, self._remote, self._login, self._report = row, remote, login, report
         self._uplink = uplink_of(row)
+        self._no_status = NO_STATUS.format(name=row.name)
         self._own_session = not shared or row.clean_session  # otherwise it is the uplink's, and must stay as it is
         self._client = SmallClient(row.version, row.connack_timeout_ms / 1000)
         self._held: OpenConnection | None = None
@@ -92,7 +99,7 @@ class _Trial:
     async def _connect(self, report: StepReporter) -> Connack:
         self.close()
         self._held = await dial(self._row, self._remote, report)
-        self._client = SmallClient(self._row.version, self._row.connack_timeout_ms / 1000)
+        self._client = SmallClient(self._login.version, self._row.connack_timeout_ms / 1000)
         self._held.take(self._client)
         connect = connect_packet(self._uplink, self._login, Limits(), "test", self._own_session)
         if connect.will is not None and self._row.status_topic:
@@ -114,6 +121,12 @@ class _Trial:
         found = None
         try:
             connack = await self._connect(self._report)
+            if falls_back(self._row, connack.reason):
+                self._report("version", "the broker refuses MQTT 5, so the uplink uses MQTT 3.1.1")
+                use_v3(login, self._row)
+                connack = await self._connect(lambda step, what: None)
+            elif connack.reason == UNSUPPORTED_PROTOCOL_VERSION:
+                raise self._wrong_version()
             found = connack.properties
             error = DialError("CONNECT", *refusal(connack.reason, login.version))
         except ClientError as failure:
@@ -125,17 +138,24 @@ class _Trial:
             raise await self._explained(error)
         self._report("CONNECT", ", ".join([f"as {login.client_id}", *self._limits(found)]))
 
+    def _wrong_version(self) -> DialError:
+        why, _ = refusal(UNSUPPORTED_PROTOCOL_VERSION, V5)
+        if obstacle := obstacle_to_v3(self._row):
+            return DialError("CONNECT", f"{why}, but {obstacle}", True)
+        return DialError("CONNECT", f"{why}: forebay uplink set {self._row.name} --set version=3.1.1", True)
+
     async def _explained(self, error: DialError) -> DialError:
         """Find out whether the broker refuses the CONNECT because of the will or the user property."""
         login = self._login
         if login.status_topic:
             topic, login.status_topic = login.status_topic, ""
             if await self._accepts():
-                return DialError("CONNECT", f"{error.why}, because of the will on {topic}: {NO_STATUS}", True)
+                return DialError("CONNECT", f"{error.why}, because of the will on {topic}: {self._no_status}", True)
         if login.announces and login.version == V5:
             login.announces = False
             if await self._accepts():
-                return DialError("CONNECT", f"{error.why}, because of its user property: set origin_property = false")
+                advice = f"forebay uplink set {self._row.name} --set origin_property=false"
+                return DialError("CONNECT", f"{error.why}, because of its user property: {advice}")
         return error
 
     def _limits(self, found: Properties | None) -> list[str]:
@@ -168,7 +188,7 @@ class _Trial:
             while (await client.expect("heartbeat", Publish)).payload != payload:
                 pass  # the running uplink's heartbeat
         except ClientError as error:
-            raise DialError(error.step, f"{error.why}: {NO_HEARTBEAT}") from None
+            raise DialError(error.step, f"{error.why}: {NO_HEARTBEAT.format(name=self._row.name)}") from None
         self._report("heartbeat", f"round trip in {(time.monotonic() - sent_at) * 1000:.0f} ms")
 
     async def status(self) -> None:
@@ -182,7 +202,7 @@ class _Trial:
             client.send(Pingreq())
             await client.expect("status", Pingresp)
         except ClientError as error:
-            raise DialError("status", f"{topic}: {error.why}: {NO_STATUS}") from None
+            raise DialError("status", f"{topic}: {error.why}: {self._no_status}") from None
         self._report("status", topic)
 
     async def publish(self, topic: str) -> None:
@@ -198,6 +218,22 @@ class _Trial:
         except ClientError as error:
             raise DialError("out", error.why) from None
         self._report("out", there)
+
+    async def host_state(self) -> None:
+        """Check that the primary host's retained STATE, if there is one, arrives on its own topic."""
+        sparkplug, client = self._row.sparkplug, self._client
+        if sparkplug is None or not sparkplug.primary_host or not self._own_session:
+            return
+        topic = build_state(sparkplug.primary_host, legacy=sparkplug.legacy_state)
+        await client.subscribe(topic, 0)
+        await client.outlasts("Sparkplug", SETTLE_S)
+        client.send(Unsubscribe(3, [topic]))
+        arrived = {message.topic.decode() for message in iter(client.receive_arrived, None)}
+        renamed = topic.replace(".", "/")
+        if renamed != topic and renamed in arrived:
+            why = f"the broker renames {topic} to {renamed}, as RabbitMQ does"
+            raise DialError("Sparkplug", f"{why}: {SPARKPLUG_TOPIC_RENAMED.step}")
+        self._report("Sparkplug", topic if topic in arrived else f"{topic}: the host has left no STATE there yet")
 
     async def subscribe(self) -> None:
         """Subscribe to the "in" rules. Their messages are not acknowledged."""

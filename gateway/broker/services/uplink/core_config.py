@@ -5,17 +5,22 @@ from typing import Final
 from gateway.broker.services.uplink.connect import read_password
 from gateway.common.base.stamp import Stamp, with_values
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX, IN, OUT, Login, Rule, TopicLimits, Uplink
-from gateway.common.settings.groups.uplink import UplinkRow
+from gateway.common.settings.groups.uplink import PACED, UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, publish_prefix
-from gateway.mqtt.packets import V5
-from gateway.mqtt.reasons import reason_name
+from gateway.mqtt.packets import V5, V311
+from gateway.mqtt.reasons import UNSUPPORTED_PROTOCOL_VERSION, reason_name
 
 # CONNACK codes that need a configuration change, so that an early retry is pointless
 FOR_GOOD: Final = frozenset((0x81, 0x82, 0x84, 0x85, 0x86, 0x87, 0x8A, 0x8C, 0x90, 0x95, 0x99, 0x9A, 0x9B, 0x9C, 0x9D))
 FOR_GOOD_V3: Final = frozenset((1, 2, 4, 5))
-NO_STATUS: Final = 'set status_topics = "local", or another status_topic'
-NO_HEARTBEAT: Final = "allow the heartbeat topic there, or set heartbeat_topic or heartbeat = 0"
+# advice, with the {name} of the uplink
+NO_STATUS: Final = "keep the status local: forebay uplink set {name} --set status_topics=local"
+NO_HEARTBEAT: Final = (
+    "allow the heartbeat topic there, or set another heartbeat_topic, or run: "
+    "forebay uplink set {name} --set heartbeat=0"
+)
+SUBSCRIBER_WAIT_MS: Final = 120_000  # the longest pause between two attempts of a Paho client at its defaults
 _WRONG_LOGIN: Final = (4, 5, 0x86, 0x87)  # many brokers answer a wrong password with "not authorized"
 _WORDS_V3: Final = {
     1: "protocol version not accepted",
@@ -29,9 +34,21 @@ _WORDS_V3: Final = {
 def refusal(code: int, version: int) -> tuple[str, bool]:
     """Describe a CONNACK code, and return whether it needs a configuration change."""
     hint = ": check the user name and password" if code in _WRONG_LOGIN else ""
+    if code == UNSUPPORTED_PROTOCOL_VERSION:
+        hint = ": the broker may speak only MQTT 3.1.1"
     if version == V5:
         return f"{reason_name(code)} (0x{code:02x}){hint}", code in FOR_GOOD
     return f"{_WORDS_V3.get(code, 'unknown reason')} (return code {code}){hint}", code in FOR_GOOD_V3
+
+
+def falls_back(row: UplinkRow, code: int) -> bool:
+    """Tell whether this CONNACK code makes the uplink connect again with MQTT 3.1.1."""
+    return code == UNSUPPORTED_PROTOCOL_VERSION and row.may_fall_back
+
+
+def use_v3(login: Login, row: UplinkRow) -> None:
+    login.version = V311
+    login.bridge = row.try_private and any(rule.direction != OUT for rule in row.rules)
 
 
 def uplink_of(row: UplinkRow) -> Uplink:
@@ -42,6 +59,8 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.max_rate = row.max_rate
     uplink.max_bytes_s = row.max_bytes_per_s
     uplink.window = row.max_inflight
+    uplink.is_paced = row.catch_up == PACED
+    uplink.subscriber_wait_ms = SUBSCRIBER_WAIT_MS
     uplink.dead_topic = row.dead_letter if isinstance(row.dead_letter, str) else ""
     uplink.dead_queue = row.dead_letter is True
     uplink.queue_qos0 = row.queue_qos0
@@ -96,14 +115,14 @@ def status_topic_of(row: UplinkRow, client_id: str) -> str:
 def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
     """Build the core's login from an uplink's settings. Raises DialError if the password cannot be read."""
     login = Login(row.name, f"{remote.host}:{remote.port}", client_id)
-    login.version = row.version
     login.keep_alive_s = row.keep_alive_s
     login.session_expiry_s = 0 if row.clean_session else row.session_expiry_s
     login.clean = row.clean_session
     login.records_first = not row.clean_session
     login.connack_timeout_ms = row.connack_timeout_ms
     login.announces = row.origin_property
-    login.bridge = row.try_private and row.version != V5 and any(rule.direction != OUT for rule in row.rules)
+    if row.version != V5:
+        use_v3(login, row)
     if row.user:
         login.username = row.user
         login.password = password_of(row)

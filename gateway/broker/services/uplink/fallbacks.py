@@ -9,6 +9,7 @@ from gateway.mqtt.reasons import QOS_NOT_SUPPORTED, RETAIN_NOT_SUPPORTED, TOPIC_
 RETRY_MS: Final = 3_600_000  # after this, the next connection tries the feature again
 WILL_CODES: Final = frozenset((TOPIC_NAME_INVALID, RETAIN_NOT_SUPPORTED, QOS_NOT_SUPPORTED))  # of a CONNACK
 BRIDGE: Final = "bridge"
+MQTT_5: Final = "MQTT 5"
 
 
 @final
@@ -33,6 +34,7 @@ class Fallbacks:
     def reject(self, login: Login, feature: str, now: int) -> str:
         """Disable the status topic or the heartbeat; return the warning."""
         topic, advice = (login.status_topic, NO_STATUS) if feature == STATUS else (login.beat_topic, NO_HEARTBEAT)
+        advice = advice.format(name=login.uplink)
         note = f"the remote broker rejects the {feature} topic {topic}, which is no longer used there: {advice}"
         self._until[login.remote, feature] = now + RETRY_MS
         self._notes[login.remote, feature] = note
@@ -43,6 +45,12 @@ class Fallbacks:
         disables the flag only briefly.
         """
         self._until[login.remote, BRIDGE] = now + (RETRY_MS if for_good else RETRY_MS // 100)
+
+    def drop_mqtt_5(self, login: Login, now: int) -> None:
+        self._until[login.remote, MQTT_5] = now + RETRY_MS
+
+    def lacks_mqtt_5(self, login: Login, now: int) -> bool:
+        return self._until.get((login.remote, MQTT_5), 0) > now
 
     def notes(self) -> list[str]:
         return list(self._notes.values())

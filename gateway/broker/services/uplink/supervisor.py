@@ -13,7 +13,7 @@ from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import MqttProtocol
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.connect import DialError, TlsFileWatch, dial
-from gateway.broker.services.uplink.core_config import client_id_of, login_of, refusal, rule_problem
+from gateway.broker.services.uplink.core_config import client_id_of, falls_back, login_of, refusal, rule_problem, use_v3
 from gateway.broker.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.broker.services.uplink.former_addresses import Target
 from gateway.broker.services.uplink.link import Link
@@ -198,8 +198,14 @@ class Supervisor:
             self._attempt = None
             login, refused = attempt.login, event.kind == REFUSED
             is_former = self._subscriptions.former.is_former(login.remote, login.client_id)
+            lacks_mqtt_5 = refused and falls_back(self.row, event.code)
+            if lacks_mqtt_5:
+                self._fallbacks.drop_mqtt_5(login, now)
+                self._log.info(f"{attempt.remote} refuses MQTT 5: falling back to MQTT 3.1.1")
             if is_former or attempt.remote not in self.row.addresses:
                 self._failed(attempt.remote, attempt.why_ended(event), now, False)
+            elif lacks_mqtt_5:
+                self._again(attempt, now)
             elif login.bridge and (not refused or event.code in UNKNOWN_LEVEL_CODES):
                 self._fallbacks.drop_bridge_bit(login, refused, now)
                 self._again(attempt, now)
@@ -389,6 +395,8 @@ class Supervisor:
         """Build the login for one connection attempt. Raises DialError."""
         now = self._site.turn.now()
         login = login_of(*target)
+        if self._fallbacks.lacks_mqtt_5(login, now):
+            use_v3(login, target.row)
         self._fallbacks.apply(login, now)
         login.contested, login.id_offset, login.visits = self._takeovers.contested(now), self._id_offset, visits
         if visits:

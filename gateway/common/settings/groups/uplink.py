@@ -6,13 +6,13 @@ See docs/reference/uplinks.md.
 import dataclasses
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, final
 
 from gateway.common.base.limits import NEVER
 from gateway.common.base.stamp import NO_STAMP, PROPERTY
-from gateway.common.base.uplink_config import Rule, host_rules, looping
+from gateway.common.base.uplink_config import AUTO_WINDOW, IN, Rule, host_rules, looping
 from gateway.common.base.value_options import Options
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups import timestamps
@@ -37,6 +37,14 @@ from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 QUEUE_SECTION: Final = "Connection and queue"  # of its forms
+CATCH_UP_SECTION: Final = "After an outage"
+PACED: Final = "paced"
+FULL_SPEED: Final = "full_speed"
+UNDECIDED: Final = "undecided"
+FULL_SPEED_NEEDS: Final = (
+    "Full speed is safe only if the remote broker can queue a whole backlog for each subscriber: raise "
+    "max_queued_messages in mosquitto, max-queue-size in HiveMQ, or max_mqueue_len in EMQX."
+)
 _FILE_SECTION: Final = "Certificates"
 _UNLIMITED: Final = {"unlimited": 0}
 _TOPIC: Final = Text(
@@ -75,8 +83,8 @@ class UplinkRow:
     version: int = bare_key(
         Version(),
         "5",
-        "MQTT protocol version.",
-        form=FormField("MQTT version", "", QUEUE_SECTION, {"": "The usual one", "5": "5", "3.1.1": "3.1.1"}),
+        "MQTT protocol version. Unless it is set, the uplink [falls back](uplinks.md#mqtt-version) to 3.1.1.",
+        form=FormField("MQTT version", "", QUEUE_SECTION, {"": "5, or else 3.1.1", "5": "5", "3.1.1": "3.1.1"}),
     )
     client_id: str = row_key(
         Text("a client identifier"),
@@ -183,6 +191,25 @@ class UplinkRow:
     connack_timeout_ms: int = bare_key(
         Duration(1, 3600, ms=True), "10s", "Time limit for the remote broker's CONNACK.", "connack_timeout"
     )
+    catch_up: str = row_key(
+        Choice(PACED, FULL_SPEED, UNDECIDED),
+        UNDECIDED,
+        "How fast a [backlog](uplinks.md#catching-up) is sent. A new destination is paced. An undecided one sends at "
+        "full speed, and doctor offers the pace.",
+        option=Option(
+            f"{PACED}|{FULL_SPEED}",
+            f"How fast a backlog is sent; paced when added. {FULL_SPEED_NEEDS}",
+        ),
+        form=FormField(
+            "Catch up",
+            "The pace adds 100 messages a second to the live traffic, or doubles it if that is more. "
+            + FULL_SPEED_NEEDS,
+            CATCH_UP_SECTION,
+            {PACED: "At a pace that subscribers can follow", FULL_SPEED: "At full speed"},
+            preset=PACED,
+        ),
+        since="0.8.0",
+    )
     max_rate: int = bare_key(
         Integer(0, 1_000_000, _UNLIMITED),
         "unlimited",
@@ -207,9 +234,10 @@ class UplinkRow:
     )
     max_age_s: int = bare_key(Duration(words={"never": 0}), "never", "Maximum age of queued messages.", "max_age")
     max_inflight: int = bare_key(
-        Integer(1, 65535, {"as for clients": 0}),
+        Integer(1, 65535, {"as for clients": 0, "auto": AUTO_WINDOW}),
         "as for clients",
-        "Maximum unacknowledged messages. The remote broker's Receive Maximum can lower it.",
+        "Maximum unacknowledged messages. The remote broker's Receive Maximum can lower it. A new destination gets "
+        "auto, which is up to 500.",
     )
     dead_letter: str | bool = bare_key(
         DeadLetters(_TOPIC),
@@ -261,7 +289,8 @@ class UplinkRow:
     status_topics: str = bare_key(
         Choice("both", "local", "off"),
         "both",
-        "Where to publish the connection state as a retained 1 or 0: locally, or also remotely with a Last Will.",
+        "Where to publish the connection state as a retained 1 or 0: locally, or also remotely with a Last Will. "
+        "A new destination gets local.",
     )
     status_topic: str = bare_key(
         _TOPIC, "", "Topic of the connection state; empty = $SYS/broker/connection/ID/state, as in mosquitto."
@@ -275,6 +304,15 @@ class UplinkRow:
     sparkplug: SparkplugRow | None = bare_key(
         SparkplugTable(), False, "Forward edge nodes as live Sparkplug nodes, with outage data as history."
     )
+    # These are no keys, but follow from the table.
+    has_version: bool = False  # the table names its MQTT version
+    may_fall_back: bool = False  # to MQTT 3.1.1, if the remote broker refuses MQTT 5
+
+    @property
+    def lacks_pace(self) -> bool:
+        """Whether it sends a backlog at full speed, although nobody has chosen that."""
+        is_limited = self.max_rate or self.max_bytes_per_s
+        return self.catch_up == UNDECIDED and not is_limited and any(rule.direction != IN for rule in self.rules)
 
 
 FIELDS: Final = keys_of(UplinkRow)
@@ -293,9 +331,17 @@ class Uplinks(Rows[UplinkRow]):
     def row(self, given: Mapping[str, object], at: str) -> UplinkRow:
         return parsed(given, at)
 
+    def parse(self, value: object) -> Sequence[UplinkRow]:
+        rows = list(super().parse(value))
+        for index, row in enumerate(rows):
+            others = [other for other in rows if other is not row and _share_broker(row, other)]
+            if any(looping([*row.rules, *other.rules]) for other in others):
+                rows[index] = dataclasses.replace(row, may_fall_back=False)
+        return rows
+
     def check_pair(self, earlier: UplinkRow, row: UplinkRow, at: str) -> None:
         """Reject duplicate client ids and routing loops between two uplinks to the same broker."""
-        if not {(to.host, to.port) for to in earlier.addresses} & {(to.host, to.port) for to in row.addresses}:
+        if not _share_broker(earlier, row):
             return
         if earlier.client_id and earlier.client_id == row.client_id:
             raise RowError(
@@ -310,6 +356,8 @@ class Uplinks(Rows[UplinkRow]):
     def show_row(self, row: UplinkRow) -> str:
         is_explicit = row.sparkplug is not None and row.sparkplug.unlimited
         defaults = PRESETS.get(row.preset, NO_PRESET).defaults()
+        if row.has_version:
+            defaults["version"] = None  # so that it is shown
         return show_table(FIELDS, row, **{**defaults, "max_rate": None} if is_explicit else defaults)
 
     def from_text(self, text: str) -> object:
@@ -328,9 +376,35 @@ def parsed(row: Mapping[str, object], at: str) -> UplinkRow:
         row = {**row, "rules": Unset(())}
     uplink = parse_table(UplinkRow, FIELDS, row, at, **PRESETS.get(str(row.get("preset")), NO_PRESET).defaults())
     _check_together(uplink, at)
+    if "version" in row:
+        uplink = dataclasses.replace(uplink, has_version=True)
+    elif not obstacle_to_v3(uplink) and not looping(list(uplink.rules)):
+        uplink = dataclasses.replace(uplink, may_fall_back=True)
     if uplink.sparkplug is not None and "max_rate" in row and not uplink.max_rate:
         return dataclasses.replace(uplink, sparkplug=dataclasses.replace(uplink.sparkplug, unlimited=True))
     return uplink
+
+
+def obstacle_to_v3(uplink: UplinkRow) -> str:
+    """Return why an uplink's settings would be invalid with MQTT 3.1.1, or ""."""
+    if uplink.timestamp == PROPERTY or uplink.trust_timestamp:
+        return "that version cannot carry the arrival time as a user property"
+    if pair := looping(_ordinary_rules(dataclasses.replace(uplink, version=VERSIONS["3.1.1"]))):
+        return f"with that version, these rules would form a loop: {pair}"
+    return ""
+
+
+def new_defaults(row: Mapping[str, object], may_use_new_keys: bool = True) -> dict[str, object]:
+    """Return the keys that a new uplink gets unless its table has them. Existing uplinks keep the keys' defaults."""
+    defaults: dict[str, object] = {}
+    if not row.get("status_topic"):  # several brokers close the connection at the usual topic, which is below $SYS
+        defaults["status_topics"] = "local"
+    if may_use_new_keys:
+        defaults["max_inflight"] = "auto"
+        if "max_rate" not in row:  # whoever sets a rate has chosen the pace
+            defaults["catch_up"] = PACED
+    decided = row.keys() | PRESETS.get(str(row.get("preset")), NO_PRESET).defaults().keys()
+    return {key: value for key, value in defaults.items() if key not in decided}
 
 
 def with_queue_qos0(row: Mapping[str, object], otherwise: bool) -> dict[str, object]:
@@ -373,6 +447,10 @@ def inbound_only(uplink: UplinkRow) -> list[Rule]:
 def _ordinary_rules(uplink: UplinkRow) -> list[Rule]:
     exempt = inbound_only(uplink)
     return [rule for rule in uplink.rules if rule not in exempt]
+
+
+def _share_broker(uplink: UplinkRow, other: UplinkRow) -> bool:
+    return bool({(to.host, to.port) for to in uplink.addresses} & {(to.host, to.port) for to in other.addresses})
 
 
 def _loop_between(uplink: UplinkRow, other: UplinkRow) -> str:

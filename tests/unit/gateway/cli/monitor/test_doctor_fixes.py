@@ -308,6 +308,7 @@ FIXES = [
     (old_uplink, "declaration_outdated", "uplink set cloud --queue-qos0"),
     (old_collector, "publish_qos0", "collector set historian --grow-window --keep-queue --queue-qos0"),
     (old_uplink, "publish_qos0", "uplink set cloud --queue-qos0"),
+    (old_uplink, "uplink_unpaced", "uplink set cloud --catch-up paced --set max_inflight=auto"),
     (undeclared_collector, "publish_qos0", "config set mqtt.upgrade_qos=true"),
     (old_collector, "arrival_time_missing", "collector set historian --timestamp"),
     (undated_undeclared_collector, "arrival_time_missing", "collector add"),

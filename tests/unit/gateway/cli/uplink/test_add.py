@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.common.base.uplink_config import AUTO_WINDOW, Rule
 from gateway.common.settings.table import Sources, load
 from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker, free_port
@@ -28,7 +29,8 @@ def test_uplink_is_appended_to_the_file(forebay: Forebay, tmp_path: Path) -> Non
         *("--out", "line/#", "--out", "alarm/+", "--in", "command/#", "--remote-prefix", "site1/", "--qos", "2"),
         *("--set", "user=gw", "--set", "password=geheim", "--set", "keep_alive=20s", "--set", "alpn=mqtt"),
     )
-    assert (code, out, err) == (0, f"plant: added to {path}, applies at the next start\n", "")
+    assert (code, out.splitlines()[0], err) == (0, f"plant: added to {path}, applies at the next start", "")
+    assert all(offer in out for offer in ("--catch-up full_speed", "--live-first", "max_queued_messages"))
     settings = load(Sources(path), {})
     (row,) = settings.uplink
     assert settings.mqtt_max_inflight == 7
@@ -95,7 +97,7 @@ def test_running_gateway_applies_the_uplink(forebay: Forebay, tmp_path: Path) ->
         code, out, _ = forebay(
             "uplink", "add", "far", f"mqtt://127.0.0.1:{far.port}", "--out", "#", "-c", str(path), *data
         )
-        assert (code, out) == (0, f"far: added to {path}, applied\n")
+        assert (code, out.splitlines()[0]) == (0, f"far: added to {path}, applied")
 
         def forwards() -> bool:
             return [row["state"] for row in json.loads(forebay("uplink", "list", "--json", *data).out)] == [
@@ -150,3 +152,44 @@ def test_sparkplug_keys_and_rules_are_saved_together(forebay, tmp_path):
     (row,) = load(Sources(tmp_path / "forebay.toml"), {}).uplink
     assert (row.sparkplug.primary_host, row.sparkplug.stand_in) == ("scada", True)
     assert [(rule.filter, rule.local, rule.remote) for rule in row.rules] == [("a/#", "hall/", "")]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("", ("paced", AUTO_WINDOW, "local", False)),
+        ("--catch-up full_speed --live-first", ("full_speed", AUTO_WINDOW, "local", True)),
+        ("--preset aws-iot", ("paced", 100, "local", False)),
+        ("--set max_rate=5000 --set max_inflight=8 --set status_topic=gw", ("undecided", 8, "both", False)),
+    ],
+)
+def test_new_defaults_give_way_to_what_was_chosen(forebay, tmp_path, options, expected):
+    path = tmp_path / "forebay.toml"
+    assert forebay("uplink", "add", "hq", "mqtt://127.0.0.1", "--out", "a", *options.split(), "-c", str(path)).code == 0
+    (row,) = load(Sources(path), {}).uplink
+    assert (row.catch_up, row.max_inflight, row.status_topics, row.rules[0].live_first) == expected
+
+
+def test_set_applies_what_the_test_and_doctor_advise(forebay, tmp_path):
+    path = tmp_path / "forebay.toml"
+    (tmp_path / "password").write_text("secret\n")
+
+    def after(command):
+        done = forebay("uplink", *command.split(), "-c", str(path))
+        assert done.code == 0, done
+        return load(Sources(path), {}).uplink[0]
+
+    after("add hq mqtt://127.0.0.1 --both a --set status_topics=both")
+    refused = forebay("uplink", "set", "hq", "--set", "version=3.1.1", "-c", str(path))
+    assert "routing loop" in refused.err
+    row = after("set hq --in b --set version=3.1.1 --set status_topics=local --set heartbeat=0 --live-first")
+    assert (row.version, row.status_topics, row.heartbeat_ms) == (4, "local", 0)
+    assert row.rules == (Rule("out", "a", live_first=True), Rule("in", "b"))
+    row = after("set hq --remote-prefix site/ --qos 2 --no-live-first --client-id gw --preset hivemq")
+    assert (row.rules[0], row.client_id, row.preset) == (Rule("out", "a", "", "site/", 2), "gw", "hivemq")
+    row = after(f"set hq --address mqtt://127.0.0.1:2 --user gw --password-file {tmp_path}/password")
+    assert (row.addresses[0].port, row.user, row.password) == (2, "gw", "secret")
+    assert after("set hq --set sparkplug=true").sparkplug is not None
+    after("set hq --set sparkplug.primary_host=scada")
+    row = after("set hq --set sparkplug.legacy_state=true --set timestamp=payload --set origin_property=false")
+    assert (row.sparkplug.primary_host, row.sparkplug.legacy_state, row.password) == ("scada", True, "secret")

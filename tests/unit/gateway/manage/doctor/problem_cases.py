@@ -353,6 +353,7 @@ CASES = {
     "gap_undeclared_uncertain": gap(None, "-laptop"),
     "gap_uncertain": gap(None, None, cause="rejected"),
     "gap_restore": gap(None, None, cause="restore"),
+    "gap_no_subscriber": gap(None, "$uplink/hq", log_is_kept=True, cause="no_subscriber"),
     "gap_table_lost": gap(None, "$uplink/hq", log_is_kept=True, cause="table_lost"),
     "misdated": gap(None, cause="misdated"),
     "misdated_resendable": gap(None, "$uplink/hq", log_is_kept=True, cause="misdated"),

@@ -15,6 +15,8 @@ SAVED = {"addresses": ["mqtt://127.0.0.1"], "rules": [RULE], "user": "ann", "pas
         ({"out": ""}, {"rules": [RULE | {"direction": "in"}]}),
         ({"in": "a/#\nb\nb"}, {"rules": [RULE, {"direction": "in", "filter": "b"}]}),
         ({"in": "", "out": "", "sparkplug": "on"}, {"rules": None, "sparkplug": True}),
+        ({"live_first": "on"}, {"rules": [RULE | {"live_first": True}]}),
+        ({"catch_up": "paced"}, {"catch_up": "paced"}),
         ({"user": ""}, {"user": None, "password": None}),
         ({"user": "bob", "password": "new"}, {"user": "bob", "password": "new"}),
         ({"payloads": "values"}, {"values": True, "timestamp": None}),

@@ -56,7 +56,9 @@ async def test_each_failure_is_reported_at_its_step() -> None:
         remote.connack, remote.silent = 0, True
         assert (await tried(remote, connack_timeout=1))[-1] == "CONNECT failed: no answer within 1 s"
         remote.silent, remote.forwards = False, False
-        assert (await tried(remote, connack_timeout=1))[-1] == f"heartbeat failed: no answer within 1 s: {NO_HEARTBEAT}"
+        assert (await tried(remote, connack_timeout=1))[
+            -1
+        ] == f"heartbeat failed: no answer within 1 s: {NO_HEARTBEAT.format(name='u')}"
         remote.denies = {"h"}
         assert (await tried(remote, heartbeat_topic="h"))[-1].startswith("SUBSCRIBE failed: h: not authorized (0x87)")
     remote.port = free_port()

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from gateway.common.base.limits import NEVER
-from gateway.common.settings.groups.uplink import FIELDS, UplinkRow
+from gateway.common.settings.groups.uplink import FIELDS, UplinkRow, Uplinks
+from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import SettingsError, Sources, as_toml, load
 
 RULE = {"direction": "out", "filter": "a/#"}
@@ -183,3 +184,21 @@ def test_durations_have_the_unit_of_their_field():
 
 def test_uplinks_with_own_client_ids_and_no_loop_may_share_an_old_broker() -> None:
     assert len(given(*(ROW | {"name": name, "client_id": name, "version": "3.1.1"} for name in "ab"))) == 2
+
+
+@pytest.mark.parametrize(
+    ("keys", "other_direction", "falls_back"),
+    [
+        ({}, "out", True),
+        ({}, "in", False),
+        ({"version": "5"}, "out", False),
+        ({"timestamp": "property"}, "out", False),
+        ({"rules": [{"direction": "both", "filter": "b"}]}, "out", False),
+    ],
+)
+def test_uplink_falls_back_only_without_a_version_and_without_loops(keys, other_direction, falls_back):
+    first = {"name": "first", "addresses": ["mqtt://127.0.0.1"], "rules": [{"direction": "out", "filter": "a"}]}
+    other = first | {"name": "other", "rules": [{"direction": other_direction, "filter": "a"}]}
+    rows = Uplinks().parse([first | keys, other])
+    assert rows[0].may_fall_back == falls_back
+    assert Uplinks().parse([table_of(Uplinks().show_row(row)) for row in rows]) == rows

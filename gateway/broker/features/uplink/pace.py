@@ -1,0 +1,103 @@
+"""The pace at which an uplink sends its backlog.
+
+A broker acknowledges at once, and then drops what a slow subscriber's queue cannot hold. So the backlog goes out only a
+little faster than the live traffic: BURST messages at once, and then the larger of RATE_MIN and the live rate. On top
+of that, each live message earns the right to send one message, so the pace never makes the queue longer. The copies of
+a resend are not live messages.
+
+``catch_up`` applies the pace, and decides when it must give way. Times are monotonic ms.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+BURST: Final = 300  # messages; mosquitto and HiveMQ queue 1,000 for each subscriber by default
+RATE_MIN: Final = 100  # messages/s
+LIVE_S: Final = 5  # the live rate is the average of so many seconds
+STEP_MS: Final = 50  # between two batches of the backlog
+COST: Final = 1000  # of one message, so that a rate in messages/s is the allowance of one ms
+
+SLOT_MS: Final = 10_000  # messages that expire this close together count as one
+SLOTS_AHEAD: Final = 3
+SLOTS_MAX: Final = 10_000
+
+
+@final
+class Pace:
+    """Lasts across connections, so that a flapping link does not get a burst each time."""
+
+    def __init__(self) -> None:
+        self.rate: i64 = RATE_MIN  # messages/s on top of the live traffic
+        self._allowance: i64 = BURST * COST
+        self._refilled_at: i64 = 0
+        self._live_credit: i64 = 0  # live messages for which none has been sent yet
+        self._arrivals: int = 0  # live messages of this second
+        self._recent_arrivals: list[int] = []  # and of the seconds before
+        self._is_flowing: bool = True
+
+    def connected(self, retransmissions: i64, now: i64) -> None:
+        """Make all queued messages backlog. The retransmissions take their part of the burst."""
+        self._forget_live_traffic()
+        self._is_flowing = True
+        self._refill(now)
+        self._allowance = max(self._allowance - retransmissions * COST, 0)
+
+    def note_live(self) -> None:
+        if self._is_flowing:
+            self._arrivals += 1
+            self._live_credit += 1
+
+    def allows(self, now: i64) -> bool:
+        self._refill(now)
+        return self._live_credit > 0 or self._allowance >= COST
+
+    def spend(self) -> None:
+        if self._live_credit:
+            self._live_credit -= 1
+        else:
+            self._allowance = max(self._allowance - COST, 0)
+
+    def tick(self, unsent: i64, is_flowing: bool) -> None:
+        """Measure the live rate; runs once a second. What arrives while the link carries nothing is backlog."""
+        self._is_flowing = is_flowing
+        if not is_flowing or unsent == 0:  # a burst that is over must not speed up a later resend
+            self._forget_live_traffic()
+            return
+        self._recent_arrivals = [*self._recent_arrivals, self._arrivals][-LIVE_S:]
+        self._arrivals = 0
+        recent: i64 = sum(self._recent_arrivals)
+        self._live_credit = min(self._live_credit, recent)
+        self.rate = max(recent // LIVE_S, RATE_MIN)
+
+    def _forget_live_traffic(self) -> None:
+        self.rate = RATE_MIN
+        self._live_credit = 0
+        self._arrivals = 0
+        self._recent_arrivals = []
+
+    def _refill(self, now: i64) -> None:
+        full: i64 = max(self.rate * 2 * STEP_MS, BURST * COST)
+        self._allowance = min(self._allowance + self.rate * max(now - self._refilled_at, 0), full)
+        self._refilled_at = now
+
+
+@final
+class Expiries:
+    """Where in a queue the messages are that will expire soon. It knows only those that were queued in this run."""
+
+    def __init__(self) -> None:
+        self._last_offsets: dict[int, int] = {}  # by slot of the expiry time, in the order of arrival
+
+    def add(self, offset: int, expires_at: int) -> None:
+        self._last_offsets[expires_at // SLOT_MS] = offset
+        if len(self._last_offsets) > SLOTS_MAX:
+            del self._last_offsets[next(iter(self._last_offsets))]
+
+    def clear(self) -> None:
+        self._last_offsets.clear()
+
+    def last_due_offset(self, now: int) -> int:
+        """Return the offset of the last message that is about to expire, or 0."""
+        slot = now // SLOT_MS
+        return max([self._last_offsets.get(slot + ahead, 0) for ahead in range(SLOTS_AHEAD + 1)])

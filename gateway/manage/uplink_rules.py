@@ -1,0 +1,54 @@
+"""Edit the tables of an uplink's rules, for the form and the commands."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from gateway.common.base.uplink_config import BOTH, IN, OUT
+
+RuleTable = dict[str, Any]
+
+
+def local_filter(rule: RuleTable) -> str:
+    return str(rule.get("local_prefix", "") + rule["filter"])
+
+
+def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str) -> RuleTable:
+    """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix."""
+    fitting = [
+        candidate
+        for candidate in models
+        if filter.startswith(own := candidate.get("local_prefix", "")) and filter != own
+    ]
+    model = max(
+        fitting, key=lambda candidate: len(candidate.get("local_prefix", "")), default={"remote_prefix": remote_prefix}
+    )
+    inherited = {key: model[key] for key in ("local_prefix", "remote_prefix", "live_first") if model.get(key)}
+    return {"direction": way, "filter": filter.removeprefix(inherited.get("local_prefix", "")), **inherited}
+
+
+def filters_of(rules: list[RuleTable], way: str) -> list[str]:
+    return [local_filter(rule) for rule in rules if rule["direction"] in (way, BOTH)]
+
+
+def with_filters(old: list[RuleTable], changed: Mapping[str, list[str]], prefix: str) -> list[RuleTable]:
+    """Return the rules with new local filters for OUT, IN or both. A filter that stays keeps its prefixes and its QoS.
+
+    ``prefix`` is the remote prefix that the kind of broker requires.
+    """
+    wanted = {way: changed.get(way, filters_of(old, way)) for way in (OUT, IN)}
+    rules = []
+    for rule in old:
+        ways = [way for way in wanted if rule["direction"] in (way, BOTH) and local_filter(rule) in wanted[way]]
+        rules += [rule | {"direction": BOTH if len(ways) > 1 else ways[0]}] if ways else []
+    for way, filters in wanted.items():
+        models = [rule for rule in old if rule["direction"] in (way, BOTH)]
+        models.sort(key=lambda rule: local_filter(rule) in filters)  # one that is replaced comes first
+        new = [filter for filter in dict.fromkeys(filters) if filter not in filters_of(old, way)]
+        rules += [_new_rule(way, filter, models, prefix if way == OUT else "") for filter in new]
+    return rules
+
+
+def with_live_first(rules: Sequence[Mapping[str, object]], is_on: bool) -> list[dict[str, object]]:
+    """Return the tables of rules, with ``live_first`` switched for all that send."""
+    plain = [{key: value for key, value in rule.items() if key != "live_first"} for rule in rules]
+    return [rule | {"live_first": True} if is_on and rule["direction"] != IN else rule for rule in plain]
