@@ -8,6 +8,7 @@ PER_CORE = 1.5
 SUITE = $(PYTEST) -n $(JOBS) --cpu-times=build/cpu-$@.tsv --ignore tests/image
 # Files start in directory order, so the short unit tests come last.
 COMPILED = FOREBAY_EXPECT=compiled $(SUITE) --dist loadfile --no-loadscope-reorder
+BRIEF = --brief --no-header -q -rfE -o console_output_style=classic
 MANUAL = .venv/bin/properdocs build --strict --config-file tools/manual/properdocs.yml
 
 help:  ## show this list
@@ -23,8 +24,8 @@ compile: .venv/.installed  ## compile the core with mypyc and install it; needs 
 draft: .venv/.installed  ## compile the core without optimisation, only for the slow tests; keeps a current result of make compile
 	@grep -qE 'compiled|draft' .venv/.installed || tools/setup draft
 
-test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted
-	FOREBAY_EXPECT=interpreted PYTHONPATH='$(CURDIR)' $(SUITE) --shares -o console_output_style=classic --tier fast -m 'fast or not slow'
+test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted; ALL=1 adds those of tests/costly.txt
+	@FOREBAY_EXPECT=interpreted PYTHONPATH='$(CURDIR)' $(SUITE) --shares $(BRIEF) $(if $(ALL),,--without-costly) --tier fast -m 'fast or not slow'
 
 # A gateway lowers the priority of its web process, inputs and outputs, which other workers would then starve.
 # Niceness ends at 19, so from 18 all get nearly equal shares, and a test can still see that a priority was lowered.
@@ -37,6 +38,7 @@ test-slow: .venv/.peers draft  ## test the compiled build with all slow tests; F
 	@tools/prepare-debian slow || echo 'forebay: the tests that need a missing package are skipped' >&2
 	$(COMPILED) --tier slow --feature='$(FEATURE)' -m 'slow and not fast or both_builds'
 
+test-all: ALL = 1
 test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
 
 keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick

@@ -74,25 +74,28 @@ def pytest_configure():
     charmap.intervals_from_codec = _characters_of
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _detect_each_board_once():
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop():
+    """These are no fixtures, since each test would have to look them up."""
+    with pytest.MonkeyPatch.context() as patch:
+        _detect_each_board_once(patch)
+        _read_each_shipped_profile_once(patch)
+        _compile_each_template_once(patch)
+        return (yield)
+
+
+def _detect_each_board_once(patch):
     """Every load of the settings would parse all board profiles, which takes longer than most tests."""
     detect = functools.cache(board.detect)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(board, "detect", lambda compatible, *others: detect(tuple(compatible), *others))
-        yield
+    patch.setattr(board, "detect", lambda compatible, *others: detect(tuple(compatible), *others))
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _read_each_shipped_profile_once():
+def _read_each_shipped_profile_once(patch):
     read, read_once = profiles.read, functools.cache(profiles.read)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(profiles, "read", lambda path: read_once(path) if path.parent == profiles.DEVICES else read(path))
-        yield
+    patch.setattr(profiles, "read", lambda path: read_once(path) if path.parent == profiles.DEVICES else read(path))
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _compile_each_template_once():
+def _compile_each_template_once(patch):
     compile_template, compiled = jinja2.Environment.compile, {}
 
     def compile_once(environment, *arguments):
@@ -101,6 +104,4 @@ def _compile_each_template_once():
             compiled[key] = compile_template(environment, *arguments)
         return compiled[key]
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jinja2.Environment, "compile", compile_once)
-        yield
+    patch.setattr(jinja2.Environment, "compile", compile_once)

@@ -24,7 +24,9 @@ EXPECT = os.environ.get("FOREBAY_EXPECT", "")
 SEED = os.environ.get("FOREBAY_SEED")
 
 pytest_plugins = [
+    "tests.brief",
     "tests.caches",
+    "tests.costly",
     "tests.cpu_times",
     "tests.isolation",
     "tests.selection",

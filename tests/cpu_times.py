@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-FILES_SHOWN = 30
+FILES_SHOWN = 5
 BRIEF_S = 0.05  # reading /proc would slow down such tests, so their children count for the next longer test
 
 
@@ -50,7 +50,11 @@ def descendants_cpu_s():
 class Recorder:
     def __init__(self, path):
         self.path = path
+        self.file = path.open("a", buffering=1)  # whole lines, since all workers append
         self.descendants_s = 0.0
+
+    def pytest_unconfigure(self):
+        self.file.close()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item):
@@ -60,8 +64,7 @@ class Recorder:
         if elapsed_s > BRIEF_S:
             before_s, self.descendants_s = self.descendants_s, descendants_cpu_s()
             cpu_s += max(0, self.descendants_s - before_s)  # an orphan takes its time out of the sum
-        with self.path.open("a") as file:
-            file.write(f"{cpu_s:.3f}\t{elapsed_s:.3f}\t{item.nodeid}\n")
+        self.file.write(f"{cpu_s:.3f}\t{elapsed_s:.3f}\t{item.nodeid}\n")
         return result
 
     def pytest_terminal_summary(self, terminalreporter):

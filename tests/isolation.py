@@ -7,6 +7,7 @@ It also keeps the developer's terminal, proxy, PostgreSQL variables and umask fr
 
 import os
 import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -30,6 +31,8 @@ PATH_VARIABLES = (
     "FOREBAY_SIGNING",
     "FOREBAY_TEST_CACHE",
 )
+_WORKING = pytest.StashKey[Path]()
+_SAVED_LOGINS = pytest.StashKey[Path]()
 
 
 def pytest_configure():
@@ -58,30 +61,37 @@ def _exempt_loopback_from_proxy():
         os.environ["no_proxy"] = os.environ["NO_PROXY"] = f"{exempt},{LOOPBACK}" if exempt else LOOPBACK
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _own_folders(tmp_path_factory):
-    """Leave the checkout before the first fixture runs. Yields the folders that a command may write to."""
-    working, logins = tmp_path_factory.mktemp("working"), tmp_path_factory.mktemp("logins")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(working)
-        patch.setenv("XDG_CONFIG_HOME", str(logins))
-        patch.setenv("FOREBAY_ROOT_SOCKET", str(working / "no-root-service.sock"))
-        yield working, logins / "forebay"
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop(session):
+    """Leave the checkout before the first fixture runs. Hooks cost each test much less than automatic fixtures."""
+    with (
+        tempfile.TemporaryDirectory(prefix="forebay-working-") as working,
+        tempfile.TemporaryDirectory(prefix="forebay-logins-") as logins,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        session.stash[_WORKING], session.stash[_SAVED_LOGINS] = Path(working), Path(logins, "forebay")
+        if not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller only starts workers
+            patch.chdir(working)
+        patch.setenv("XDG_CONFIG_HOME", logins)
+        patch.setenv("FOREBAY_ROOT_SOCKET", f"{working}/no-root-service.sock")
+        return (yield)
 
 
-@pytest.fixture(autouse=True)
-def _empty_folders(_own_folders):
-    """Remove what a test has left. The working directory itself stays, since a shared server may run in it."""
-    yield
-    working, saved_logins = _own_folders
-    for path in (*working.iterdir(), saved_logins):
-        _remove(path)
-
-
-@pytest.fixture(autouse=True)
-def _local_target():
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup():
     """A command that an earlier test ran in this process may have left its ``--gateway`` chosen."""
     target.choose(None)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item):
+    """Remove what a test has left. The working directory itself stays, since a shared server may run in it."""
+    try:
+        return (yield)
+    finally:
+        stash = item.session.stash
+        for path in (*stash[_WORKING].iterdir(), stash[_SAVED_LOGINS]):
+            _remove(path)
 
 
 def _remove(path: Path):

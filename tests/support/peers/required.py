@@ -1,13 +1,15 @@
 """A test whose peer or tool is missing is skipped on a developer's machine, and fails in CI.
 
-Use ``require`` or the marker ``needs`` for everything that tools/setup installs. Missing privileges or hardware are a
-plain ``pytest.skip``.
+Use ``require`` or the marker ``needs`` for everything that tools/setup or tools/prepare-debian installs. Missing
+privileges or hardware are a plain ``pytest.skip``.
 """
 
 import os
 import shutil
 
 import pytest
+
+MISSING = "a required peer is missing"
 
 
 def require(*programs, missing=""):
@@ -20,5 +22,5 @@ def require(*programs, missing=""):
     if not missing:
         return
     if os.environ.get("FOREBAY_REQUIRE_PEERS"):
-        pytest.fail(f"a required peer is missing: {missing}", pytrace=False)
-    pytest.skip(missing)
+        pytest.fail(f"{MISSING}: {missing}", pytrace=False)
+    pytest.skip(f"{MISSING}: {missing}")

@@ -42,9 +42,10 @@ def test_feature_selects_the_files_with_its_word_in_their_path(tmp_path):
     assert shown.startswith("tests/compat/test_inputs.py::test_it\ntests/system/inputs/test_s7.py::test_it\n\n")
 
 
-def test_each_test_of_the_gate_exists():
+@pytest.mark.parametrize("name", ["gate.txt", "costly.txt"])
+def test_each_listed_test_exists(name):
     """With several workers, pytest would not say which one is missing."""
-    lines = (REPO / "tests/gate.txt").read_text().splitlines()
+    lines = (REPO / "tests" / name).read_text().splitlines()
     for line in lines:
         if line and not line.startswith("#"):
             file, _, case = line.partition("::")
