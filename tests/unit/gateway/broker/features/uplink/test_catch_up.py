@@ -115,7 +115,7 @@ def test_pace_gives_way_to_a_full_store():
 @pytest.mark.parametrize(("expiry_s", "sent"), [(5, 401), (3600, BURST)])
 def test_pace_gives_way_only_as_far_as_a_message_that_would_expire(expiry_s, sent):
     central = with_backlog(400)
-    central.publish_one(message_expiry=expiry_s)
+    central.publish_one(message_expiry_interval=expiry_s)
     central.publish(10)
     central.connect()
     assert len(central.heard) == sent
