@@ -78,6 +78,7 @@ class NodeFactsRow(TypedDict):
     qos_setting: NodeCommand | None
     raised: list[str]
     upgrade_attempts: int
+    upgrade_restarts: int
     upgrade: NodeCommand | None
     accepts_qos0: bool
     chosen_profile: str

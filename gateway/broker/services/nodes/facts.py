@@ -54,6 +54,7 @@ class NodeFacts:
     qos_setting: NodeCommand | None = None  # the command for a metric of that birth that looks like a QoS setting
     raised: list[str] = field(default_factory=list)  # those of DATA that it has published at QoS 1 or 2
     upgrade_attempts: int = 0  # upgrade commands since the last that had an effect; above ATTEMPTS_MAX = given up
+    upgrade_restarts: int = 0  # the last of those commands in a row, after each of which it soon connected again
     # What the owner has decided or measured:
     upgrade: NodeCommand | None = None  # the command that the gateway may write
     accepts_qos0: bool = False  # the upgrade was withdrawn, so QoS 0 is no problem

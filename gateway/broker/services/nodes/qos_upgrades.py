@@ -3,6 +3,8 @@
 Most devices keep a written value only until they restart. The command is repeated when the first birth of a connection
 shows another value, or when data arrives at QoS 0. A device may restart because of the command, so it is written at
 most ATTEMPTS_MAX times without an effect. After that, the node counts as lowered, which is a problem of the health.
+
+At a much later connection, only the commands that seem to have restarted the device still count.
 """
 
 from contextlib import suppress
@@ -22,6 +24,7 @@ SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
 CHECK_MS: Final = 3000  # between two looks at the upgraded nodes
 RETRY_MS: Final = 10_000  # between two commands to one node
 RESTART_MS: Final = 60_000  # a connection that follows a command sooner may be its effect
+LATER_MS: Final = 600_000  # a connection that follows a command so late is not its effect, however slow the restart
 LOWERED_MAX: Final = 100  # nodes that the status names
 
 
@@ -40,6 +43,7 @@ class QosUpgrades:
         self._at_qos1: set[str] = set()
         self._lowered: set[str] = set()
         self._written_at: dict[str, int] = {}
+        self._awaiting_connection: set[str] = set()  # the nodes that have not connected since their last command
         self._switching: dict[Node, int] = {}  # time until which a node's data may predate a command
         self._check_at = 0
         for seen in observer.nodes.values():
@@ -61,7 +65,7 @@ class QosUpgrades:
         _include(self._lowered, facts.node, facts.has_fallen() and not is_retrying)
 
     def forget(self, key: str) -> None:
-        for keys in (self._agreed, self._at_qos1, self._lowered):
+        for keys in (self._agreed, self._at_qos1, self._lowered, self._awaiting_connection):
             keys.discard(key)
         self._written_at.pop(key, None)
 
@@ -70,6 +74,7 @@ class QosUpgrades:
         self._write(node, command, now)
         facts = self._observer.of(node.key).facts
         facts.upgrade, facts.upgrade_attempts, facts.accepts_qos0 = command, 1, False
+        facts.upgrade_restarts = 0
         self._changed(facts)
 
     def withdraw(self, facts: NodeFacts) -> None:
@@ -81,12 +86,27 @@ class QosUpgrades:
         """Handle the first birth of a connection. A node that reports only changes may send no data for long."""
         facts = self._observer.of(node.key).facts
         command = facts.upgrade
-        if command is None or facts.upgrade_attempts >= ATTEMPTS_MAX or self._was_written(node, RESTART_MS, now):
+        if command is None:
+            return
+        self._count_connection(node, facts, now)
+        if facts.upgrade_attempts >= ATTEMPTS_MAX or self._was_written(node, RESTART_MS, now):
             return
         with suppress(PayloadError):
             born = _born_metric(node, command["metric"])
             if born is not None and born.value != command["value"]:
                 self._repeat(node, facts, command, now)
+
+    def _count_connection(self, node: Node, facts: NodeFacts, now: int) -> None:
+        is_first_since_command = node.key in self._awaiting_connection
+        self._awaiting_connection.discard(node.key)
+        if not facts.upgrade_attempts:
+            return
+        is_much_later = not self._was_written(node, LATER_MS, now)
+        if is_first_since_command:
+            facts.upgrade_restarts = 0 if is_much_later else facts.upgrade_restarts + 1
+        if is_much_later and facts.upgrade_restarts < ATTEMPTS_MAX:
+            facts.upgrade_attempts = facts.upgrade_restarts
+        self._changed(facts)
 
     def tick(self, now: int) -> None:
         for node in [node for node, until in self._switching.items() if now >= until]:
@@ -104,7 +124,7 @@ class QosUpgrades:
         facts = self._observer.refresh(node).facts
         qos = facts.recent_qos()
         if qos and facts.upgrade_attempts:
-            facts.upgrade_attempts = 0
+            facts.upgrade_attempts = facts.upgrade_restarts = 0
             facts.note_raised(messages_min=1)
             self._observer.changed.add(node.key)
         elif qos == 0 and facts.upgrade is not None and facts.upgrade_attempts <= ATTEMPTS_MAX:
@@ -137,6 +157,9 @@ class QosUpgrades:
         self._port.publish(topic, payload, 0, False, now)
         self._observer.mark(node)
         self._written_at[node.key] = now
+        if node.key in self._awaiting_connection:  # the command before did not restart it
+            self._observer.of(node.key).facts.upgrade_restarts = 0
+        self._awaiting_connection.add(node.key)
         self._switching[node] = now + SWITCH_MS
 
     def _changed(self, facts: NodeFacts) -> None:

@@ -34,8 +34,15 @@ class Plant(Bridged):
                 self.commands += 1
                 self.qos = int(self.obeys)
             if sends:
-                self.seq, self.time = (self.seq + 1) % 256, self.time + 1000
-                self.edge.put(TOPIC.format("NDATA"), data(self.seq, time=self.time), self.qos)
+                self.send()
+
+    def send(self):
+        self.seq, self.time = (self.seq + 1) % 256, self.time + 1000
+        self.edge.put(TOPIC.format("NDATA"), data(self.seq, time=self.time), self.qos)
+
+    def boot_an_hour_later(self):
+        self.broker.now += 3_600_000
+        self.boot()
 
     def agree(self):
         self.bridge.write("g/e", SETTING, "Int64", 1, self.broker.now)
@@ -87,6 +94,55 @@ def test_node_that_stops_obeying_gets_few_commands_and_is_reported_until_the_own
     plant.boot()
     plant.run(70)
     assert (plant.commands, plant.lowered()) == (1 + ATTEMPTS_MAX, [])
+
+
+def test_idle_node_is_upgraded_after_each_of_many_restarts():
+    plant = Plant()
+    plant.agree()
+    for restarts in range(1, 7):
+        plant.run(2, sends=False)
+        assert (plant.qos, plant.commands) == (1, restarts)
+        plant.boot_an_hour_later()
+
+
+def test_node_that_was_given_up_is_tried_again_at_a_much_later_connection():
+    plant = Plant()
+    plant.agree()
+    plant.run(10)
+    plant.obeys = False
+    plant.boot()
+    plant.run(50)
+    assert plant.lowered() == ["g/e"]
+    plant.obeys = True
+    plant.boot_an_hour_later()
+    plant.run(10)
+    assert (plant.qos, plant.lowered()) == (1, [])
+
+
+def test_birth_right_after_a_command_gets_no_command():
+    plant = Plant()
+    plant.agree()
+    plant.run(1, sends=False)
+    plant.boot()
+    plant.run(5, sends=False)
+    assert plant.commands == 1
+
+
+@pytest.mark.parametrize("sends", [True, False])
+def test_node_that_the_command_restarts_is_left_alone_for_good(sends):
+    plant = Plant()
+    plant.agree()
+    for hour in range(6):
+        for _ in range(15):
+            plant.run(1, sends=False)
+            if plant.qos:
+                plant.boot()
+            elif sends:
+                plant.send()
+        if hour == 3:
+            plant.restart()
+        plant.boot_an_hour_later()
+    assert plant.commands == ATTEMPTS_MAX
 
 
 def test_node_that_was_set_by_hand_is_reported_when_it_falls_back():
