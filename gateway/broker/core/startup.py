@@ -67,6 +67,7 @@ def load(core: Core, snapshot: Snapshot, now: int, era: str = "") -> None:
     if isinstance(ids, int):
         core.log.skip_to(ids)
     load_sessions(core, snapshot)
+    core.first_new_sid = core.next_sid
     stored_state.restore_counters(core, snapshot)
     load_states(core, snapshot)
     stored_state.restore(core, snapshot, now)

@@ -27,8 +27,10 @@ from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import NO_TIME, Message, Segment
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.record_format import Entry
+from gateway.broker.core.model.retained import Scan
 from gateway.broker.core.model.session import Session, Target
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.core.outbound.permissions import withholds
 from gateway.broker.core.outbound.shared_subscriptions import send_to_owner
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK, reserve
@@ -183,6 +185,29 @@ class ResendPort:
             return session.sid
         group = self._core.groups.get(name)
         return 0 if group is None else group.sid
+
+    def is_restored(self, name: str) -> bool:
+        """Tell whether a queue is from before this start."""
+        return self.sid_of(name) < self._core.first_new_sid
+
+    def has_current_values(self) -> bool:
+        """Tell whether there is any retained message or Sparkplug node."""
+        return len(self._core.retained) > 0 or len(self._core.nodes.sources) > 0
+
+    def retained_now(self, filter: str) -> Scan:
+        return self._core.retained.scan(filter)
+
+    def next_retained(self, scan: Scan) -> Message | None:
+        """Return the next message that has not been replaced since ``retained_now``."""
+        while (entry := self._core.retained.peek(scan)) is not None:
+            scan.after = entry.order
+            if entry.version <= scan.version:
+                return entry.message
+        return None
+
+    def may_read(self, target: Target, topic: str) -> bool:
+        """Tell whether the destination's ACL allows a topic that it does not take. An uplink has only its rules."""
+        return not any(session.policy.maps_topics or withholds(session, topic) for session in _readers(target))
 
     def quota_bytes(self) -> int:
         return self._core.limits.store_bytes_max

@@ -19,7 +19,7 @@ from gateway.broker.server.access_control import AccessControl
 from gateway.broker.server.announcement import sources_of
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples, with_stream_rates
 from gateway.broker.server.status import Reporter
-from gateway.broker.services.base import Request
+from gateway.broker.services.base import Request, await_commit
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.nodes.qos_upgrades import BridgeError
 from gateway.broker.services.registry import Services
@@ -147,7 +147,9 @@ class Commands:
         except BridgeError as e:
             raise CommandError(str(e)) from e
         self._turn.touch()
-        return True
+        if name == "sparkplug_rebirth":
+            return True
+        return asyncio.create_task(await_commit(self._services.context))  # a crash must not undo the owner's decision
 
     def _nodes(self, request: Request) -> Any:
         """List all nodes, or only one ``node``, or the first ``most`` whose names contain ``find`` in any case."""

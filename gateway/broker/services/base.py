@@ -1,19 +1,23 @@
 """The interface between the broker and its services. ``registry.py`` lists the services and loads them."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Required, TypedDict, final
+from typing import Any, Final, Required, TypedDict, final
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.report.recorder import Recorder
+from gateway.broker.services.report.retired_topics import RetiredTopics
 from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import Progress
 from gateway.common.status.outputs import Assurance, Writing
 from gateway.common.util.log import Log
+
+SAVE_MS: Final = 10_000  # that a process waits for a commit; a failing disk must not stop it for ever
 
 
 class Request(TypedDict, total=False):
@@ -69,8 +73,8 @@ class Context:
     request_rebirth: Callable[[str], None] = lambda node: None  # asks a local GROUP/NODE, within the rate limit
     # the same, but only once, for what the node's births lack; each is given with the offset of its message
     request_definitions: Callable[[str, Mapping[str, int]], None] = lambda node, undefined: None
-    # the topics and payloads of a node's births with its current values, if a Sparkplug replay knows them
-    current_births: Callable[[str], list[tuple[str, bytes]]] = lambda node: []
+    send_current_values: Callable[[str], None] = lambda queue: None  # to a destination that has lost its rows
+    retired_topics: Callable[[], RetiredTopics] = lambda: RetiredTopics([])
     broker_status: Callable[[], Status] = field(init=False)  # without the totals over all sessions
     expects_rollback: Callable[[], bool] = lambda: False  # an earlier release may yet open the store
     service: Callable[[str], "Service"] = field(init=False)  # loads it if that is needed
@@ -87,6 +91,17 @@ class Context:
 
     def take_rows(self, prefix: str) -> dict[str, bytes]:
         return {key: self.rows.pop(key) for key in list(self.rows) if key.startswith(prefix)}
+
+
+async def await_commit(context: Context) -> bool:
+    """Commit at once, and wait for at most SAVE_MS. Return whether the commit is on disk."""
+    if context.recorder is None:
+        return True
+    commit, deadline = context.recorder.commit(), context.turn.now() + SAVE_MS
+    context.turn.touch()
+    while not context.recorder.is_saved(commit) and context.turn.now() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
+    return context.recorder.is_saved(commit)
 
 
 class Service:

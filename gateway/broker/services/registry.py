@@ -111,6 +111,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "new destinations",
         "gateway.broker.services.resend.new_destinations:NewDestinations",
         lambda settings: settings.output or settings.uplink or settings.collector,
+        rows=("intakes",),
         in_status=False,
     ),
     Registration(

@@ -15,7 +15,6 @@ from gateway.common.settings.table import Settings
 from gateway.common.system.child_process import ChildProcess
 
 CHECK_S: Final = 1.0
-SAVE_MS: Final = 10_000  # that a process waits for a commit; a failing disk must not stop it for ever
 SILENT_MS, HUNG_MS = 15_000, 60_000  # without a report, until a process counts as down, and is killed
 START_MS: Final = 180_000  # the same for its first report, since a loaded board imports the libraries slowly
 
@@ -101,17 +100,6 @@ class Supervisor(Service, Generic[R, C]):
             raise CommandError(f"no such {self.noun}")
         child.heard = self.context.turn.now()
         return child
-
-    async def await_commit(self) -> bool:
-        """Commit at once, and wait for at most SAVE_MS. Return whether the commit is on disk."""
-        recorder, turn = self.context.recorder, self.context.turn
-        if recorder is None:
-            return True
-        commit, deadline = recorder.commit(), turn.now() + SAVE_MS
-        turn.touch()
-        while not recorder.is_saved(commit) and turn.now() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-        return recorder.is_saved(commit)
 
     def utc_of(self, monotonic: int) -> int:
         return self.context.utc() - (self.context.turn.now() - monotonic)

@@ -1,5 +1,6 @@
-"""A database that is added later gets the current values of a running Sparkplug node, with their own times."""
+"""A database that is added later gets the current values of Sparkplug nodes and retained topics."""
 
+import json
 import time
 
 import pytest
@@ -9,17 +10,19 @@ from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
 from tests.support.aged.fixtures import NEW
 from tests.support.mqtt import wire_format as mqtt
-from tests.support.peers.databases import Postgres
+from tests.support.peers.databases import PASSWORD, USER, Postgres
 
 T = (time.time_ns() // 10**9 - 600) * 1000
 ALIASES = {"Counter": 1, "Setpoint": 2, "Recipe": 3}
 KEEPERS = {
     "history": "collector add telegraf first --topic 'spBv1.0/#' --values --no-tls",
-    "replay": "config set primary_host.id=scada application_log.history=off",
     "nothing": "config set application_log.history=off",
 }
 
 pytestmark = [pytest.mark.parametrize("database", [Postgres], indirect=True), pytest.mark.parametrize("age", [NEW])]
+with_each_filter = pytest.mark.parametrize(
+    "topics", ["-t 'spBv1.0/#'", "-t 'spBv1.0/Plant/DDATA/#'"], ids=["all", "data"]
+)
 
 
 class Node:
@@ -73,15 +76,15 @@ CURRENT = [("Counter", 301, 300), ("Recipe", 1, 8), ("Setpoint", 0, 180)]
     ("keeper", "changes", "can_rebirth", "expected"),
     [
         ("history", True, True, sorted({*BORN, *CURRENT})),
-        ("replay", True, True, CURRENT),
         ("nothing", False, True, BORN),
         ("nothing", True, False, BORN),
     ],
-    ids=["history", "replay", "births", "no_rebirth"],
+    ids=["history", "births", "no_rebirth"],
 )
-def test_known_values_arrive_without_a_rebirth(site, database, keeper, changes, can_rebirth, expected):
+@with_each_filter
+def test_known_values_arrive_without_a_rebirth(site, database, topics, keeper, changes, can_rebirth, expected):
     with start(site, keeper, can_rebirth, changes).wire:
-        site.add_output(database, "-t 'spBv1.0/#'")
+        site.add_output(database, topics)
         assert stored(site, database, len(expected)) == expected
         assert site.ask("sparkplug_nodes")[0]["rebirths_asked"] == 0
         if keeper == "history":
@@ -89,11 +92,79 @@ def test_known_values_arrive_without_a_rebirth(site, database, keeper, changes, 
             assert len(stored(site, database, 304)) == 304  # every value once
 
 
-def test_node_is_asked_once_if_its_values_are_unknown(site, database):
+@with_each_filter
+def test_node_is_asked_once_if_its_values_are_unknown(site, database, topics):
     node = start(site, "nothing")
     with node.wire:
-        site.add_output(database, "-t 'spBv1.0/#'")
+        site.add_output(database, topics)
         node.wire.wait_for(mqtt.PUBLISH, 60)
         node.births(T + 1000)
         assert stored(site, database, 3) == [("Counter", 1000, 300), ("Recipe", 1000, 8), ("Setpoint", 1000, 180)]
         assert site.ask("sparkplug_nodes")[0]["rebirths_asked"] == 1
+
+
+def retain(site, machine, qos=1, **values):
+    with site.wire(machine) as wire:
+        topic, payload = f"plant/{machine}", json.dumps(values).encode()
+        (wire.publish_done if qos else wire.publish)(topic, payload, qos, retain=True)
+        wire.ping()
+
+
+def restart(site, meanwhile=lambda: None):
+    assert site.broker.sigterm() == 0
+    meanwhile()
+    site.start_with_child_processes()
+
+
+def now():
+    return time.time_ns() // 10**6 - T
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+def test_retained_values_arrive_once_with_their_original_times(site, database, is_stopped):
+    retain(site, "oven", Setpoint=180, timestamp=T)
+    before = now()
+    retain(site, "mixer", qos=0, Recipe=7)
+    after = now()
+    if is_stopped:
+        restart(site, lambda: site.add_output(database, "-t plant/oven"))
+    else:
+        site.add_output(database, "-t plant/oven")
+    (_, arrived, recipe), setpoint = stored(site, database, 2)
+    assert (recipe, setpoint) == (7, ("Setpoint", 0, 180))
+    assert before - 20 <= arrived <= after + 20
+
+    database.query("UPDATE forebay_values SET value = 181 WHERE value = 180")
+    restart(site)
+    site.publish([("plant/press", {"Counter": 1, "timestamp": T})])
+    assert ("Setpoint", 0, 181) in stored(site, database, 3), "a restart sends nothing again"
+
+
+@pytest.mark.parametrize("times", ["--exact-times", "--no-exact-times"])
+def test_another_address_changes_no_row_and_lost_rows_return(site, database, times):
+    retain(site, "old", Counter=1, timestamp=T)
+    site.add_output(database, times)
+    for step in (53, 54, 55):
+        retain(site, "oven", Setpoint=step, timestamp=T)
+    retain(site, "mixer", Recipe=7)
+    before = stored(site, database, 5)
+    restart(site)
+    site.run(f"output set history --url {database.url().replace('127.0.0.1', 'localhost')}")
+    site.publish([("plant/press", {"Counter": 0, "timestamp": T})])
+    assert stored(site, database, 6)[1:] == before
+
+    restart(site, lambda: database.query(f"DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION {USER}"))
+    assert stored(site, database, 6)[1:] == before
+
+
+def test_retired_machine_with_too_many_topics_to_list_gives_no_value(site, database):
+    site.run("device add oven --password-file password")
+    site.run("user add mixer --password-file password")
+    for machine, topics in (("oven", 600), ("mixer", 1)):
+        with site.wire(machine, username=machine, password=PASSWORD.encode()) as wire:
+            for zone in range(topics):
+                wire.publish_done(f"plant/{machine}/{zone}", b'{"Setpoint": %d}' % topics, retain=True)
+    site.until(lambda: site.json("source show oven")["topics"], "the oven's topics are known")
+    site.run("source retire oven --yes")
+    site.add_output(database)
+    assert [value for _, _, value in stored(site, database, 1)] == [1]

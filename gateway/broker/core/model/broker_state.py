@@ -311,6 +311,7 @@ class Core:
         self.log = MessageLog()
         self.arrivals = ArrivalClock()
         self.next_sid: int = 1
+        self.first_new_sid: int = 1  # the sessions below it were restored at the start
         self.next_token: int = 1
         self.open_commit = Commit(1)  # the open commit, which collects changes
         self.committing: Commit | None = None  # the commit in progress

@@ -28,6 +28,7 @@ from gateway.broker.services.alarms.sources import SourceWatch, without_inputs_o
 from gateway.broker.services.alarms.survey import Survey, run_process
 from gateway.broker.services.alarms.values import ValueWatch
 from gateway.broker.services.base import Context, Request, Service
+from gateway.broker.services.report.retired_topics import RetiredTopics
 from gateway.common.base.destinations import output_name
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
@@ -85,6 +86,7 @@ class Alarms(Service):
         self._added = (
             context.recorder and self._sources and AddedSources(context, context.recorder, self._sources.takers)
         )
+        context.retired_topics = lambda: RetiredTopics(self._added.known.values() if self._added else [])
         samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
         self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes)
         self._saved_at = turn.now()

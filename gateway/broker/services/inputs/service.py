@@ -12,7 +12,7 @@ from typing import Final, final
 from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
-from gateway.broker.services.base import Context, Request
+from gateway.broker.services.base import Context, Request, await_commit
 from gateway.broker.services.inputs import earlier_s7, shortfalls
 from gateway.broker.services.inputs.job import COMMAND, Job, missing_library
 from gateway.broker.services.supervisor import Child, Supervisor
@@ -239,4 +239,4 @@ class Inputs(Supervisor[InputRow, _Input]):
         if cause == MISSED_POLLS:
             return True
         child.gaps += 1
-        return asyncio.create_task(self.await_commit())
+        return asyncio.create_task(await_commit(self.context))

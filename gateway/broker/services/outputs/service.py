@@ -9,7 +9,7 @@ from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.services.base import Context, Request
+from gateway.broker.services.base import Context, Request, await_commit
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
 from gateway.broker.services.outputs.record import ROW_PREFIX, Record, unpack_record
 from gateway.broker.services.outputs.repair import Repair
@@ -95,11 +95,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
         context = self.context
         job = Job(row, self.settings.data_dir, self.settings.control_socket)
         new = _Output(row, ChildProcess(f"output {row.name}", COMMAND, context.log, job.pickled()), context.turn.now())
-        if old is not None:
-            if not old.row.paused:  # a pause is no failure, which would raise the alarm as soon as it ends
-                new.working = old.working
-            if old.row.place != row.place:
-                self._ask_for_current_values(row)
+        if old is not None and not old.row.paused:  # a pause is no failure, which would raise the alarm when it ends
+            new.working = old.working
         if row.paused:
             self._take(new, _PAUSED)
         elif problem := missing_library(row):
@@ -116,12 +113,6 @@ class Outputs(Supervisor[OutputRow, _Output]):
         self._save(name)
         with contextlib.suppress(OSError):
             table_file(self.settings.data_dir, name).unlink()
-
-    def _ask_for_current_values(self, row: OutputRow) -> None:
-        """An empty database is a new destination to the inputs, which otherwise send only what changes."""
-        if self.context.recorder is not None:
-            for topic_filter in row.topics:
-                self.context.recorder.on_subscribed(topic_filter)
 
     def mark_down(self, child: _Output, error: str) -> None:
         self._take(child, child.writing | {"state": FAILING, "error": error})
@@ -160,20 +151,20 @@ class Outputs(Supervisor[OutputRow, _Output]):
         if "lost_from" in request:
             repair.begin(*request["lost_from"], request["is_certain"])
             if request["is_certain"]:
-                self._ask_for_current_values(row)
+                self.context.send_current_values(row.client_id)
                 if (recorder := self.context.recorder) is not None:
                     recorder.lost_rows.restored(row.client_id, request.get("back_at", 0))
         elif not request.get("must_save"):
             return True
         self._save(row.name)
-        return asyncio.create_task(self.await_commit())
+        return asyncio.create_task(await_commit(self.context))
 
     async def _save_ties(self, row: int) -> bool:
         """A crash must not lose the ties of stored points: their messages would come again with others, as new rows.
 
         A "tie" is the nanoseconds that tell readings of one millisecond apart.
         """
-        if await self.await_commit():
+        if await await_commit(self.context):
             self._saved_tie_row = row
         return True
 

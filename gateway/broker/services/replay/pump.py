@@ -35,7 +35,6 @@ from gateway.common.status.report import UNREPEATED
 from gateway.common.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.outbound_session import topic_of
 from sparkplug._replay.progress import BIRTH_WAIT_MS
 from sparkplug._replay.stream_replay import Replay
 from sparkplug.topic import NodeId, Topic
@@ -215,17 +214,6 @@ class Pump(Worker):
             "refused": self._dead_lettered,
             "dead_letters": turn.router.port(DeadLetterPort).count(self.stream.client_id),
         }
-
-    def current_births(self, key: str) -> list[tuple[str, bytes]]:
-        """Return a node's births with its last values, the NBIRTH first; none unless all those values are known."""
-        node = self.replay.nodes.get(NodeId(*key.split("/")))
-        if node is None or not node.cache.alive or not self._is_caught_up:
-            return []
-        alive = {device: source.values.message() for device, source in node.cache.sources.items() if source.alive}
-        if any(metric.is_historical for birth in alive.values() for metric in birth.metrics):  # as after ``_seed``
-            return []
-        devices = sorted(alive, key=lambda device: device is not None)
-        return [(topic_of(node.id, "BIRTH", device), alive[device].SerializeToString()) for device in devices]
 
     def _is_live(self, node: NodeReplay) -> bool:
         return node.live and self.destination is not None and self.destination.reaches(node)

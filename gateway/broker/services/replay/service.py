@@ -38,10 +38,6 @@ class Replays(Service):
         self._retired: dict[str, Pump] = {}  # no longer configured, but with queued messages
         self._state = LocalState(context.turn)
         self._timer: asyncio.TimerHandle | None = None
-        context.current_births = self._current_births
-
-    def _current_births(self, key: str) -> list[tuple[str, bytes]]:
-        return next(filter(None, (pump.current_births(key) for pump in self._pumps.values())), [])
 
     def configure(self, settings: Settings) -> None:
         """Apply the settings without interrupting unchanged replays."""

@@ -1,165 +1,69 @@
-"""Send a new destination the current values of Sparkplug nodes, with their own times.
+"""Send a new destination the current values of what it takes: retained messages, and those of Sparkplug nodes.
 
-The gateway asks a node for a rebirth only if it cannot tell these values itself. It knows them from the first of:
-
-1. the births, if no data has followed them;
-2. the cache of a Sparkplug replay, which has the last value of each metric;
-3. the history, if it has every message since the births. The last message of each metric is copied.
-
-The copies go to this destination alone, like those of a resend. A node that does not answer the rebirth request leaves
-only its births, whose values were true at their time.
+Only stored messages are copied, with their times and ties, so a row that the destination already has stays as it is.
+The copies go to this destination alone, like those of a resend.
 """
 
-from contextlib import aclosing
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
-from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Birth, KnownBirth, Node
-from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.core.model.message import UNDATED, Message
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
-from gateway.broker.services.nodes.interpreter import Interpreter
-from gateway.broker.services.nodes.rebirths import can_rebirth
-from gateway.broker.services.resend.copies import Copier
-from gateway.broker.services.resend.history_source import messages_of
+from gateway.broker.services.resend.intake import NewTopics
+from gateway.broker.services.resend.node_values import NodeValues
 from gateway.broker.services.resend.waiting import StoppedError, Waits
-from gateway.common.base.destinations import uplink_name
-from gateway.common.base.ingest_properties import is_late
-from sparkplug._cache.interpreter import BIRTHS, DATA
-from sparkplug.scan import Scan
-from sparkplug.sequence import SEQ_COUNT
-from sparkplug.topic import MessageType, Topic, node_topic
+from gateway.common.base.stamp import is_sparkplug
+from gateway.common.settings.groups.output import OutputRow
 
-READ_MAX: Final = 100_000  # messages of the history; an older birth takes too long to follow
-KEPT_BYTES_MAX: Final = 32 << 20  # of the messages with the last values
-ANSWER_MS: Final = 15_000  # for a rebirth, beside a second for each node that is asked
-CATCH_UP_S: Final = 1.0  # for a replay to read the messages from just before the change
 ROOM_MS: Final = 600_000  # how long the destination's queue may have no room
-
-
-class _Snapshot(NamedTuple):
-    """A node as it was when the destination began to take it."""
-
-    births: list[KnownBirth]  # those in force, the NBIRTH first
-    next_seq: int
-    has_data: bool  # since the births
 
 
 @final
 class CurrentValues:
-    """``sources`` has the devices of each node that are new to the queue; "" is the node itself."""
+    """Create it when the queue begins to take the topics, since later messages reach the queue by themselves.
 
-    def __init__(self, context: Context, queue: str, sources: dict[Node, set[str]]) -> None:
-        self._context, self._queue, self._sources = context, queue, sources
+    Only an ``output`` gets retained messages here. A collector or an uplink gets them when it subscribes.
+    """
+
+    def __init__(self, context: Context, queue: str, topics: NewTopics, output: OutputRow | None) -> None:
+        self._context = context
+        self._queue = queue
+        self._topics = topics
+        self._output = output
         self._port = context.turn.router.port(ResendPort)
-        self._end = self._port.next_offset()  # later messages reach the queue by themselves
         self._waits = Waits(context.turn, lambda: None)
-        self._copier = Copier("")
-        self._nodes = {
-            node: _Snapshot(births, node.expected_seq, _has_data_since(node, births))
-            for node in sources
-            if (births := _births_in_force(node))
-        }
+        self._retained = [] if output is None else [self._port.retained_now(filter) for filter in topics.filters]
+        self._nodes = NodeValues(context, queue, topics, self._enqueue)
 
     async def send(self) -> None:
         try:
-            await self._send_all()
+            await self._send_retained()
+            await self._nodes.send()
         except StoppedError as error:
-            self._context.log.warning(f"{self._queue} lacks the unchanged values of Sparkplug nodes: {error}")
+            self._context.log.warning(f"{self._queue} lacks the values that have not changed: {error}")
         except Exception as error:
             self._context.log.defect("current values", error)
 
-    async def _send_all(self) -> None:
-        unknown = []
-        await self._waits.pause(CATCH_UP_S)
-        for node, snapshot in self._nodes.items():
-            births = self._cached(node) if snapshot.has_data else snapshot.births
-            if births:
-                await self._copy(
-                    node, [_as_stored(birth, births) for birth in births], are_original=not snapshot.has_data
-                )
-            else:
-                unknown.append(node)
-        from_history = await self._read_history(unknown)
-        for node, messages in from_history.items():
-            await self._copy(node, messages, are_original=True)
-        await self._ask([node for node in unknown if node not in from_history])
-
-    def _cached(self, node: Node) -> list[KnownBirth]:
-        """Return a replay's births of the node, which have its current values, or none."""
-        births = self._context.current_births(node.key)
-        offset, utc = self._nodes[node].births[0].birth.offset, self._context.utc()
-        return [KnownBirth(topic, Birth(offset, utc, payload), late=False) for topic, payload in births]
-
-    async def _read_history(self, nodes: list[Node]) -> dict[Node, list[StoredMessage]]:
-        """Return the messages with the last values of those nodes that the history has whole since their births."""
-        history = self._context.history
-        trails = {node.key: _Trail(node, self._nodes[node]) for node in nodes}
-        trails = {key: trail for key, trail in trails.items() if self._end - trail.first_offset <= READ_MAX}
-        if history is None or not trails or not self._port.has_history():
-            return {}
-
-        def is_wanted(name: str) -> bool:
-            topic = node_topic(name)
-            return topic is not None and str(topic.id) in trails
-
-        first = min(trail.first_offset for trail in trails.values())
-        reading = Reading(history.data_dir, Selection(topics=is_wanted, first=first, end=self._end))
-        interpreter = Interpreter()
-        try:
-            history.flush()
-            await self._waits.until_clear(lambda: "" if history.is_flushed() else "the disk does not answer")
-            async with aclosing(messages_of(reading, self._waits)) as messages:
-                async for stored in messages:
-                    topic = node_topic(stored.message.topic.decode(errors="replace"))
-                    assert topic is not None
-                    trails[str(topic.id)].follow(topic, stored, interpreter, KEPT_BYTES_MAX // len(trails))
-                    await self._waits.step()
-        except StoppedError:
-            return {}  # a rebirth tells them too
-        return {trail.node: trail.last_messages() for trail in trails.values() if trail.is_whole()}
-
-    async def _ask(self, nodes: list[Node]) -> None:
-        """Ask for rebirths, which reach the destination by themselves."""
-        turn = self._context.turn
-        asked = [node for node in nodes if can_rebirth(node) and self._is_unchanged(node)]
-        for node in asked:
-            self._context.request_rebirth(node.key)
-        ends_at = turn.now() + ANSWER_MS + 1000 * len(asked)
-        while turn.now() < ends_at and any(map(self._is_unchanged, asked)):
-            await self._waits.pause(0.5)
-        for node in filter(self._is_unchanged, nodes):
-            births = self._nodes[node].births
-            await self._copy(node, [_as_stored(birth, births) for birth in births], are_original=True)
-            turn.router.port(BridgePort).warn(
-                node.key,
-                f"Sparkplug node {node.key} gives no rebirth: {self._queue} gets the values of its last birth, "
-                "and lacks a tag's later value until that tag changes",
-            )
-
-    def _is_unchanged(self, node: Node) -> bool:
-        births = node.birth_sources[""].births
-        return bool(births) and births[-1] is self._nodes[node].births[0].birth
-
-    async def _copy(self, node: Node, messages: list[StoredMessage], are_original: bool) -> None:
-        """Raises StoppedError."""
-        for stored in messages:
-            name = stored.message.topic.decode()
-            topic, target = node_topic(name), self._port.target(self._queue, name)
-            if topic is None or target is None or (topic.device or "") not in self._sources[node]:
-                continue
-            gets_values = self._port.names_metrics(target)
-            gets_births = not gets_values and not uplink_name(self._queue)  # before its first data
-            if topic.type in BIRTHS and are_original and gets_births:
-                continue
-            if (copy := self._copier.copy(stored, name, gets_values).message) is not None:
-                await self._enqueue(stored.message, copy)
-            await self._waits.step()
-        self._context.turn.touch()
+    async def _send_retained(self) -> None:
+        if self._output is None:
+            return
+        retention_ms = 1000 * self._output.retention
+        kept_since = self._context.utc() - retention_ms if retention_ms else 0
+        retired = self._context.retired_topics()
+        for scan in self._retained:
+            while (original := self._port.next_retained(scan)) is not None:
+                topic = original.topic.decode()
+                arrived, clock = self._port.clock.time_of(original, 0)
+                is_wanted = self._topics.first_filter_for(topic) == scan.filter and not is_sparkplug(original.topic)
+                is_current = clock != UNDATED and arrived >= kept_since and not retired.has_left(topic, arrived)
+                if is_wanted and is_current:
+                    # The flag gives the copy the row keys of its original, also if that has no log offset.
+                    copy = Message(original.topic, original.payload, 1, True, original.props, original.expires_at)
+                    await self._enqueue(original, copy)
+                await self._waits.step()
 
     async def _enqueue(self, original: Message, copy: Message) -> None:
+        """Raises StoppedError."""
         port, now, topic = self._port, self._context.turn.now, copy.topic.decode()
 
         def obstacle() -> str:
@@ -169,72 +73,4 @@ class CurrentValues:
         await self._waits.until_clear(obstacle, ROOM_MS)
         if (target := port.target(self._queue, topic)) is not None:
             port.queue(target, original, copy, False, now())
-
-
-@final
-class _Trail:
-    """Follows one node through the history, and keeps the last message of each metric."""
-
-    def __init__(self, node: Node, snapshot: _Snapshot) -> None:
-        self.node = node
-        self.first_offset = snapshot.births[0].birth.offset
-        self._last_seq_after = snapshot.next_seq
-        self._next_seq: int | None = None  # None until the NBIRTH is read
-        self._is_broken = False
-        self._last: dict[str, dict[str, StoredMessage]] = {}  # by device and metric
-        self._bytes = 0  # of those; an upper bound
-        self._scan = Scan()
-
-    def follow(self, topic: Topic, stored: StoredMessage, interpreter: Interpreter, bytes_max: int) -> None:
-        message = stored.message
-        if self._is_broken or message.is_copy or message.offset < self.first_offset:
-            return
-        if topic.type not in (*BIRTHS, *DATA, MessageType.DDEATH) or not self._scan.read(message.payload, names=False):
-            return
-        seq, is_live = max(self._scan.seq, 0), not is_late(message.ingest_flags)
-        if seq == self._next_seq or (self._next_seq is None and topic.type is MessageType.NBIRTH):
-            self._next_seq = (seq + 1) % SEQ_COUNT
-        elif is_live:
-            self._is_broken = True
-        if not is_live or self._is_broken:
-            return
-        if topic.type not in DATA:
-            self._last[topic.device or ""] = {}
-        last = self._last.setdefault(topic.device or "", {})
-        last.update((row["name"], stored) for row in interpreter.rows(stored.unnamed()).rows if not row["historical"])
-        self._bytes += message.size
-        if self._bytes > 2 * bytes_max:
-            self._bytes = sum(kept.message.size for kept in self.last_messages())
-            if self._bytes > bytes_max:
-                self._is_broken, self._last = True, {}
-
-    def is_whole(self) -> bool:
-        return not self._is_broken and self._next_seq == self._last_seq_after
-
-    def last_messages(self) -> list[StoredMessage]:
-        by_offset = {stored.message.offset: stored for last in self._last.values() for stored in last.values()}
-        return [by_offset[offset] for offset in sorted(by_offset)]
-
-
-def _births_in_force(node: Node) -> list[KnownBirth]:
-    """Return the last NBIRTH, and the DBIRTHs that have followed it."""
-    last = [(source, source.births[-1]) for source in node.birth_sources.values() if source.births]
-    of_node = [KnownBirth(source.topic, birth, late=False) for source, birth in last if source.kind == NBIRTH]
-    return of_node and of_node + [
-        KnownBirth(source.topic, birth, late=False)
-        for source, birth in last
-        if source.kind == DBIRTH and birth.offset >= of_node[0].birth.offset
-    ]
-
-
-def _has_data_since(node: Node, births: list[KnownBirth]) -> bool:
-    last_birth_utc = max(known.birth.ingested_utc for known in births)
-    return node.in_sequence or node.late_sequence.is_arriving or node.last_heard_utc > last_birth_utc
-
-
-def _as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
-    """Describe a birth as the history would. ``births`` begins with the NBIRTH, which defines its templates."""
-    birth = known.birth
-    message = Message(known.topic.encode(), birth.payload, 1, False)
-    message.offset, message.ingested_utc = birth.offset, birth.ingested_utc
-    return StoredMessage(message, birth.ingested_utc, "", [births[0]] if known.of_node else [births[0], known], [], [])
+            self._context.turn.touch()

@@ -1,74 +1,114 @@
-"""Notice when a declared destination begins to take a Sparkplug node, and have it sent the node's current values.
+"""Notice when a declared destination lacks the current values of its topics, and have them sent.
 
-Most nodes send only what changes, so a steady tag would otherwise never reach a database that is added later.
-``current_values`` does the sending. It is imported only when it is needed.
+Many machines send only what changes, so a steady tag would otherwise never reach a database that is added later. A
+destination lacks these values when it is new, takes further topics, gets another address, or has lost its rows.
+
+``current_values`` copies retained messages and the values of Sparkplug nodes, and is imported only when it is needed.
+Inputs read their values again.
 """
 
 import asyncio
-from typing import NamedTuple, final
+import json
+from typing import Final, final
 
-from gateway.broker.core.model.sparkplug_nodes import Node
-from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.base import Context, Service
-from gateway.common.base.destinations import is_replay, output_id
-from gateway.common.base.topics import matches
+from gateway.broker.services.resend.intake import Intake
+from gateway.common.base.destinations import is_replay
+from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.table import Settings
 
-
-class _Intake(NamedTuple):
-    """What a queue takes."""
-
-    filters: list[str]
-    place: str  # where an output stores it
+KEY: Final = "intakes"  # in the state table
+_NOTHING: Final = Intake([], "")
 
 
 @final
 class NewDestinations(Service):
+    """Its tables are by the sid of a queue, which a rename keeps."""
+
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
-        self._intakes: dict[int, _Intake] = {}  # by sid, which a rename keeps
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._port = context.turn.router.port(ResendPort)
+        self._saved = context.take_rows(KEY).get(KEY)
+        self._served = _unpack(self._saved)  # what each queue has got the current values of
+        self._intakes: dict[int, Intake] = {}  # what each queue takes
+        self._tasks: dict[int, asyncio.Task[None]] = {}
+        self._outputs: dict[str, OutputRow] = {}  # by client id
+        context.send_current_values = self._begin_again
 
     def configure(self, settings: Settings) -> None:
-        """At the start, no node has had a birth yet, so nothing is sent."""
         if self.context.held:
             return
-        router = self.context.turn.router
-        port = router.port(ResendPort)
-        places = {output_id(row.name): row.place for row in settings.output}
+        self._outputs = {row.client_id: row for row in settings.output}
         before, self._intakes = self._intakes, {}
-        for queue in port.declared_queues():
+        for queue in self._port.declared_queues():
             if is_replay(queue):  # a replay starts each node with its births
                 continue
-            sid = port.sid_of(queue)
-            intake = self._intakes[sid] = _Intake(port.filters([queue]), places.get(queue, ""))
-            former = before.get(sid)
-            if intake != former:
-                taken = former.filters if former is not None and former.place == intake.place else []
-                self._send(queue, _new_sources(router.port(BridgePort).nodes(), intake.filters, taken))
+            sid, output = self._port.sid_of(queue), self._outputs.get(queue)
+            intake = self._intakes[sid] = Intake(self._port.filters([queue]), "" if output is None else output.place)
+            if sid not in self._served:
+                # A release before 0.8.0 did not store what its queues take.
+                is_inherited = not before and self._port.is_restored(queue)
+                self._served[sid] = intake if is_inherited else _NOTHING
+            if sid in before and before[sid].place != intake.place:
+                self._begin_again(queue)
+            elif intake != before.get(sid, self._served[sid]):
+                self._send(queue, sid)
+        for sid in self._served.keys() - self._intakes.keys():
+            self._cancel(sid)
+            del self._served[sid]
+        self._save()
 
-    def _send(self, queue: str, sources: dict[Node, set[str]]) -> None:
-        if not sources:
+    def _begin_again(self, queue: str) -> None:
+        """Serve a destination that has none of its rows. Inputs notice only a new subscription by themselves."""
+        sid = self._port.sid_of(queue)
+        if sid not in self._intakes:
+            return
+        if self.context.recorder is not None:
+            for filter in self._intakes[sid].filters:
+                self.context.recorder.on_subscribed(filter)
+        self._served[sid] = _NOTHING
+        self._save()
+        self._send(queue, sid)
+
+    def _send(self, queue: str, sid: int) -> None:
+        self._cancel(sid)
+        intake = self._intakes[sid]
+        if not self._port.has_current_values():
+            self._served[sid] = intake
+            self._save()
             return
         from gateway.broker.services.resend.current_values import CurrentValues
 
-        task = asyncio.get_running_loop().create_task(CurrentValues(self.context, queue, sources).send())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        values = CurrentValues(self.context, queue, intake.new_since(self._served[sid]), self._outputs.get(queue))
+
+        async def send() -> None:
+            await values.send()
+            del self._tasks[sid]
+            self._served[sid] = intake
+            self._save()
+
+        self._tasks[sid] = asyncio.get_running_loop().create_task(send())
+
+    def _cancel(self, sid: int) -> None:
+        if sid in self._tasks:
+            self._tasks.pop(sid).cancel()
+
+    def _save(self) -> None:
+        data = json.dumps(self._served).encode() if self._served else None
+        if data != self._saved:
+            self._saved = data
+            self._port.save(KEY, data, self.context.turn.now())
+            self.context.turn.touch()
 
     def stop(self) -> None:
-        """The nodes send their births again when they reconnect."""
-        for task in self._tasks:
-            task.cancel()
+        """The next start serves the destinations again whose values were still being sent."""
+        for sid in list(self._tasks):
+            self._cancel(sid)
 
 
-def _new_sources(nodes: list[Node], filters: list[str], taken: list[str]) -> dict[Node, set[str]]:
-    """Return the online nodes with the devices ("" = the node itself) whose births only ``filters`` match."""
-    found: dict[Node, set[str]] = {}
-    for node in nodes:
-        for device, source in node.birth_sources.items() if node.born and node.connection is not None else ():
-            is_taken = any(matches(filter, source.topic) for filter in filters)
-            if source.births and is_taken and not any(matches(filter, source.topic) for filter in taken):
-                found.setdefault(node, set()).add(device)
-    return found
+def _unpack(data: bytes | None) -> dict[int, Intake]:
+    try:
+        return {int(sid): Intake(*intake) for sid, intake in json.loads(data or b"{}").items()}
+    except (ValueError, TypeError, AttributeError):  # a damaged row
+        return {}

@@ -140,9 +140,10 @@ def test_flush_waits_for_the_history_and_for_a_working_store(parts, committed, s
     assert (parts.ask("history_flush"), parts.ask("history_is_flushed")) == (5, expected)
 
 
-def test_node_command_follows_the_waiting_messages_and_is_sent_at_once(parts):
-    parts.ask("sparkplug_write", node="g/n", metric="m", datatype="Int8", value=3)
-    assert parts.mock_calls == [call.turn.catch_up(), call.bridge.write("g/n", "m", "Int8", 3, 7), call.turn.touch()]
+async def test_node_command_follows_the_waiting_messages_and_is_sent_and_saved_at_once(parts):
+    assert await parts.ask("sparkplug_write", node="g/n", metric="m", datatype="Int8", value=3)
+    written = call.bridge.write("g/n", "m", "Int8", 3, 7)
+    assert parts.mock_calls[:4] == [call.turn.catch_up(), written, call.turn.touch(), call.recorder.commit()]
 
 
 def test_gaps_are_closed_only_if_all_are_valid_and_can_be_saved(parts):

@@ -11,11 +11,12 @@ from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
+from gateway.broker.services.base import SAVE_MS
 from gateway.broker.services.outputs import service
 from gateway.broker.services.outputs.record import Record, unpack_record
 from gateway.broker.services.outputs.repair import RETRY_MS
 from gateway.broker.services.outputs.service import Outputs
-from gateway.broker.services.supervisor import HUNG_MS, SAVE_MS, SILENT_MS, START_MS
+from gateway.broker.services.supervisor import HUNG_MS, SILENT_MS, START_MS
 from gateway.common.settings.groups import output
 from gateway.common.status.outputs import output_text, table_file
 from tests.support.core.ports import router_with
@@ -23,11 +24,11 @@ from tests.support.core.ports import router_with
 LOSS = {"name": "db", "lost_from": [40, 5], "is_certain": True, "expected": {}}
 
 
-def test_an_output_waits_for_new_ties_until_their_commit_has_succeeded():
+def test_an_output_waits_for_new_ties_until_their_commit_has_succeeded(monkeypatch):
     outcomes = SimpleNamespace(last_tie_row=lambda: 7)
     commits = []
 
-    async def await_commit():
+    async def await_commit(context):
         commits.append("saved" if commits else "timed out")
         return commits[-1] == "saved"
 
@@ -36,28 +37,13 @@ def test_an_output_waits_for_new_ties_until_their_commit_has_succeeded():
         outputs.context = SimpleNamespace(turn=SimpleNamespace(router=router_with({OutcomePort: outcomes})))
         outputs.reporter = lambda request: SimpleNamespace(row=SimpleNamespace(name="history"))
         outputs._repairs = {"history": Mock()}
-        outputs.await_commit = await_commit
+        monkeypatch.setattr(service, "await_commit", await_commit)
         for _ in range(2):
             await outputs.command("output", {"name": "history"})
         return outputs.command("output", {"name": "history"})
 
     assert asyncio.run(ask_three_times()) is True
     assert commits == ["timed out", "saved"]
-
-
-def test_another_database_gets_the_values_that_do_not_change(monkeypatch, tmp_path):
-    monkeypatch.setattr(service.ChildProcess, "start", lambda process: None)
-    filters = []
-    outputs = Outputs.__new__(Outputs)
-    outputs.settings = SimpleNamespace(data_dir=tmp_path, control_socket=tmp_path / "control.sock")
-    recorder = SimpleNamespace(on_subscribed=filters.append)
-    outputs.context = SimpleNamespace(log=None, turn=SimpleNamespace(now=lambda: 0), recorder=recorder)
-    keys = {"name": "history", "type": "influxdb", "url": "http://127.0.0.1", "topics": ["inputs/#"], "database": "a"}
-    row = output.Outputs().row(keys, "output")
-    child = outputs.start(dataclasses.replace(row, timeout=5000), outputs.start(row, None))
-    assert filters == []
-    outputs.start(dataclasses.replace(row, url="http://127.0.0.1:8086"), child)
-    assert filters == ["inputs/#"]
 
 
 @pytest.fixture
@@ -125,7 +111,7 @@ async def test_a_lost_table_is_a_gap_that_is_committed_before_the_answer(outputs
     await check(outputs, SAVE_MS)
     assert await answer == is_saved
     opened, restored = call.lost_rows.open(row.client_id, 0, 0), call.lost_rows.restored(row.client_id, 7)
-    recorder.assert_has_calls([opened, call.on_subscribed("line/#"), restored, call.commit()])
+    recorder.assert_has_calls([opened, restored, call.commit()])
 
 
 async def test_an_outage_counts_from_the_last_good_report_also_across_a_change_of_settings(outputs):

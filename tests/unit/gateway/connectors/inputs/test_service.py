@@ -6,10 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.services.base import SAVE_MS, await_commit
 from gateway.broker.services.inputs import earlier_s7, shortfalls
-from gateway.broker.services.inputs.service import Inputs
-from gateway.broker.services.supervisor import SAVE_MS
-from gateway.common.settings.table import Settings
 from gateway.common.util.working_hours import working_hours
 from tests.unit.gateway.connectors.inputs.running import row_of
 
@@ -18,7 +16,7 @@ async def test_an_input_does_not_wait_for_ever_for_a_failing_disk_to_take_its_ga
     context = Mock()
     context.turn.now.side_effect = itertools.count(0, SAVE_MS // 2)
     context.recorder.is_saved.return_value = False
-    assert not await Inputs(context, Settings()).await_commit()
+    assert not await await_commit(context)
     assert context.recorder.is_saved.call_count == 3
 
 
