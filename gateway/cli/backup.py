@@ -17,6 +17,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.cli.common import logins
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import DataDirOption, settings_from
+from gateway.cli.common.other_systems import require_linux
 from gateway.cli.common.remote import Remote, UnauthorizedError, first_reachable
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
@@ -53,7 +54,8 @@ def backup(
     elif (remote := chosen_remote()) is not None:
         manifest = _download(remote, file, history)
     else:
-        from gateway.appliance import backups  # it needs Linux
+        require_linux()
+        from gateway.appliance import backups
 
         settings = settings_from(cli.config, cli.data_dir)
         with bar("database") as progress:
@@ -104,7 +106,8 @@ def restore_backup(
             confirm(f"Replace the {'database' if data_only else 'settings, users and data'} of {remote.url}?")
         _restore_remote(remote, file, data_only, replace)
         return
-    from gateway.appliance.backups import require_settled_version  # these need Linux
+    require_linux()
+    from gateway.appliance.backups import require_settled_version
     from gateway.broker.store.admin.restore import restore
 
     with opened(file) as (_, manifest):

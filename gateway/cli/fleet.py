@@ -38,6 +38,13 @@ OWN_FILES: Final = {
     "config export": "out",
     "config import": "file",
     "history export": "file",
+    "history values": "out",
+    "input show": "out",
+    "input browse": "out",
+    "output show": "out",
+    "collector add": "out",
+    "collector show": "out",
+    "logs": "out",
 }
 """The parameter of each command that must name another file for each gateway."""
 _WITH_DEFAULT_FILE: Final = ("support-bundle", "cert download", "sparkplug probe")

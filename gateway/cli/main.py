@@ -16,10 +16,10 @@ import typer
 
 from gateway import __version__
 from gateway.cli import fleet
-from gateway.cli.common import logins
+from gateway.cli.common import logins, other_systems
 from gateway.cli.common.remote import at_url
-from gateway.cli.common.target import choose
-from gateway.cli.common.terminal import print_error
+from gateway.cli.common.target import choose, is_remote
+from gateway.cli.common.terminal import print_error, use_utf8
 from gateway.cli.help import ALIASES, ALL_COMMANDS, HELP_OPTIONS, START_HERE
 from gateway.cli.local_only import mqtt_defaults
 from gateway.cli.tree import HELP_ALL, Commands
@@ -94,6 +94,8 @@ def _options(
 
 def main() -> None:
     """Run the command and exit; an expected failure is one line on stderr."""
+    use_utf8()
+    other_systems.warn_of_single_quotes(sys.argv[1:])
     sys.exit(_exit_code(_run_on_each, sys.argv[1:]))
 
 
@@ -118,6 +120,8 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
         sys.exit(1)  # also for the rest of a fleet
     except Exception as error:
         failure = failure_of(error)
+        if failure is None and not other_systems.is_linux() and not is_remote():
+            failure = other_systems.missing_feature(error)
         if failure is None:
             raise
         code, message = failure

@@ -1,7 +1,6 @@
 """The root command group. It imports a command's module only when the command is used."""
 
 import importlib
-import sys
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, final
 
@@ -9,6 +8,7 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
+from gateway.cli.common.other_systems import is_linux
 from gateway.cli.help import ALIASES, COLLECTOR_VERBS, DEVICE_HELP, EVERYDAY, EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
 from gateway.cli.local_only import check_remote
 from gateway.common.errors import UsageError
@@ -140,10 +140,8 @@ def load(name: str) -> Any:
     """Import and return a command. Raises KeyError for an unknown one."""
     module, _, function = SOURCES[name].partition(":")
     command: Any
-    if name in LINUX_ONLY and not sys.platform.startswith("linux"):
-        command = _single(
-            name, _needs_linux, context_settings={"allow_extra_args": True, "ignore_unknown_options": True}
-        )
+    if name in LINUX_ONLY and not is_linux():
+        command = _needing_linux(name)
     elif function:
         command = _single(name, getattr(importlib.import_module(f"gateway.cli.{module}"), function))
     else:
@@ -184,6 +182,11 @@ def _single(name: str, function: Any, **options: Any) -> Any:
     return get_command(app)
 
 
-def _needs_linux() -> None:
-    """Available on Linux only."""
-    raise UsageError("this command needs Linux")
+def _needing_linux(name: str) -> Any:
+    """Return a stand-in for a command whose module cannot be imported on this system."""
+
+    def refuse() -> None:
+        """Available on Linux only."""
+        raise UsageError(f"forebay {name} needs Linux; from this computer, manage a gateway with forebay login HOST")
+
+    return _single(name, refuse, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})

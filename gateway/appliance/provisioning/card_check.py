@@ -101,7 +101,7 @@ def trial(path: Path) -> Outcome:
         # A real certificate needs an optional package, but TLS listeners are valid only if the settings name one.
         places.settings.parent.mkdir()
         places.settings.write_text(
-            f'data_dir = "{places.data.as_posix()}"\n\n[tls]\ncert = "own.crt"\nkey = "own.key"\n'
+            f'data_dir = "{places.data.as_posix()}"\n\n[tls]\ncert = "own.crt"\nkey = "own.key"\n', encoding="utf-8"
         )
         outcome = apply(places, contextlib.nullcontext, time.time_ns() // 1_000_000, "check", lasts=False)
     errors = [line.replace(f"{places.settings}: ", "") for line in outcome.errors]

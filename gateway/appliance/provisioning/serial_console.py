@@ -7,7 +7,6 @@ before 0.7.0 has no stored choice, and keeps the console that it had. A port tha
 import contextlib
 import os
 import re
-import tomllib
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
@@ -15,6 +14,7 @@ from typing import Final
 from gateway.appliance.provisioning.host import HOSTNAME
 from gateway.appliance.provisioning.network import CardError
 from gateway.common.settings.plc.protocols import parse_address
+from gateway.common.util import typed_toml
 from gateway.common.util.files import make_folder, replace_durably
 
 KEY: Final = "serial_console"
@@ -59,7 +59,7 @@ def wanted_ports(own: Path, usual: Sequence[str], command_line: str) -> list[str
 def is_used_by_input(port: Path, settings: Path) -> bool:
     """Tell whether an input names the port. Only the addresses are read, so other settings may be invalid."""
     try:
-        inputs = tomllib.loads(settings.read_text("utf-8-sig")).get("input", [])
+        inputs = typed_toml.load(settings.read_bytes()).get("input", [])
     except (OSError, ValueError):
         return False
     for row in inputs if isinstance(inputs, list) else []:

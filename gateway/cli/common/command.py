@@ -60,12 +60,17 @@ def with_options(group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P
             function(group(**{name: given.pop(name) for name in common}), *others, **given)
 
         _, *own = inspect.signature(function).parameters.values()
-        parameters = sorted([*own, *common.values()], key=lambda parameter: parameter.kind)
-        vars(run)["__signature__"] = inspect.Signature(parameters)
-        run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+        set_parameters(run, [*own, *common.values()])
         return run
 
     return decorate
+
+
+def set_parameters(function: Command, parameters: list[inspect.Parameter]) -> None:
+    """Set the parameters from which Typer makes a command's arguments and options."""
+    ordered = sorted(parameters, key=lambda parameter: parameter.kind)
+    vars(function)["__signature__"] = inspect.Signature(ordered)
+    function.__annotations__ = {parameter.name: parameter.annotation for parameter in ordered}
 
 
 def command(

@@ -18,6 +18,7 @@ from gateway.broker.net.control_client import is_not_started
 from gateway.cli.common.terminal import bar, print_error, shown
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError, UsageError
 from gateway.common.util.hostname import is_host
+from gateway.common.util.text import first_line
 from gateway.manage.operation import CHUNK_BYTES, PREFIX, UPLOAD, Download, Operation
 
 if TYPE_CHECKING:
@@ -264,7 +265,7 @@ def _token(file: Path) -> str:
     try:
         with file.open("rb") as source:
             mode = file.stat().st_mode
-            text = source.read(TOKEN_BYTES_MAX).partition(b"\n")[0].strip()
+            text = first_line(source.read(TOKEN_BYTES_MAX)).strip()
     except OSError as error:
         raise UsageError(f"--token-file {file}: cannot be read: {error.strerror}") from None
     if mode & 0o077 and os.name == "posix":

@@ -7,6 +7,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar, final
 
+from gateway.cli.common import other_systems
 from gateway.cli.common.account import as_broker
 from gateway.cli.common.options import sources_from
 from gateway.cli.common.remote import Remote, addressed
@@ -36,6 +37,8 @@ class Local:
         self.gateway = gateway
 
     def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if not other_systems.is_linux():
+            other_systems.require_files(self.gateway, operation.name)
         with as_broker(self.gateway.sources):
             return operation.run(self.gateway, operation.arguments(*args, **kwargs))
 

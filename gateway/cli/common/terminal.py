@@ -1,5 +1,6 @@
 """Terminal output: escaping, prompts, errors and progress bars."""
 
+import io
 import json
 import re
 import sys
@@ -18,6 +19,14 @@ _PIPE_COLUMNS = 1000
 
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+
+
+def use_utf8() -> None:
+    """Write UTF-8 into files and pipes. Python would use the locale's encoding, which on Windows is a code page."""
+    for stream in (sys.stdout, sys.stderr):
+        # A Windows console takes UTF-8 already, but NUL passes for a terminal too.
+        if isinstance(stream, io.TextIOWrapper) and (sys.platform == "win32" or not stream.isatty()):
+            stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
 def stdout() -> Console:

@@ -13,6 +13,7 @@ import typer
 from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.options import UsageError
+from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import for_target, is_remote
 from gateway.cli.common.terminal import answer, print_error, stdout, table
 from gateway.cli.common.timestamp_options import TimestampOptions
@@ -51,6 +52,7 @@ DrainRate = Annotated[
 
 
 @command(app)
+@with_out(is_secret=True)
 @with_value_options(_VALUES_HELP)
 @with_options(TimestampOptions)
 @with_options(key_options(OPTIONS))
@@ -181,6 +183,7 @@ def set_collector(
 
 
 @command(app)
+@with_out()
 def show(
     cli: Invocation, name: str, host: Host = "", port: Port = None, tls: Tls = None, payload: Payload = "json"
 ) -> None:

@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import Local
 from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown
 from gateway.cli.common.transfer import create, require_new, with_progress
@@ -89,6 +90,7 @@ def _count_rows(file: Path, is_csv: bool) -> int:
 
 
 @command(app)
+@with_out()
 def values(
     cli: Invocation,
     source: Annotated[str, typer.Argument(help="A source's name, GROUP/NODE or a topic.", show_default=False)],

@@ -10,6 +10,7 @@ import typer
 from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, files_in, key_options, without_empty
 from gateway.cli.common.options import PasswordFileOption, read_password
+from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import print_error, shown, stdout, table, time_of
 from gateway.cli.common.uploads import uploaded
@@ -148,6 +149,7 @@ def list_outputs(cli: Invocation) -> None:
 
 
 @command(app)
+@with_out()
 def show(
     cli: Invocation,
     name: NameArgument,

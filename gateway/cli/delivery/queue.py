@@ -44,6 +44,7 @@ from gateway.common.base.ingest_properties import PREFIX
 from gateway.common.errors import UsageError
 from gateway.common.settings.groups.values import Given
 from gateway.common.util.safe_csv import utc_text
+from gateway.common.util.text import TextError, read_lines
 from gateway.common.util.units import size
 from gateway.manage.message_rows import QueuedRow
 from gateway.manage.operations import queues, sessions
@@ -271,12 +272,13 @@ def _check_reason_code(link: Client, code: int) -> None:
 
 
 def _messages(file: Path, prefix: str) -> Iterator[Exported]:
-    number = 0
+    number = 1
     try:
-        with file.open(encoding="utf-8") as lines:
-            for line in lines:
-                number += 1
-                yield _read(json.loads(line), prefix)
+        for line in read_lines(file):
+            yield _read(json.loads(line), prefix)
+            number += 1
+    except TextError as error:
+        raise QueueError(f"{file}: {error}") from None
     except OSError as error:
         raise QueueError(f"{file}: cannot be read: {error.strerror}") from None
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):

@@ -243,6 +243,8 @@ def _has_batching_destination(gateway: Target, notes: dict[str, str]) -> bool:
     """Look at the gateway's destinations, and add the reason for the answer to ``notes``."""
     try:
         late = [collector for collector in gateway.call(collectors.list_) if collector["product"] in BATCHING]
+    except NoBrokerError:  # on Windows or macOS
+        return False
     except (AuthError, RefusedError) as error:  # an estimate needs no access to the users
         notes["batching"] = f"not assumed, since the destinations cannot be listed: {error}"
         return False

@@ -12,6 +12,7 @@ import typer
 from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, files_in, without_empty
 from gateway.cli.common.options import PasswordFileOption
+from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import confirm, json_text, print_error, shown, stdout, table, time_of
 from gateway.cli.common.transfer import require_new
@@ -134,6 +135,7 @@ def _state(row: inputs.Input) -> str:
 
 
 @command(app)
+@with_out()
 def show(
     cli: Invocation,
     name: NameArgument,
@@ -181,6 +183,7 @@ def try_input(
 
 
 @command(app)
+@with_out()
 @with_options(connection_options)
 def browse(
     options: Keys,

@@ -131,7 +131,7 @@ class TagOptions:
 
     def _imported(self, file: Path, keys: Keys) -> list[Tag]:
         try:
-            udts = "\n".join(decode(_content(source)) for source in self.udt or ())
+            udts = "\n".join(_text(source) for source in self.udt or ())
         except TagError as error:
             raise UsageError(f"--udt: {error}") from None
         columns = ",".join(filter(None, self.columns or ()))
@@ -148,6 +148,10 @@ class TagOptions:
 def tag_of(node: Node, prefix: str = "") -> Tag:
     is_whole_name = node["name"] == node["address"]
     return Tag(node["name"] if is_whole_name else prefix + node["name"], node["address"], unit=node.get("unit", ""))
+
+
+def _text(file: Path) -> str:
+    return decode(_content(file), lambda guess: print_error(f"{file.name}: note: {guess}"))
 
 
 def _content(file: Path) -> bytes:

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.out_option import with_out
 from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.monitor.doctor import seconds_of
@@ -20,6 +21,7 @@ LinesOption = Annotated[int, typer.Option("--lines", "-n", min=1, max=support.LI
 
 
 @command()
+@with_out()
 def logs(
     cli: Invocation,
     lines: LinesOption = 200,

@@ -16,6 +16,7 @@ from gateway.cli.sparkplug.probe import probe
 from gateway.cli.sparkplug.republish import republish
 from gateway.cli.sparkplug.simulate import simulate
 from gateway.cli.sparkplug.watch import watch
+from gateway.common.util.text import without_mark
 from sparkplug._codec.anomalies import remarks
 from sparkplug._codec.json_values import plain, value_text
 from sparkplug.model import Payload, PayloadError
@@ -78,7 +79,7 @@ def _decoded(file: Path, hexadecimal: bool, types: dict[int | str, int]) -> Payl
         raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     if hexadecimal:
         try:
-            data = bytes.fromhex(data.decode("ascii"))
+            data = bytes.fromhex(without_mark(data).decode("ascii"))
         except ValueError:
             raise UsageError(f"{file}: expected hex digits only") from None
     try:

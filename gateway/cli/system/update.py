@@ -2,7 +2,6 @@
 
 import io
 import json
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -16,6 +15,7 @@ from gateway.cli import fleet
 from gateway.cli.common import rollout
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.other_systems import is_linux
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import JsonOption, YesOption, bar, shown
@@ -232,7 +232,7 @@ def backend(
 @contextmanager
 def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator["Updater"]:
     """Yield this machine's updater. The root service uses the same updater for remote commands."""
-    if not sys.platform.startswith("linux"):
+    if not is_linux():
         raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
     from gateway.appliance.updates.choice import updater_for
     from gateway.appliance.updates.updater import UpdateError

@@ -10,6 +10,7 @@ from typing import Final
 from gateway.common.auth.certificates import WARN_S
 from gateway.common.auth.trust import NEVER, WARN_SHARE, Trust
 from gateway.common.settings.table import Settings
+from gateway.common.util.text import without_mark
 
 _SAS: Final = re.compile(r"SharedAccessSignature (?:\S*&)?se=(\d+)")
 _JWT: Final = re.compile(r"\beyJ[\w-]+\.([\w-]+)\.")
@@ -43,7 +44,7 @@ def _of_file(path: Path) -> Trust | None:
         status = path.stat()
         if not path.is_file() or status.st_size > _FILE_BYTES_MAX:
             return None
-        end = _end_of(path.read_text(errors="replace"))
+        end = _end_of(without_mark(path.read_bytes()).decode(errors="replace"))
     except OSError:
         return None
     if not end:

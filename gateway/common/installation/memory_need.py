@@ -1,6 +1,7 @@
 """Whether the machine or the container has enough RAM for the processes of the inputs and outputs."""
 
 import os
+import sys
 from collections.abc import Sequence
 from typing import Final
 
@@ -15,6 +16,8 @@ _SYSTEM_BYTES: Final = 96 << 20  # of the operating system, outside a container
 
 def missing_memory(inputs: Sequence[InputRow], outputs: Sequence[OutputRow]) -> str:
     """Return why there is too little RAM for these inputs and outputs, or ""."""
+    if sys.platform != "linux":  # the settings are meant for another machine
+        return ""
     limit, machine = memory_limit(), os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     processes = sum(row.address.protocol.process_mib << 20 for row in inputs) + len(outputs) * _OUTPUT_BYTES
     need = processes + (LIMIT_BYTES_MIN if limit else _GATEWAY_BYTES + _SYSTEM_BYTES)

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.common.util import typed_toml
-from gateway.common.util.text import TextError
+from gateway.common.util.text import TextError, without_mark
 
 SECRET_BYTES_MAX: Final = 1_048_576
 
@@ -42,7 +42,7 @@ def read_secret(variable: str, path: str) -> str:
         with open(path, "rb") as file:
             data = file.read(SECRET_BYTES_MAX + 1)
         if len(data) <= SECRET_BYTES_MAX:
-            return data.decode("utf-8-sig").rstrip("\r\n")
+            return without_mark(data).decode().rstrip("\r\n")
     except OSError as error:
         raise SettingsError(f"{variable}: {path}: cannot be read: {error.strerror}") from None
     except UnicodeDecodeError:

@@ -1,7 +1,11 @@
-"""Read a text file as Notepad, TextEdit and other editors save it."""
+"""Read a text file as Notepad, TextEdit, Excel or PowerShell save it. All files from users are decoded here."""
 
 import codecs
+import contextlib
+import io
 import re
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Final, NamedTuple
 
 ANSI: Final = "cp1252"
@@ -19,6 +23,9 @@ _DOCUMENTS: Final = (
     (b"\xd0\xcf\x11\xe0", "a Word document: save it as plain text"),
     (b"%PDF-", "a PDF document: save it as plain text"),
 )
+_CONSOLE_CODE_PAGES: Final = ("cp437", "cp850", "cp852", "cp866", "cp857", "cp737", "cp775")
+# How the first byte of a Latin, Greek or Cyrillic letter in UTF-8 looks in those code pages
+_BOX_DRAWING: Final = re.compile("[\u2500-\u256c]")
 _NEWLINE: Final = re.compile(r"\r*\n|\r")
 
 
@@ -35,11 +42,23 @@ class Text(NamedTuple):
     encoding: str = "utf-8"
     mark: bytes = b""
     newline: str = "\n"
+    was_garbled: bool = False  # by PowerShell; the content is repaired
 
     @property
     def is_guessed(self) -> bool:
         """Return whether the file is in a legacy code page, so that non-ASCII characters may be misread."""
         return self.encoding == ANSI
+
+    @property
+    def guess(self) -> str:
+        """Describe for the user what was assumed about the encoding, with an example; "" if nothing was."""
+        if not self.is_guessed and not self.was_garbled:
+            return ""
+        words = (found[0] for found in re.finditer(r'[^\s,;|"]{1,40}', self.content, re.ASCII))
+        example = next((word for word in words if not word.isascii()), "")
+        if self.was_garbled:
+            return f"PowerShell's > seems to have garbled its letters, which were repaired, as in {example!r}"
+        return f"it is not UTF-8, so Windows-1252 was guessed: if {example!r} is misspelt, save the file as UTF-8"
 
     def encode(self, content: str) -> bytes:
         """Encode new content in the format in which this file was saved."""
@@ -63,8 +82,34 @@ def decode(data: bytes) -> Text:
     content = content.lstrip("\ufeff").rstrip("\0\x1a")  # padding, and the end-of-file mark of DOS
     if "\0" in content:
         raise TextError("the file is not text (it contains NUL bytes): save it as plain text in UTF-8")
+    repaired = _ungarbled(content) if mark else content
     newline = _NEWLINE.search(content)
-    return Text(_NEWLINE.sub("\n", content), encoding, mark, newline[0] if newline else "\n")
+    return Text(_NEWLINE.sub("\n", repaired), encoding, mark, newline[0] if newline else "\n", repaired != content)
+
+
+def _ungarbled(content: str) -> str:
+    """Undo what Windows PowerShell does to redirected output: it reads UTF-8 in the console's code page, and so saves
+    "ü" as "├╝". Other text is returned unchanged. Raises TextError if the code page is in doubt.
+    """
+    if not _BOX_DRAWING.search(content):
+        return content
+    originals = set()
+    for code_page in _CONSOLE_CODE_PAGES:
+        with contextlib.suppress(UnicodeError):
+            originals.add(content.encode(code_page).decode("utf-8"))
+    if len(originals) > 1:
+        raise TextError("PowerShell's > has garbled the file's non-ASCII letters: export it again, with --out FILE")
+    return originals.pop() if originals else content
+
+
+def read_lines(path: Path) -> Iterator[str]:
+    """Yield the lines of a file in Unicode, which may be large. Raises OSError and ValueError."""
+    with path.open("rb") as file:
+        start = file.peek()
+        if start.startswith(tuple(mark for mark, _ in _MARKS)) or _unmarked_encoding(start) != "utf-8":
+            yield from io.StringIO(decode(file.read()).content)
+        else:
+            yield from (line.decode() for line in file)
 
 
 def without_mark(data: bytes) -> bytes:

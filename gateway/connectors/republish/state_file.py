@@ -81,7 +81,7 @@ def _early_of(found: dict[str, Any]) -> list[StoredData]:
 
 def _read(path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
     try:
-        text = path.read_text()
+        text = path.read_text(encoding="utf-8")
     except FileNotFoundError:
         return None
     except (OSError, UnicodeDecodeError) as error:

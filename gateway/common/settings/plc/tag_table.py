@@ -1,6 +1,5 @@
 """An input's tags as a CSV table: read one as a spreadsheet saves it, and write it in one plain form."""
 
-import codecs
 import contextlib
 import csv
 import io
@@ -8,6 +7,9 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
+
+from gateway.common.util.text import TextError
+from gateway.common.util.text import decode as decode_text
 
 TAGS_MAX: Final = 20_000
 _NAME_CHARS_MAX: Final = 512
@@ -62,21 +64,20 @@ _SPACED_NODE_ID: Final = re.compile(r"(nsu?=[^;]+;)?s=.*\s")
 _NEXT_OPTION: Final = re.compile(rf",\s*({'|'.join(name.replace('_', '[_-]') for name in Tag._fields[2:])})=")
 
 
-def decode(data: bytes) -> str:
-    """Return the text of a file in UTF-8, UTF-16 or Windows-1252. Raises TagError."""
+def decode(data: bytes, say_guess: Callable[[str], None] | None = None) -> str:
+    """Return the text of a file. ``say_guess`` gets a note if its encoding was guessed. Raises TagError."""
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise TagError("this kind of workbook cannot be read: save its sheet as CSV, or as xlsx without a password")
-    encodings = ["utf-8-sig", "cp1252"]
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encodings = ["utf-16"]
-    elif b"\0" in data[:2]:
-        encodings = ["utf-16-le" if data[0] else "utf-16-be"]
-    for encoding in encodings:
-        try:
-            return data.decode(encoding)
-        except UnicodeDecodeError:
-            continue
-    raise TagError("its encoding is unknown: save it as CSV in UTF-8")
+    try:
+        file = decode_text(data)
+        file.content.encode()  # fails for a byte that Windows-1252 lacks
+    except TextError as error:
+        raise TagError(str(error)) from None
+    except UnicodeEncodeError:
+        raise TagError("its encoding is unknown: save it as CSV in UTF-8") from None
+    if say_guess is not None and (guess := file.guess):
+        say_guess(guess)
+    return file.content
 
 
 def read_table(text: str) -> list[Tag]:

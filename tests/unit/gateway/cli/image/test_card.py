@@ -3,7 +3,6 @@ check``.
 """
 
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -85,19 +84,6 @@ def test_card_file_in_the_documentation_is_valid(card: Path) -> None:
 def test_webhook_file_on_the_card_is_treated_as_a_secret() -> None:
     file = CardFile("hook.txt", b"https://chat.example/secret")
     assert file.is_secret("alarms.webhook_file") and not file.is_secret("alarms.webhook_ca")
-
-
-def test_config_check_reads_a_card_file_on_windows(card: Path) -> None:
-    command = [
-        sys.executable,
-        Path(__file__).parents[4] / "support/process/not_linux.py",
-        "config",
-        "check",
-        "--config",
-        card,
-    ]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.stdout.startswith("Card file is valid"), done.stderr
 
 
 @needs_tools

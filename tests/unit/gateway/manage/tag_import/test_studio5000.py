@@ -87,7 +87,8 @@ def as_a_spreadsheet_saves(text, separator):
 def test_the_csv_list_gives_each_value_however_it_was_saved(separator, encoding):
     result = imported(as_a_spreadsheet_saves(CSV, separator).encode(encoding))
     assert types_of(result) == types_of(imported(CSV)) == CSV_TAGS
-    assert [remark.place for remark in result.remarks] == ["line 5 (Local:1:I)", "line 9 (Hidden)"]
+    of_encoding = [""] if encoding == "cp1252" else []
+    assert [remark.place for remark in result.remarks] == [*of_encoding, "line 5 (Local:1:I)", "line 9 (Hidden)"]
 
 
 def test_columns_that_are_added_to_the_csv_list_apply_or_stop_the_import():

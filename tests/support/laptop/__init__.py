@@ -1,0 +1,1 @@
+"""The command on Windows and macOS: real, under Wine, and simulated."""
