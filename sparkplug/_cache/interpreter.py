@@ -18,6 +18,7 @@ from sparkplug.topic import MessageType
 BIRTHS: Final = frozenset({MessageType.NBIRTH, MessageType.DBIRTH})
 DEATHS: Final = frozenset({MessageType.NDEATH, MessageType.DDEATH})
 DATA: Final = frozenset({MessageType.NDATA, MessageType.DDATA})
+NO_BIRTH: Final = "no known birth defines its metrics"
 
 
 class Kind(Enum):
@@ -71,8 +72,7 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
             cache.died(device)
         return Interpreted(Kind.BIRTH, message, birth, doubt=doubt)
     if source is None or not source.defined:
-        fault = "no known birth defines its metrics"
-        return Interpreted(Kind.NOTHING, fault=fault, undefined=() if late else undefined_labels(device, []))
+        return Interpreted(Kind.NOTHING, fault=NO_BIRTH, undefined=() if late else undefined_labels(device, []))
     birth = source.values.birth
     live = source.alive and not late
     if type in BIRTHS:

@@ -11,7 +11,7 @@ queued, for which ``record.origin`` tells which births may apply.
 from typing import final
 
 from sparkplug._cache import interpreter
-from sparkplug._cache.interpreter import BIRTHS, DEATHS
+from sparkplug._cache.interpreter import BIRTHS, DATA, DEATHS, NO_BIRTH
 from sparkplug._cache.last_values import NodeCache, SourceCache
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec import compression
@@ -49,6 +49,10 @@ class HistoryFeed:
     def recall(self, record: Record, type: MessageType, device: str | None, now: int) -> bool:
         """Send a message of the backlog; return False if there was nothing to send."""
         offset = record.offset
+        if self._progress.is_unborn and self._progress.sent_offset < offset <= self._progress.last_offset:
+            if record.origin is Origin.UNSEEN and type in DATA:
+                self._notices.refuse(record, NO_BIRTH)
+            self._progress.passed(offset)
         if not self._progress.take_from_backlog(offset):
             return False
         sent_before = self._sender.sent_history
@@ -58,6 +62,8 @@ class HistoryFeed:
             self._send_death(record, device, now)
         elif (source := self._cache.sources.get(device)) is not None and offset >= source.epochs[0].since:
             self._recall_values(record, type, device, source, now)
+        elif record.origin is Origin.UNSEEN and type in DATA:
+            self._recall_before_first_birth(record, device, now)
         if offset == self._progress.last_offset and self._downtime.silent_since:
             self._send_offline(record, None, self._downtime.silent_since, now)
         return self._sender.sent_history > sent_before
@@ -92,6 +98,22 @@ class HistoryFeed:
                 self._notices.refuse(record, interpreter.describe(unknown))
             has_values = bool(indexes) or (not unknown and message.HasField("body"))
             self._send_history(record, device, birth, message if has_values else None, now, indexes)
+
+    def _recall_before_first_birth(self, record: Record, device: str | None, now: int) -> None:
+        source = self._cache.sources.get(device)
+        birth = None if source is None else source.epochs[0].birth
+        if birth is None or not record.first_births:
+            self._notices.refuse(record, NO_BIRTH)
+            return
+        try:
+            message = compression.read(record.payload)
+        except PayloadError as error:
+            self._notices.refuse(record, str(error))
+            return
+        indexes, unknown = interpreter.resolve(birth, birth, message, record, historical=True)
+        if unknown:
+            self._notices.refuse(record, interpreter.describe(unknown))
+        self._send_history(record, device, birth, message if indexes else None, now, indexes)
 
     def _send_death(self, record: Record, device: str | None, now: int) -> None:
         if offline_at := self._downtime.time_of(record, device):

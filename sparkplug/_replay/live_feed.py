@@ -8,7 +8,7 @@ leaves it to the history cursor. Historical values always take the second way, w
 from typing import Final, final
 
 from sparkplug._cache import interpreter
-from sparkplug._cache.interpreter import BIRTHS, DEATHS, Kind
+from sparkplug._cache.interpreter import BIRTHS, DATA, DEATHS, Kind
 from sparkplug._cache.last_values import NodeCache, SourceCache
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._cache.stored_message import Origin, Record
@@ -58,7 +58,7 @@ class LiveFeed:
         """Handle the node's next stored message."""
         self._progress.seen_offset = record.offset
         if type in BIRTHS:
-            self._progress.awaits_birth_since = None
+            self._progress.stop_waiting()
         if record.origin is Origin.UNKNOWN:  # any other is history, however recent
             self.lagging = record.received > 0 and now - record.received > LIVE_MS
             if self.lagging:
@@ -100,6 +100,9 @@ class LiveFeed:
         if result.fault == AMBIGUOUS and record.origin is Origin.UNSEEN:  # ``recall`` compares it with the next birth
             self._cache.sources[device].last = record.offset
             self._progress.add_to_backlog(record.offset)
+            return
+        if record.origin is Origin.UNSEEN and type in DATA and device not in self._cache.sources:
+            self._progress.add_to_backlog(record.offset)  # the first birth of its source may yet name it
             return
         if result.fault:
             self._notices.refuse(record, result.fault)

@@ -68,6 +68,9 @@ class NodeReplay:
         self.cache = cache = cache or NodeCache()
         self.window = ReplayWindow(window_ms)
         self.bd_seq = -1  # of the last session
+        # The caller may set these two. A returning node is connected again, and its births are still to come.
+        self.is_returning = False
+        self.awaits_birth: Callable[[Record], bool] = lambda record: False
         self.downtime = Downtime()
         self.notices = notices = Notices()
         self._session = session = HostSession()
@@ -107,7 +110,10 @@ class NodeReplay:
         """Whether the node needs a session: it is alive, or has history to send."""
         if self.holds.awaits_session or self.cache.alive:
             return True
-        return self.progress.sent_offset < self.progress.last_offset and None in self.cache.sources
+        return self._has_history_to_send() and None in self.cache.sources
+
+    def _has_history_to_send(self) -> bool:
+        return self.progress.sent_offset < self.progress.last_offset and self.progress.awaiting_birth is None
 
     @property
     def needed_from(self) -> int | None:
@@ -195,7 +201,9 @@ class NodeReplay:
 
     def tick(self, now: int) -> None:
         self.holds.tick(now)
-        self.progress.tick(now)
+        waiting = self.progress.awaiting_birth
+        if waiting is not None and not self.awaits_birth(waiting):
+            self.progress.stop_waiting()
 
     # The session
 
@@ -216,11 +224,10 @@ class NodeReplay:
 
     @property
     def finished(self) -> bool:
-        """Whether the session should end with an NDEATH: the node has just died, or all its history was sent."""
+        """Whether the session should end with an NDEATH: the node has just died, or is gone with nothing to send."""
         # After much history, a dead node's session stays until its probes have let the host notice a loss at the end.
-        all_sent = (
-            not self.cache.alive and self.progress.sent_offset >= self.progress.last_offset and self.sender.has_probed
-        )
+        is_gone = not self.cache.alive and not self.is_returning
+        all_sent = is_gone and not self._has_history_to_send() and self.sender.has_probed
         return self._session.connected and (self._session.must_report_death or all_sent)
 
     def end(self) -> bool:

@@ -9,7 +9,7 @@ QoS 0 has no acknowledgement, so delivery takes three calls: ``request_confirmat
 monotonic ms, and ``now`` is UTC ms.
 """
 
-from typing import Final, final
+from typing import final
 
 from sparkplug._cache.last_values import NodeCache
 from sparkplug._cache.stored_message import Record
@@ -17,9 +17,6 @@ from sparkplug._replay.host_session import HostSession
 from sparkplug._replay.message_count import MessageCount
 from sparkplug._replay.unsent import Unsent
 from sparkplug._replay.window import ReplayWindow
-from sparkplug.sequence import due
-
-BIRTH_WAIT_MS: Final = 15_000  # data that came before a new birth waits this long for it
 
 
 @final
@@ -35,7 +32,7 @@ class Progress:
         self.pinned_offset: int | None = None  # the stream must be kept from after this offset; see ``saved``
         self.counts = MessageCount()
         self.unsent = Unsent()  # the backlog of a live session
-        self.awaits_birth_since: int | None = None  # the arrival of the message at which the backlog waits for a birth
+        self.awaiting_birth: Record | None = None  # the message at which the backlog waits for a birth
         self.in_order_until = 0  # live values may not overtake the backlog up to this offset
         self.rewinds = 0  # the number of rewinds
         self._requested_offset: int | None = None  # the offset whose confirmation is awaited
@@ -58,8 +55,14 @@ class Progress:
 
     @property
     def has_sendable_backlog(self) -> bool:
-        """Whether the session has history that can be sent now."""
-        return self._session.connected and self.sent_offset < self.backlog_end and self.awaits_birth_since is None
+        """Whether the session has history that can be sent now, or an unborn node has data that must be refused."""
+        can_proceed = self._session.connected or self.is_unborn
+        return can_proceed and self.sent_offset < self.backlog_end and self.awaiting_birth is None
+
+    @property
+    def is_unborn(self) -> bool:
+        """Whether the node has had no birth. It can have no session, and its backlog only waits for that birth."""
+        return None not in self._cache.sources
 
     def was_sent(self, offset: int) -> bool:
         return offset <= self.sent_offset or (self._session.live and offset not in self.unsent)
@@ -129,6 +132,8 @@ class Progress:
 
     def passed(self, offset: int) -> None:
         """Record that the whole backlog up to an offset has been passed to ``recall``."""
+        if self.is_unborn:
+            self.sent_offset = self.delivered_offset = max(self.sent_offset, min(offset, self.last_offset))
         if not self._session.is_open:
             return
         self.sent_offset = max(self.sent_offset, min(offset, self.backlog_end))
@@ -136,13 +141,12 @@ class Progress:
             self.sent_offset = self.last_offset
 
     def wait_for_birth(self, record: Record) -> None:
-        """Stop the backlog before a message, until a birth arrives or ``BIRTH_WAIT_MS`` have passed."""
+        """Stop the backlog before a message, until ``stop_waiting``."""
         self.passed(record.offset - 1)
-        self.awaits_birth_since = record.received
+        self.awaiting_birth = record
 
-    def tick(self, now: int) -> None:
-        if self.awaits_birth_since is not None and due(self.awaits_birth_since, BIRTH_WAIT_MS, now):
-            self.awaits_birth_since = None
+    def stop_waiting(self) -> None:
+        self.awaiting_birth = None
 
     def go_live(self) -> None:
         """End the backlog at the newest message."""
@@ -152,6 +156,7 @@ class Progress:
     def rewind(self, host_lost: bool) -> None:
         """Go back to what the host is known to have."""
         self.rewinds += 1
+        self.stop_waiting()
         self.sent_offset = self._confirmed_offset = self.delivered_offset
         self._requested_offset = None
         self.counts.rewind(host_lost)

@@ -89,7 +89,8 @@ class SessionControl:
             self._resumed_at = now if feed.lagging else 0
             self._go_live(selector, now)
         selector.history_sent(self._progress.sent_offset, now)
-        if self._progress.sent_offset >= self._progress.backlog_end:
+        is_paused = self._progress.awaiting_birth is not None and not selector.live
+        if is_paused or self._progress.sent_offset >= self._progress.backlog_end:
             self._sender.follow_up(selector, now)
 
     def end(self) -> bool:

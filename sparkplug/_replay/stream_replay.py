@@ -11,7 +11,7 @@ stored.
 from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
-from sparkplug._cache.interpreter import BIRTHS, DEATHS
+from sparkplug._cache.interpreter import BIRTHS, DEATHS, NO_BIRTH
 from sparkplug._cache.last_values import Budget, NodeCache
 from sparkplug._cache.stored_message import UNCERTAIN, Origin, Record
 from sparkplug._codec.compression import read
@@ -87,7 +87,7 @@ class Replay:
             node = self._add(topic.id)
         if node is None and topic.type is not MessageType.NBIRTH:
             if topic.type not in DEATHS:
-                self.refused.append((record, "no known birth defines its metrics"))
+                self.refused.append((record, NO_BIRTH))
                 self.unknown.add(topic.id)
             return None
         if topic.type in BIRTHS and not self._has_room(node, topic.device, record.payload):
@@ -128,7 +128,7 @@ class Replay:
                     record.origin in UNCERTAIN
                     and node.progress.sent_offset < record.offset <= node.progress.backlog_end
                 )
-                ready = self.with_next_birth(record) if uncertain else record
+                ready = self._completed(node, record) if uncertain else record
                 if ready is None:
                     self.touched.add(nodes_behind.pop(node.id))
                     node.progress.wait_for_birth(record)
@@ -233,7 +233,16 @@ class Replay:
         node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))
         node.sender.keep_timestamps = self._keep_timestamps
         node.holds.with_next_birth = self._with_next_birth_if_known
+        node.awaits_birth = lambda record: self._completed(node, record) is None
         return node
+
+    def _completed(self, node: NodeReplay, record: Record) -> Record | None:
+        """Like ``with_next_birth``, but a first birth must also have reached the node's cache."""
+        ready = self.with_next_birth(record)
+        for first in ready.first_births if ready else ():
+            if first.device not in node.cache.sources and first.offset > node.progress.seen_offset:
+                return None
+        return ready
 
     def _with_next_birth_if_known(self, record: Record) -> Record:
         return self.with_next_birth(record) or record

@@ -29,7 +29,16 @@ from gateway.broker.core.log.durable_queue import (
 from gateway.broker.core.log.priority_queues import enable_priorities, find, restored
 from gateway.broker.core.log.readahead import target_of
 from gateway.broker.core.log.segments import RECORD_BYTES, absorb, can_merge, retire, row_of
-from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, QOS0_QUEUE, RELEASED, SENT, Backlog, Gap, placeholder
+from gateway.broker.core.model.backlog import (
+    BIRTH_QUEUE,
+    PRIORITY_SID_STEP,
+    QOS0_QUEUE,
+    RELEASED,
+    SENT,
+    Backlog,
+    Gap,
+    placeholder,
+)
 from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core, StoredInflight
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
@@ -109,7 +118,9 @@ def load_sessions(core: Core, snapshot: Snapshot) -> None:
     # drops count.
     for sid, _, _ in snapshot.counters:
         owner = core.by_sid.get(sid % PRIORITY_SID_STEP)
-        if owner is not None and sid >= PRIORITY_SID_STEP:
+        if sid // PRIORITY_SID_STEP == BIRTH_QUEUE:
+            restored(core, sid)
+        elif owner is not None and sid >= PRIORITY_SID_STEP:
             find(core, owner, sid // PRIORITY_SID_STEP % QOS0_QUEUE)
 
 

@@ -27,7 +27,7 @@ from gateway.broker.core.model.commit import (
 from gateway.broker.core.model.connection import PendingAck
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Group, Session, full_connection, targets_of
-from gateway.broker.core.outbound import retained_delivery, subscriber_acks
+from gateway.broker.core.outbound import birth_queue, retained_delivery, subscriber_acks
 from gateway.broker.core.outbound.scheduler import send_queued, send_staged
 from gateway.broker.core.outbound.shared_subscriptions import send_from_group, send_from_groups, send_to_owner
 from gateway.broker.core.pressure import memory_limit, read_errors
@@ -113,6 +113,8 @@ def run_commit_waiter(core: Core, waiter: Waiter, now: i64) -> None:
             retained_delivery.on_queued(core, session, waiter.data.decode(), now)
         elif waiter.kind == COPIED:
             session.policy.on_set_aside(now)
+            birth_queue.remove_originals(core, session, now)
+            send_queued(core, session, now)
         elif waiter.kind == COUNT_PRIOR:
             assert session.backlog is not None
             prior_messages.count(core, session.backlog, now)

@@ -349,6 +349,13 @@ class ResendPort:
                 return is_queued(queue, message) or queue.inflight.has(message.offset)
         return False
 
+    def awaits_birth(self, target: Target, message: Message, now: int) -> bool:
+        """Tell whether the destination keeps a message that it was sent until the node's birth arrives."""
+        session = target.session
+        if session is None or (session.birth_queue is None and not session.policy.reads_log):
+            return False
+        return self._core.converter.awaits_birth(message, now)
+
     def _has_segment_for(self, queue: Backlog, offset: int) -> bool:
         """The cursor alone does not tell: a restored store lacks the messages that the history has got since."""
         last = self._last_pending

@@ -28,6 +28,7 @@ from gateway.broker.history.file_reader import FileReader
 from gateway.broker.history.index import NUMBER_MAX, ChunkEntry, Extent, Span
 from gateway.broker.history.logged_births import LoggedBirths, births_before
 from gateway.broker.history.manifest import FileEntry, Manifest, files_in, path_of, read_manifest
+from gateway.broker.history.next_births import NextBirths
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.store.admin.history_files import FOLDER, without_moves
@@ -137,11 +138,21 @@ class Reading:
     def finds_late_values(self) -> bool:
         """In place of a pass by arrival, tell whether that leaves out values of the period. It reads little."""
         self._reads_arrivals = False
-        for _ in self:
+        for _ in self._as_stored():
             pass
         return self.period.omits_late
 
     def __iter__(self) -> Generator[StoredMessage, None, None]:
+        next_births = NextBirths(self._read_ahead)
+        with closing(self._as_stored()) as messages:
+            yield from map(next_births.complete, messages)
+
+    def _read_ahead(self, first: int, topics: Callable[[str], bool]) -> Generator[StoredMessage, None, None]:
+        ahead = Reading(self._data_dir, Selection(topics=topics, first=first), None, self._with_queues, self._scratch)
+        ahead.is_in_broker = self.is_in_broker
+        return ahead._as_stored()
+
+    def _as_stored(self) -> Generator[StoredMessage, None, None]:
         with ExitStack() as stack:
             self._open(stack)
             messages = self._from_files()

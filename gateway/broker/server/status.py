@@ -117,6 +117,7 @@ class Reporter:
             "version": __version__,
             "compiled": compiled(),
             "sparkplug_qos": self._bridge.upgrades.status(),
+            "nodes_without_birth": self._bridge.owing_births(now),
             "uptime_s": (now - self._started_ms) // 1000,
             "exact": self._driver.exact,
             "clock": {"gateway_ms": now, "synchronised": ntp_synchronised()},

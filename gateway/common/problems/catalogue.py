@@ -1148,6 +1148,16 @@ SPARKPLUG_TOPIC_RENAMED: Final = Problem(
     recovery="the broker {subject} no longer holds up Sparkplug data with a renamed topic",
     link=_destination(""),
 )
+NODE_WITHOUT_BIRTH: Final = Problem(
+    name="node_without_birth",
+    message="the Sparkplug node {subject} has sent data without its births, so its values may be stored without names",
+    step="restart the node or restore its connection, and let its program publish its births after every connect",
+    begins="a node has sent aliases [before its births](sparkplug.md#a-buffer-before-the-births), and has sent neither "
+    "the births nor more of its buffer for a minute",
+    ends="when its NBIRTH arrives, or when it is offline and none of its data waits any more",
+    recovery="the Sparkplug node {subject} no longer sends data without its births",
+    link=Link("Show the nodes", "/sparkplug", "Restart the node, and let it publish its births after every connect."),
+)
 NODE_QOS_LOWERED: Final = Problem(
     name="node_qos_lowered",
     message="the Sparkplug node {subject} no longer publishes at QoS 1, so it can lose data when its link fails",

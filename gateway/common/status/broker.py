@@ -94,6 +94,7 @@ class BrokerStatus(TrafficStatus, ProcessStatus, ServicesStatus):
     version: str
     compiled: bool
     sparkplug_qos: NotRequired[QosStatus]
+    nodes_without_birth: NotRequired[list[str]]  # the first Sparkplug nodes whose data needs a birth that is missing
     uptime_s: int
     exact: bool  # False if the counters may be incomplete after an unclean shutdown
     clock: ClockStatus

@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from tests.property.sparkplug.model.buffering import BufferingTwoTierWorld, BufferingWorld
 from tests.property.sparkplug.model.faulty import DeathFirstWorld, GrowingWorld, TwinWorld
 from tests.property.sparkplug.model.history import HistoryWorld
 from tests.property.sparkplug.model.read_ahead import ReadAheadWorld
@@ -67,6 +68,17 @@ def test_second_gateway_gives_the_true_names(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS // 10)):
         try:
             TwoTierWorld(seed).run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+
+
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, BATCH))
+def test_buffer_that_precedes_its_births_gets_the_true_names_in_one_session(first):
+    for seed in range(first, min(first + BATCH, FIRST + SEEDS)):
+        world = BufferingTwoTierWorld if seed % 7 == 0 else BufferingWorld
+        try:
+            world(seed, ordinary=seed % 3 == 0).run()
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

@@ -18,6 +18,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.log.readahead import refill
 from gateway.broker.core.model.backlog import (
+    BIRTH_QUEUE,
     PRIORITY_SID_STEP,
     QOS0_QUEUE,
     UNSUBSCRIBED_QUEUE,
@@ -25,6 +26,7 @@ from gateway.broker.core.model.backlog import (
     Delivery,
     PriorityQueue,
 )
+from gateway.broker.core.model.birth_queue import BirthQueue
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.policy import BY_TOPIC
 from gateway.broker.core.model.session import Session
@@ -75,6 +77,8 @@ def queue_for(core: Core, session: Session, topic: bytes) -> PriorityQueue:
 def backlog_for(core: Core, session: Session, topic: bytes, for_qos0: bool) -> Backlog:
     """Get or create the durable queue for a topic; ``for_qos0`` selects the QoS 0 queue."""
     priority_queue = queue_for(core, session, topic)
+    if priority_queue.priority + QOS0_QUEUE == BIRTH_QUEUE:  # this priority has one queue for all QoS levels
+        for_qos0 = False
     backlog = priority_queue.qos0_backlog if for_qos0 else priority_queue.backlog
     if backlog is None:
         backlog = new_backlog(session, priority_queue, for_qos0, core.log.next_offset - 1)
@@ -101,6 +105,13 @@ def unsubscribed_backlog_of(core: Core, session: Session, cursor: i64) -> Backlo
     return session.unsubscribed_backlog
 
 
+def birth_queue_of(session: Session, cursor: i64) -> BirthQueue:
+    """Get or create the queue of the Sparkplug data that waits for a birth."""
+    if session.birth_queue is None:
+        session.birth_queue = BirthQueue(Backlog(session.sid + PRIORITY_SID_STEP * BIRTH_QUEUE, cursor, session))
+    return session.birth_queue
+
+
 def restored(core: Core, sid: int) -> Backlog | None:
     """Get or create the priority queue with a stored sid; None if its session does not exist."""
     session = core.by_sid.get(sid % PRIORITY_SID_STEP)
@@ -109,6 +120,8 @@ def restored(core: Core, sid: int) -> Backlog | None:
         return None
     if number == UNSUBSCRIBED_QUEUE:
         return unsubscribed_backlog_of(core, session, 0)
+    if number == BIRTH_QUEUE:
+        return birth_queue_of(session, 0).backlog
     priority_queue = find(core, session, number % QOS0_QUEUE)
     backlog = priority_queue.qos0_backlog if number >= QOS0_QUEUE else priority_queue.backlog
     return backlog if backlog is not None else new_backlog(session, priority_queue, number >= QOS0_QUEUE, 0)
@@ -121,6 +134,8 @@ def priority_sids(session: Session) -> list[int]:
         out.append(session.sid + PRIORITY_SID_STEP * (priority_queue.priority + QOS0_QUEUE))
         if priority_queue.priority:
             out.append(session.sid + PRIORITY_SID_STEP * priority_queue.priority)
+    if session.birth_queue is not None and session.birth_queue.backlog.sid not in out:
+        out.append(session.birth_queue.backlog.sid)
     return out
 
 

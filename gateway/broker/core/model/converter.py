@@ -15,6 +15,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.session import Connection, Route, Session
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Source
 from gateway.broker.core.model.unnamed import Unnamed
@@ -56,10 +57,6 @@ class Converter:
         """Tell whether a message must stay queued until the clock is set, because its values have no time."""
         return False
 
-    def must_await_birth(self, session: Session, message: Message, now: i64) -> bool:
-        """Tell whether a message must stay queued because of ``awaits_birth``. A tick tries again."""
-        return False
-
     def is_converting(self, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
         """Work on the delivery that is next, and tell whether it must still wait. A tick tries again."""
         return False
@@ -83,9 +80,16 @@ class Converter:
     def check_late_data(self, source: Source, payload: bytes) -> None:
         """Make ``Nodes.origin`` unsure if the data has an alias that its presumed birth lacks."""
 
-    def awaits_birth(self, message: Message, now: i64) -> bool:
-        """Tell whether a birth may be about to arrive that decides how a late message is named."""
+    def needs_birth(self, source: Source, payload: bytes) -> bool:
+        """Tell whether Sparkplug data has a metric that only a birth can name."""
         return False
+
+    def awaits_birth(self, message: Message, now: i64) -> bool:
+        """Tell whether a birth may still arrive that decides how a late message is named."""
+        return False
+
+    def prepare_copy(self, provenance: Provenance) -> None:
+        """Keep the births of a Sparkplug message for the copy that is about to be queued, and reserve its id."""
 
     def births_of(self, message: Message) -> list[KnownBirth]:
         """Return the births that may name a queued message. They are final once ``awaits_birth`` is False."""

@@ -21,6 +21,7 @@ from gateway.common.base.ingest_properties import (
     FOREIGN,
     FOREIGN_PROPERTY,
     UNKNOWN,
+    UNSEEN,
     encode_ingest_properties,
     is_late,
     with_clock,
@@ -137,6 +138,8 @@ class Message(PendingAck):
 
     def set_provenance(self, provenance: Provenance | None, is_stored: bool) -> None:
         """Call once, before the message is queued. An earlier release counts the stored property towards the size."""
+        if provenance is not None and provenance.origin == UNSEEN:
+            is_stored = True  # without it, the last birth would name the message, whatever the next birth says
         if provenance is not None and provenance.is_stored != is_stored:
             provenance = provenance.copy(is_stored)
         self.provenance = provenance

@@ -1,7 +1,8 @@
 """What a queued message must remember so that it gives the same values whenever it is converted.
 
-It is stored as the first user property of the log record, and taken out again when the record is read. An earlier
-release would forward that property, so it stays in RAM as long as an update can be rolled back automatically.
+It is stored as the first user property of the log record, and taken out again when the record is read. A release
+before 0.5.0 would forward that property, so it stays in RAM as long as an update can be rolled back automatically. The
+exception is data that waits for its birth, which could otherwise get wrong names.
 
 The five numbers of ``packed`` are a stored format. ``unpack_provenance`` accepts only what ``packed`` would write.
 """

@@ -14,6 +14,7 @@ from typing import cast, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.backlog import Backlog, Owner, PriorityQueue
+from gateway.broker.core.model.birth_queue import BirthQueue
 from gateway.broker.core.model.client_history import ClientHistory
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.inflight import Awaiting, Inflight, PacketIds
@@ -127,6 +128,7 @@ class Session(Owner):
         self.unsubscribed_backlog: Backlog | None = None
         # end of a pass over ``unsubscribed_backlog`` that has begun to reorder it, 0 = none
         self.unsubscribed_pass_end: int = 0
+        self.birth_queue: BirthQueue | None = None  # Sparkplug data that was set aside to wait for a birth
         # it has queued messages without an ACL, which therefore applies at delivery
         self.checks_acl_at_delivery: bool = False
         self.barriers_passed: int = 0  # number of priority barriers passed
@@ -167,9 +169,12 @@ class Session(Owner):
 
     def backlogs(self) -> list[Backlog]:
         """Return all durable queues."""
-        if self.unsubscribed_backlog is None:
-            return self.priority_backlogs()
-        return [*self.priority_backlogs(), self.unsubscribed_backlog]
+        backlogs = self.priority_backlogs()
+        if self.unsubscribed_backlog is not None:
+            backlogs.append(self.unsubscribed_backlog)
+        if self.birth_queue is not None:
+            backlogs.append(self.birth_queue.backlog)
+        return backlogs
 
     def priority_backlogs(self) -> list[Backlog]:
         """Return the durable queues of all priorities."""
@@ -192,9 +197,9 @@ class Session(Owner):
         main_backlog = self.backlog
         if main_backlog is None:
             return 0
-        return (
-            main_backlog.count if self.priority_queues is None else sum([backlog.count for backlog in self.backlogs()])
-        )
+        if self.priority_queues is None and self.birth_queue is None:
+            return main_backlog.count
+        return sum([backlog.count for backlog in self.backlogs()])
 
     def lags(self) -> bool:
         """Whether the session's client cannot accept another message now."""

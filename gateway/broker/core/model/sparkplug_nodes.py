@@ -15,6 +15,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.node_clients import NodeClients
+from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS
 from gateway.common.base.carried_decisions import digest_of
 from gateway.common.base.ingest_properties import UNKNOWN, UNSURE
 from sparkplug.scan import Scan
@@ -104,6 +105,7 @@ class LateSequence:
         self.origin: i64 = UNSURE  # which births may define their metrics
         self.since_offset: i64 = 0  # the log offset at which the node last had no backlog
         self.stored_offset: i64 = -1  # ``since_offset`` as it is on disk, -1 = no row
+        self.is_unseen_stored: bool = False  # the disk has the origin UNSEEN
         self.is_arriving: bool = False  # late messages have arrived since the birth
         self.may_be_live: bool = False  # it began with the birth's next seq, so it may be live
         self.may_have_current_birth: bool = False  # one of its births may not be late at all
@@ -164,6 +166,10 @@ class Node:
         self.reported_early_data: bool = False  # EARLY was reported since the last birth
         self.early_at: i64 = 0  # UTC ms of the first message of ``unborn_connection``
         self.unborn_heard_utc: i64 = 0  # and of its last message
+        self.buffer_heard_utc: i64 = 0  # and of its last message from a buffer, or else ``early_at``
+        self.awaits_first_births: bool = False  # ``unborn_connection`` has sent QoS 1 data of a source without a birth
+        self.first_births_until: i64 = 0  # UTC ms; that connection has sent its NBIRTH, and DBIRTHs may follow
+        self.needs_birth: bool = False  # since the last birth, it has sent aliases on a connection without a birth
         self.missing_seqs: set[int] = set()  # sequence numbers that a gap left out
         self.hashes: list[int] | None = None  # hashes of QoS 1 and 2 payloads, by sequence number
         self.hash_epochs: list[int] = []  # the ``epoch`` of each of those hashes; -1 = none
@@ -203,6 +209,14 @@ class Node:
         """Tell whether the node's data arrives on an open connection that has had no NBIRTH."""
         unborn = self.unborn_connection
         return self.connection is None and unborn is not None and not unborn.closed
+
+    def has_birth(self, device: str) -> bool:
+        source = self.birth_sources.get(device)
+        return source is not None and len(source.births) > 0
+
+    def is_birth_overdue(self, utc_ms: int) -> bool:
+        """Tell whether it is connected without a birth, and has sent nothing from a buffer for too long."""
+        return self.sends_without_birth() and utc_ms - self.buffer_heard_utc >= BIRTH_OVERDUE_MS
 
     def is_online(self) -> bool:
         return (self.born and self.connection is not None) or self.sends_without_birth()
@@ -269,6 +283,9 @@ class Birth:
     """A birth message, which applies to its node's messages from the log offset ``offset`` up to the next birth.
 
     The payload of a superseded birth may be empty, since the RAM for superseded payloads is limited.
+
+    ``ingested_utc`` is its arrival. A source's first birth names the data from shortly before that time on, so after a
+    buffer on its own connection, it has the time at which that buffer began to arrive.
     """
 
     def __init__(self, offset: int, ingested_utc: int, payload: bytes) -> None:

@@ -2,6 +2,7 @@
 
 ``send_queued`` is the entry point, and does nothing if nothing can be sent. Retransmissions go first, then QoS 0 in
 memory, the queue on disk (``backlog``), and QoS 1 and 2 in memory. With priorities, that order applies within each.
+Sparkplug data that has waited for its birth comes last.
 
 These rules must hold:
 - A function that sends one message returns True only if it made progress, since its callers loop on that.
@@ -22,6 +23,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import APPLICATION, DEVICE
 from gateway.broker.core.model.policy import PASS, SET_ASIDE
 from gateway.broker.core.model.session import Connection, Session
+from gateway.broker.core.outbound import birth_queue
 from gateway.broker.core.outbound.flush_policy import add_to_batch, device_drop_reason
 from gateway.broker.core.outbound.send import (
     drop,
@@ -64,6 +66,7 @@ def has_queued(session: Session) -> bool:
         or bool(session.queue.qos0)
         or bool(session.inflight.resend)
         or session.priority_queues is not None
+        or (session.birth_queue is not None and session.birth_queue.backlog.count > 0)
     )
 
 
@@ -128,6 +131,13 @@ def send_queued_batch(core: Core, session: Session, connection: Connection, now:
 def send_from_all_queues(core: Core, session: Session, connection: Connection, now: i64) -> None:
     if session.inflight.resend and not retransmit_inflight(core, session, connection, now):
         return
+    send_from_usual_queues(core, session, connection, now)
+    waited = session.birth_queue
+    if waited is not None and waited.backlog.count > 0 and not birth_queue.is_resting(core, session, waited, now):
+        send_from_backlog(core, session, connection, waited.backlog, now)
+
+
+def send_from_usual_queues(core: Core, session: Session, connection: Connection, now: i64) -> None:
     priority_queues = session.priority_queues
     if priority_queues is not None:
         while not connection.must_pause_sending() and send_by_priority(core, session, connection, priority_queues, now):
@@ -264,6 +274,8 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
     elif (session.checks_acl_at_delivery or backlog is session.unsubscribed_backlog) and is_denied(session, delivery):
         drop(core, session, pop(backlog), ACL, now)  # it can no longer wait for a permission
         return True
+    if awaits_birth(core, session, connection, delivery, now):
+        return birth_queue.set_aside(core, session, backlog, now)
     if core.converter.is_converting(session, connection, delivery, now):
         return False
     return start_durable(core, session, connection, backlog, now)
@@ -285,15 +297,17 @@ def send_restored(core: Core, session: Session, connection: Connection, backlog:
 
 
 def is_held_back(core: Core, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
-    """Tell whether a message waits for the window, a commit, the rate limit, the clock or its Sparkplug birth."""
+    """Tell whether a message waits for the window, a commit, the rate limit or the clock."""
     if delivery.qos and session.inflight.is_full(connection.window):
         return True
     if delivery.qos == 1 and (session.inflight.staged or delivery.message.awaits_commit):
         return True
-    if throttled(core, session, now) or core.converter.must_await_clock(connection, delivery.message):
-        return True
+    return throttled(core, session, now) or core.converter.must_await_clock(connection, delivery.message)
+
+
+def awaits_birth(core: Core, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
     needs_names = session.policy.names_metrics or connection.stamping.sends_definitions
-    return needs_names and core.converter.must_await_birth(session, delivery.message, now)
+    return needs_names and core.converter.awaits_birth(delivery.message, now)
 
 
 def start_durable(core: Core, session: Session, connection: Connection, backlog: Backlog, now: i64) -> bool:

@@ -17,6 +17,7 @@ from gateway.broker.core.model.history_record import Record, birth_records, pack
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED, TOPIC_CHARS_MAX
 from gateway.broker.core.model.session import Session, Target, targets_of
+from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.traffic import source_name
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.identity import MONITOR_PREFIX
@@ -24,6 +25,7 @@ from gateway.common.base.ingest_properties import UNSURE
 from gateway.common.base.limits import users_of
 
 WAITING_BYTES_MAX: Final = 8_388_608  # beyond it, messages are taken without waiting
+BIRTH_WAIT_MS: Final = 5000  # a reader finds a later birth itself (history/next_births.py)
 MESSAGE_BYTES: Final = 400  # RAM of a message, without its content
 _NO_QUEUES: Final = b"\x00"
 _TARGET_SETS_MAX: Final = 1000
@@ -89,6 +91,14 @@ def note_unqueued(core: Core, message: Message) -> None:
     _note(core, message, _NO_QUEUES)
 
 
+def note_own_birth(core: Core, known: KnownBirth) -> None:
+    """Keep a birth beside the message that has just brought it, because their times differ."""
+    history = core.log.history
+    if history.waiting and history.last_offset == known.birth.offset:
+        arrival = history.waiting.from_end(0)
+        arrival.births = arrival.births + birth_records([known])
+
+
 def _bytes_of(message: Message) -> int:
     return len(message.topic) + len(message.payload) + MESSAGE_BYTES
 
@@ -118,13 +128,20 @@ def _is_declared(core: Core, target: Target) -> bool:
     return group is not None and any(has_history(core, member) for member in group.members)
 
 
+def _awaits_birth(core: Core, message: Message, now: i64) -> bool:
+    if message.provenance is None:
+        return False
+    waited_ms: i64 = now + core.arrivals.offset_ms - message.ingested_utc
+    return 0 <= waited_ms < BIRTH_WAIT_MS and core.converter.awaits_birth(message, now)
+
+
 def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
     history = core.log.history
     records: list[Record] = []
     while history.waiting:
         arrival = history.waiting.head()
         message = arrival.message
-        is_decided = message.abandoned or (message.is_durable() and not core.converter.awaits_birth(message, now))
+        is_decided = message.abandoned or (message.is_durable() and not _awaits_birth(core, message, now))
         if not is_decided and not takes_all and history.waiting_bytes <= WAITING_BYTES_MAX:
             history.taken_below = message.offset
             return records

@@ -23,11 +23,20 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.record_format import Corrupt, Reader, u64
-from gateway.broker.core.model.sparkplug_nodes import EARLIER_BIRTHS, NBIRTH, Birth, Node, Source, birth_offset
+from gateway.broker.core.model.sparkplug_nodes import (
+    EARLIER_BIRTHS,
+    NBIRTH,
+    Birth,
+    KnownBirth,
+    Node,
+    Source,
+    birth_offset,
+)
 from gateway.broker.core.routing.fanout import deliver_own
+from gateway.broker.core.routing.history_intake import note_own_birth
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.order import is_resuming
-from gateway.common.base.ingest_properties import CURRENT
+from gateway.common.base.ingest_properties import CURRENT, UNSEEN
 from gateway.common.base.topics import overlap
 from gateway.common.status.drop_reasons import RETAINED_FULL
 from sparkplug.aware import certificate
@@ -35,6 +44,7 @@ from sparkplug.aware import certificate
 KEY: Final = "birth "  # a row is "birth ID TOPIC"
 SUPERSEDED_BYTES_MAX: Final = 4_194_304  # RAM for the payloads of superseded births
 BACKLOG_KEY: Final = "backlog "  # a row is "backlog GROUP/NODE", with ``LateSequence.since_offset``
+UNSEEN_KEY: Final = "unseen birth "  # a row is "unseen birth GROUP/NODE", with the offset at which the sequence broke
 LATE_KEY: Final = "late birth "  # a row is "late birth ID TOPIC"
 COPIES_KEY: Final = "births of copies"  # the row has the offsets ``MetricNaming.copies_since`` and ``copies_until``
 _COPIES_AHEAD: Final = 4096  # offsets by which ``copies_until`` is stored ahead, so that few copies write the row
@@ -53,6 +63,9 @@ def store_birth(core: Core, source: Source, payload: bytes, offset: i64, now: i6
     birth = Birth(offset, now + core.arrivals.offset_ms, payload)
     birth.cost = quota.row_cost(len(row_key(source, birth)) + 8 + len(payload))
     births = source.births
+    if not births and birth.ingested_utc < source.node.first_births_until and source.node.birth_timestamp > 0:
+        birth.ingested_utc = source.node.early_at  # so that it names the buffer before it
+        note_own_birth(core, KnownBirth(source.topic, birth, False))
     if not make_room(core, source, birth.cost, now):
         core.counters.drop(0, RETAINED_FULL, 1)
         return
@@ -185,6 +198,11 @@ def store_backlog(core: Core, node: Node, now: i64) -> None:
     if since != late_sequence.stored_offset:
         late_sequence.stored_offset = since
         core.open_commit.put_state_row(BACKLOG_KEY + node.key, None if since < 0 else u64(since))
+        core.commit_lazily(now)
+    is_unseen = since >= 0 and late_sequence.origin == UNSEEN
+    if is_unseen != late_sequence.is_unseen_stored:  # the rest of that backlog must wait for the next birth too
+        late_sequence.is_unseen_stored = is_unseen
+        core.open_commit.put_state_row(UNSEEN_KEY + node.key, u64(core.log.next_offset) if is_unseen else None)
         core.commit_lazily(now)
 
 
@@ -363,7 +381,10 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
     stale.
     """
     backlogs: dict[str, bytes] = {}
+    unseen: dict[str, bytes] = {}
     for key, data in rows:
+        if key.startswith(UNSEEN_KEY):
+            unseen[key] = data
         if key.startswith(BACKLOG_KEY):
             backlogs[key] = data
         if key == COPIES_KEY and len(data) == 16:
@@ -398,12 +419,27 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             node.bd_seq = scan.bd_seq
             node.birth_timestamp = node.previous_timestamp = scan.timestamp
             node.born_at = now
+            node.skew = scan.timestamp - births[-1].ingested_utc + core.arrivals.offset_ms
             node.wills_match = True
             node.last_late_offset = core.log.next_offset - 1
             node.late_sequence.since_offset = (
                 core.log.next_offset - 1 if node.late_sequence.stored_offset < 0 else node.late_sequence.stored_offset
             )
             source.rebirth = scan.rebirth
+    for key, data in unseen.items():
+        _load_unseen(core, key, data, now)
+
+
+def _load_unseen(core: Core, key: str, data: bytes, now: i64) -> None:
+    """An earlier release leaves the row as it is, so it counts only if no NBIRTH has followed."""
+    node = core.nodes.by_key.get(key[len(UNSEEN_KEY) :])
+    source = None if node is None else node.birth_sources.get("")
+    if source is None or source.birth_after(int.from_bytes(data, "big")) is not None:
+        core.open_commit.put_state_row(key, None)
+        core.commit_lazily(now)
+    else:
+        source.node.late_sequence.origin = UNSEEN
+        source.node.late_sequence.is_unseen_stored = True
 
 
 def _load_birth(core: Core, key: str, data: bytes, late: bool, now: i64) -> None:

@@ -140,6 +140,8 @@ def classify(
         classification = classify_data(core, connection, source, qos, dup, now)
         if core.nodes.origin == EARLIER and (kind == NDATA or kind == DDATA):
             core.converter.check_late_data(source, payload)
+        if node.connection is None and not node.needs_birth and (kind == NDATA or kind == DDATA):
+            node.needs_birth = core.converter.needs_birth(source, payload)
     if node.late_sequence.stored_offset >= 0 or not node.in_sequence:
         store_backlog(core, node, now)
     if classification == LATE:

@@ -39,6 +39,7 @@ from gateway.broker.core.model.sparkplug_nodes import (
     Node,
     Source,
 )
+from gateway.common.base.birth_limits import DEVICE_BIRTH_MS
 from gateway.common.base.ingest_properties import CURRENT, EARLIER, UNSEEN, UNSURE
 
 LIVE: Final = 0
@@ -48,6 +49,7 @@ SEQ_COUNT: Final = 256  # Sparkplug's seq and bdSeq count modulo this
 JITTER_MS: Final = 1000  # tolerated variation between a node's clock and the arrival of its live messages
 STEP_MS: Final = 5000  # a clock that went back by less explains nothing by itself
 PACE_MS: Final = 5000  # messages that keep pace with real time for this long are no backlog
+BUFFERED_MS: Final = 5000  # data that is older by the node's clock comes from its buffer
 RESUME_MS: Final = 60_000  # a backlog begins within this time after a birth
 
 
@@ -156,8 +158,8 @@ def on_birth(core: Core, connection: Connection | None, source: Source, qos: i64
         move_to_connection(node, connection)
         node.will_bd_seq = will_bd_seq
         node.wills_match = will_bd_seq == bd_seq
+    end_buffer(core, connection, node, now)
     node.connection = connection
-    node.unborn_connection = None
     node.born = True
     node.born_at = now
     node.born_dup = dup
@@ -175,6 +177,17 @@ def on_birth(core: Core, connection: Connection | None, source: Source, qos: i64
     event.bd_seq = bd_seq
     event.repeats_dead_bd_seq = repeats_dead_bd_seq
     return LIVE
+
+
+def end_buffer(core: Core, connection: Connection | None, node: Node, now: i64) -> None:
+    """End the data without a birth. First births name all of it only if they are from the same connection, in time."""
+    utc_ms: i64 = now + core.arrivals.offset_ms
+    if node.awaits_first_births and node.unborn_connection is connection and not node.is_birth_overdue(utc_ms):
+        node.first_births_until = utc_ms + DEVICE_BIRTH_MS
+    elif node.connection is not connection:
+        node.first_births_until = 0
+    node.unborn_connection = None
+    node.needs_birth = node.awaits_first_births = False
 
 
 def move_to_connection(node: Node, connection: Connection) -> None:
@@ -259,7 +272,11 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
         broken = known and seq >= 0 and seq != late_sequence.expected_seq and seq != late_sequence.resume_seq
         if qos and not dup and broken and not follows_stored_birth(core, node, seq, timestamp):
             late_sequence.origin = UNSEEN  # this queue loses nothing but what the node publishes at QoS 0: its births
-        return on_backlog(core, source, now)
+        verdict = on_backlog(core, source, now)
+        if qos and source.kind != DBIRTH and not node.has_birth(source.device) and not has_late_birth(source):
+            node.awaits_first_births = True
+            core.nodes.origin = UNSEEN
+        return verdict
     if dup and not node.born_dup:  # it was first sent on an earlier connection
         verdict = on_backlog(core, source, now)
         if core.nodes.origin == UNSURE and timestamp > node.birth_timestamp + STEP_MS:
@@ -278,6 +295,11 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
     return on_unexpected(core, source, qos, now)
 
 
+def has_late_birth(source: Source) -> bool:
+    birth_source = source.node.birth_sources.get(source.device)
+    return birth_source is not None and len(birth_source.late_births) > 0
+
+
 def expects_zero(node: Node, dup: bool) -> bool:
     """Tell whether 0 is the next seq of the current birth, or of a backlog to which the message may belong."""
     if node.expected_seq == 0:
@@ -292,7 +314,13 @@ def await_birth(core: Core, connection: Connection | None, source: Source, now: 
     node.unborn_heard_utc = now + core.arrivals.offset_ms
     if not node.reported_early_data or node.unborn_connection is not connection:
         node.unborn_connection = connection
-        node.early_at = now + core.arrivals.offset_ms
+        node.early_at = node.buffer_heard_utc = node.unborn_heard_utc
+        node.awaits_first_births = False
+        node.first_births_until = 0
+    scan = core.nodes.scan
+    skew = node.skew if node.birth_timestamp > 0 else core.arrivals.offset_ms
+    if scan.historical or 0 < scan.timestamp < now + skew - BUFFERED_MS:
+        node.buffer_heard_utc = node.unborn_heard_utc
     if not node.reported_early_data:
         node.reported_early_data = True
         emit(core, EARLY, node, source, now)

@@ -106,11 +106,9 @@ def plain_backlog(session: Session) -> Backlog | None:
     common case.
     """
     backlog = session.backlog
-    return (
-        backlog
-        if backlog is not None and session.priority_queues is None and not session.inflight.by_id and not backlog.gaps
-        else None
-    )
+    if backlog is None or session.priority_queues is not None or session.birth_queue is not None:
+        return None
+    return None if session.inflight.by_id or backlog.gaps else backlog
 
 
 def queued(session: Session) -> int:

@@ -54,3 +54,18 @@ def _aliases_in(payload: bytes) -> set[int]:
             alias: int = cursor.alias
             aliases.add(alias)
     return aliases
+
+
+def needs_birth(payload: bytes, knows_datatypes: bool) -> bool:
+    """Tell whether data has a metric without its name, or without a datatype that no earlier birth has supplied.
+
+    A compressed or unusual payload may have one.
+    """
+    cursor = Cursor(payload)
+    try:
+        while cursor.next_metric():
+            if not cursor.has_name() or (cursor.datatype == 0 and not knows_datatypes):
+                return True
+    except UnusualError:
+        return True
+    return cursor.has_body

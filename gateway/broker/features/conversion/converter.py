@@ -8,16 +8,18 @@ from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.converter import Converter
 from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.session import Connection, Route, Session
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Source
 from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.core.sparkplug.births import keep_births_for_copy
+from gateway.broker.core.sparkplug.ingest import reserve
 from gateway.broker.features.conversion import (
     clock_wait,
     continuity,
     plain_values,
     point_limit,
     sparkplug_births,
-    sparkplug_values,
     stamping,
     ties,
     undefined_metrics,
@@ -53,9 +55,6 @@ class ValueConverter(Converter):
     def must_await_clock(self, connection: Connection, message: Message) -> bool:
         return clock_wait.must_await_clock(self._core, connection, message)
 
-    def must_await_birth(self, session: Session, message: Message, now: i64) -> bool:
-        return sparkplug_values.must_await_birth(self._core, session, message, now)
-
     def is_converting(self, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
         return plain_values.is_converting(self._core, session, connection, delivery, now)
 
@@ -74,8 +73,15 @@ class ValueConverter(Converter):
     def check_late_data(self, source: Source, payload: bytes) -> None:
         continuity.check_aliases(self._core, source, payload)
 
+    def needs_birth(self, source: Source, payload: bytes) -> bool:
+        return continuity.needs_birth(payload, source.node.has_birth(source.device))
+
     def awaits_birth(self, message: Message, now: i64) -> bool:
         return sparkplug_births.awaits_birth(self._core, message, now)
+
+    def prepare_copy(self, provenance: Provenance) -> None:
+        reserve(self._core)
+        keep_births_for_copy(self._core, provenance)
 
     def births_of(self, message: Message) -> list[KnownBirth]:
         return sparkplug_births.births_of(self._core, message)

@@ -12,9 +12,7 @@ current one, UNKNOWN whichever its timestamp shows, and from UNSURE on perhaps o
 is UTC ms, or 0 if it is unknown.
 """
 
-from typing import Final, final
-
-from mypy_extensions import i64
+from typing import final
 
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
@@ -23,7 +21,6 @@ from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Bir
 from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.features.conversion.sparkplug_births import (
     add_births,
-    awaits_birth,
     birth_in_force,
     describe,
     follows_current_birth,
@@ -33,7 +30,7 @@ from gateway.broker.features.conversion.sparkplug_births import (
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import source_topic
-from gateway.common.base.ingest_properties import UNKNOWN, is_late
+from gateway.common.base.ingest_properties import UNKNOWN, UNSEEN, UNSURE, is_late
 from gateway.common.base.topics import overlap
 from gateway.common.base.value_options import Options
 from gateway.values.line_writer import LineWriter
@@ -42,8 +39,6 @@ from gateway.values.shared_readings import BYTES_PER_WORK
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
 from gateway.values.ties.readings import TimedReading
 from gateway.values.times import Clock
-
-BIRTH_POLL_MS: Final = 250
 
 
 def read_sparkplug(
@@ -66,6 +61,9 @@ def read_sparkplug(
     base = source_topic(limits.series_prefix, group, edge, device or None)
     layout = Layout(base, limits.series_per_metric, limits.max_topic_levels)
     message = describe(core, queued_message, arrived)
+    if message.origin == UNSEEN and queued_message.offset == 0 and session is None:
+        # Its ties are decided now, before the next birth. They apply only if that birth confirms these names.
+        message.origin = UNSURE
     reading = MetricReading(core, session, message, layout, arrived, synchronised, options)
     reading.is_historical = is_late(queued_message.ingest_flags) and (
         queued_message.is_copy or message.origin != UNKNOWN
@@ -163,15 +161,6 @@ class MetricReading(SteppedReading):
         if reading is not None and self.is_historical:
             reading.is_historical = True
         return reading
-
-
-def must_await_birth(core: Core, session: Session, message: Message, now: i64) -> bool:
-    """Tell whether a late message must wait for a birth that may be about to arrive. A tick then tries again."""
-    if not awaits_birth(core, message, now):
-        return False
-    core.periodic.resume_at[session] = now + BIRTH_POLL_MS
-    core.wake(now + BIRTH_POLL_MS)
-    return True
 
 
 def _certain_definitions(

@@ -148,6 +148,7 @@ def _sparkplug(status: Status) -> Iterator[Found]:
         if row.get("stalled_s", 0) >= STALLED_S and not is_explained:
             cause = f": {row['error']}" if row.get("error") else ""
             yield catalogue.REPLAY_STALLED.found(row["primary_host"] or row["uplink"] or "", cause=cause)
+    yield from map(catalogue.NODE_WITHOUT_BIRTH.found, status.get("nodes_without_birth", ()))
     if "sparkplug_qos" in status:
         yield from map(catalogue.NODE_QOS_LOWERED.found, status["sparkplug_qos"]["lowered"])
 

@@ -5,7 +5,14 @@ from typing import final
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context, Service
-from gateway.broker.services.decoded.publisher import POSITION_KEY, PREFIX_KEY, STREAM, Decoding
+from gateway.broker.services.decoded.publisher import (
+    POSITION_KEY,
+    POSTPONED_KEY,
+    PREFIX_KEY,
+    STREAM,
+    Decoding,
+    take_position,
+)
 from gateway.common.settings.table import Settings
 from gateway.common.status.sparkplug import DecodedStatus
 
@@ -14,8 +21,7 @@ from gateway.common.status.sparkplug import DecodedStatus
 class DecodedTopics(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
-        position = context.rows.pop(POSITION_KEY, b"")
-        self._position = int(position) if position.isdigit() else 0
+        self._position = take_position(context.rows)
         self._retained_below = context.rows.pop(PREFIX_KEY, b"").decode(errors="replace")
         self._decoding: Decoding | None = None
 
@@ -29,6 +35,7 @@ class DecodedTopics(Service):
             router, now = self.context.turn.router, self.context.turn.now()
             if router.port(StreamPort).retire(STREAM, now):
                 router.port(BridgePort).keep(POSITION_KEY, None, now)
+                router.port(BridgePort).keep(POSTPONED_KEY, None, now)
             return
         if self._decoding is None:
             self._decoding = Decoding(self.context, settings, self._position)

@@ -4,13 +4,16 @@ The core reports the comings and goings of a node only for the connection of its
 a new birth, or never send one. Their connections are polled instead.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, final
 
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.sparkplug_nodes import BORN, EARLY, FORGOTTEN, Event, Node
+from gateway.common.base.birth_limits import BIRTH_MISSED_MS, BIRTH_WAIT_MS_MAX
+from gateway.common.base.ingest_properties import UNSEEN
 
+NAMED_MAX: Final = 20  # nodes that the health names
 GRACE_MS: Final = 5000  # for a birth that follows a backlog, or answers a rebirth request
 
 
@@ -54,3 +57,14 @@ class BirthlessNodes:
                 sender.is_back = True
                 self._on_back(node, sender.began_utc)
             sender.heard_utc = node.unborn_heard_utc
+
+
+def owing_births(nodes: Iterable[Node], utc_ms: int) -> list[str]:
+    """Name the first nodes whose data needs a birth, and which are not busy sending a buffer."""
+    found = []
+    for node in nodes:
+        if node.needs_birth and utc_ms - node.buffer_heard_utc >= BIRTH_MISSED_MS:
+            data_waits = node.late_sequence.origin == UNSEEN and utc_ms - node.unborn_heard_utc < BIRTH_WAIT_MS_MAX
+            if data_waits or node.sends_without_birth():
+                found.append(node.key)
+    return sorted(found)[:NAMED_MAX]

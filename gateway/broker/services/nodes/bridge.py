@@ -6,7 +6,7 @@ from typing import Final, cast, final
 
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.birthless import BirthlessNodes
+from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState
 from gateway.broker.services.nodes.observer import KEY, Observer
@@ -160,6 +160,9 @@ class Bridge:
     def online(self) -> dict[str, bool]:
         """Tell for each node whether it is connected, and has sent its birth or sends data without one."""
         return {key: node.is_online() for key, node in self._all_nodes().items()}
+
+    def owing_births(self, now: int) -> list[str]:
+        return owing_births(self._port.nodes(), self._port.utc_ms(now))
 
     def _all_nodes(self) -> dict[str, Node]:
         found = {node.key: node for node in self._port.nodes() if node.sources and self.observer.has_seen(node)}

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, final
 from gateway.broker.core.model import sparkplug_nodes
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.unnamed import Unnamed, node_with
-from gateway.broker.services.nodes.next_birth import with_next_birth
+from gateway.broker.services.nodes.next_birth import awaits_next_birth, is_named_without_next_birth, with_next_birth
 from gateway.broker.services.nodes.parsed_births import CACHE_BYTES_MAX, BirthCache, dictionary_of
 from sparkplug._cache.interpreter import BIRTHS, DEATHS, describe, is_late, undefined_labels
 from sparkplug._cache.late_messages import choose_birth
@@ -28,7 +28,6 @@ from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import COMMANDS, Topic, node_topic
 
-BIRTH_WAIT_MS: Final = 5000  # for data that came before a new birth; all later messages wait with it
 NO_METRICS: Final = "the payload has a body and no metrics"
 NO_BIRTH: Final = "no known birth defines its metrics"
 
@@ -164,7 +163,7 @@ class Interpreter:
     def _by_births(self, message: Unnamed, topic: Topic, content: Pb, late: bool) -> _Resolved:
         record = _record_of(message)
         if record.origin in UNCERTAIN:
-            record = with_next_birth(lambda key: node_with(message.births), record, 0, 0) or record
+            record = with_next_birth(node_with(message.births), record)
         of_node = topic.device is None
         own = _births_before(message, record, of_node)
         node_birth = _node_birth(message, record, topic)
@@ -192,9 +191,10 @@ def awaits_birth(message: Unnamed, now: int) -> bool:
     """Tell whether ``message.node`` may still send a birth that decides how a late message is named. ``now`` is UTC."""
     if message.definitions is not None:
         return False
-    if with_next_birth(lambda key: message.node, _record_of(message), BIRTH_WAIT_MS, now) is not None:
+    record = _record_of(message)
+    if not awaits_next_birth(message.node, record, now) or is_named_without_next_birth(message.node, record):
         return False
-    return not self_described(message.payload, set(), 0).is_complete  # all later messages would wait with it
+    return not self_described(message.payload, set(), 0).is_complete
 
 
 def _by_itself(message: Unnamed, topic: Topic, content: Pb, late: bool) -> _Resolved:

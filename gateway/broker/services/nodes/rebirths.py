@@ -171,8 +171,9 @@ class RebirthScheduler:
             if self._close(key) is not None:
                 self._rebirths.want(key)
         for key in [key for key, due in self._early.items() if due <= now]:
-            del self._early[key]
-            self._rebirths.want(key)
+            if self._listens(key):  # a node that sends its buffer first may subscribe only afterwards
+                del self._early[key]
+                self._rebirths.want(key)
         for node in [node for node, (due, _) in self._doubts.items() if due <= now]:
             _due, ask_anyway = self._doubts.pop(node)
             if ask_anyway or node.in_doubt:
@@ -195,17 +196,26 @@ class RebirthScheduler:
         node = self._port.node(key)
         if node is None:
             return False
-        topic = f"spBv1.0/{node.group}/NCMD/{node.edge}"
-        if not can_rebirth(node) or not self._port.listens(node, topic):
+        if not can_rebirth(node) or not self._listens(key):
             self._rebirths.done(key)
+            if node.reported_early_data and can_rebirth(node):
+                self._early[key] = now + self.reorder_ms
             return False
         metric = Metric(REBIRTH, None, self._port.utc_ms(now), DataType.Boolean, True)
         payload = encode(Payload(self._port.utc_ms(now), [metric]), with_datatypes=False)
-        self._port.publish(topic, payload, 0, False, now)
+        self._port.publish(_command_topic(node), payload, 0, False, now)
         node.rebirth_requested = True
         self._answering[key] = now
         self._observer.asked(key)
         return True
+
+    def _listens(self, key: str) -> bool:
+        node = self._port.node(key)
+        return node is not None and self._port.listens(node, _command_topic(node))
+
+
+def _command_topic(node: Node) -> str:
+    return f"spBv1.0/{node.group}/NCMD/{node.edge}"
 
 
 def can_rebirth(node: Node) -> bool:

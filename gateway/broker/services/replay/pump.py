@@ -25,7 +25,7 @@ from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.host_port import HostPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.nodes.filters import node_filters
-from gateway.broker.services.nodes.next_birth import with_next_birth
+from gateway.broker.services.nodes.next_birth import awaits_next_birth, is_named_without_next_birth, with_next_birth
 from gateway.broker.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.broker.services.replay.progress import Forecast, Progress, StallWatch
 from gateway.broker.services.replay.rate_limit import RateLimit
@@ -35,9 +35,8 @@ from gateway.common.status.report import UNREPEATED
 from gateway.common.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.progress import BIRTH_WAIT_MS
 from sparkplug._replay.stream_replay import Replay
-from sparkplug.topic import NodeId, Topic
+from sparkplug.topic import NodeId, Topic, node_topic
 
 TICK_MS: Final = 250
 STEP_BYTES: Final = 1_048_576  # most history to send between two reads of the live cursor
@@ -327,9 +326,11 @@ class Pump(Worker):
                 self._unsent_batch = Batch(batch.records[used:], last.offset, batch.upto, more=False)
 
     def _with_next_birth(self, record: Record) -> Record | None:
-        return with_next_birth(
-            self.context.turn.router.port(BridgePort).node, record, BIRTH_WAIT_MS, self.context.utc()
-        )
+        topic = node_topic(record.topic)
+        node = None if topic is None else self.context.turn.router.port(BridgePort).node(str(topic.id))
+        if awaits_next_birth(node, record, self.context.utc()) and not is_named_without_next_birth(node, record):
+            return None
+        return with_next_birth(node, record)
 
     def _stored_births(self, topic: Topic, offset: int) -> list[Record]:
         node = self.context.turn.router.port(BridgePort).node(str(topic.id))
@@ -350,6 +351,7 @@ class Pump(Worker):
         touched, replay.touched = replay.touched, set()
         for node in touched:
             try:
+                node.is_returning = not node.cache.alive and self._is_returning(node)
                 if self.destination is not None:
                     self.destination.serve(node, self._is_caught_up and not self._check_disconnected(node))
             except Exception as e:  # one node must not block all others
@@ -439,7 +441,7 @@ class Pump(Worker):
 
     def _backlog_position(self) -> tuple[int, int] | None:
         """Return how far the backlog has come, if there is one that the host could receive."""
-        nodes = self.replay.nodes.values()
+        nodes = [node for node in self.replay.nodes.values() if node.progress.awaiting_birth is None]
         behind = [node.progress.sent_offset for node in nodes if node.progress.sent_offset < node.backlog_end]
         return (min(behind), self.replay.sent_history) if behind and self._available() else None
 
@@ -475,6 +477,17 @@ class Pump(Worker):
         if node not in self._disconnected:
             self._disconnected[node] = self._port.last_commit()
         return True
+
+    def _is_returning(self, node: NodeReplay) -> bool:
+        """Tell whether a dead node is connected again, and its NBIRTH has yet to arrive or to be read."""
+        local = self.context.turn.router.port(BridgePort).node(str(node.id))
+        if local is None or not local.is_online() or not _selects(self.options.nodes, local):
+            return False
+        if self.context.turn.now() - self._stored_at > STORE_FAILURE_MS:
+            return False
+        source = local.birth_sources.get("")
+        has_unread_birth = source is not None and source.birth_after(self.replay.head) is not None
+        return has_unread_birth or local.sends_without_birth()
 
     def _skip_dropped(self) -> None:
         """Advance to the start of the stream, which the quota, a limit or an operator may have moved."""

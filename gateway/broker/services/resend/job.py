@@ -297,7 +297,7 @@ class Job:
             if is_command(message.topic):
                 state["commands"] += 1
                 return
-            if self._foreign is None and port.is_pending(target, message, stored.queued):
+            if self._is_pending(target, stored, was_addressed=addressed_id != 0):
                 state["pending"] += 1
             elif not addressed_id and queue not in stored.awaited_by and port.may_be_own(target, name):
                 state["own"] += 1
@@ -315,6 +315,14 @@ class Job:
                 if copy is not None:
                     self._date_if_foreign(copy, message, addressed_id)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
+
+    def _is_pending(self, target: Target, stored: StoredMessage, was_addressed: bool) -> bool:
+        """Tell whether the destination will get the message anyway."""
+        if self._foreign is not None:
+            return False
+        if was_addressed and self._port.awaits_birth(target, stored.message, self._turn.now()):
+            return True
+        return self._port.is_pending(target, stored.message, stored.queued)
 
     def _queues_for(self, stored: StoredMessage, topic: str) -> list[str]:
         return [*self.state["queues"], *self._services_for(stored, topic)]

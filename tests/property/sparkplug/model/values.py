@@ -3,7 +3,6 @@
 import json
 from base64 import b64decode
 
-from gateway.broker.services.nodes.interpreter import BIRTH_WAIT_MS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, NO_STAMP, with_values
 from gateway.common.base.value_options import DEFAULTS
@@ -52,6 +51,6 @@ class ValuesWorld(World):
 
     def check(self):
         unnamed = self.refused["values"] = (self.values.unnamed & self.truth.keys()) - self.values.got
-        needless = [value for value in unnamed - self.refused["decoded"] if self.is_decidable(value, BIRTH_WAIT_MS)]
+        needless = [value for value in unnamed - self.refused["decoded"] if self.is_decidable(value)]
         assert not needless, f"{[self.truth[value] for value in needless]} have no names, which are certain"
         super().check()

@@ -13,15 +13,13 @@ from types import SimpleNamespace
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.base import Context
-from gateway.broker.services.decoded.publisher import POSITION_KEY, Decoding
+from gateway.broker.services.decoded.publisher import Decoding, take_position
 from gateway.broker.services.nodes.bridge import Bridge
-from gateway.broker.services.nodes.interpreter import BIRTH_WAIT_MS
 from gateway.broker.services.replay.checkpoint import prefix_of
 from gateway.broker.services.replay.direct import Direct
 from gateway.broker.services.replay.pump import Options, Pump
 from gateway.common.settings.table import Sources, load
 from sparkplug._cache.late_messages import AMBIGUOUS
-from sparkplug._replay import progress
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.property.sparkplug.model.edge import Edge
 from tests.property.sparkplug.model.receivers import CentralHost, Collector, DirectHost, JsonReader
@@ -30,6 +28,7 @@ from tests.support.core.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
 SETTINGS = {"primary_host.id": "scada", "decoded.enabled": "true", "decoded.retain": "true"}
 WINDOW_MS = 8000
 ACTIONS = 45
+BIRTH_WAIT_MS = 300_000  # at least, as documented
 
 
 @functools.cache
@@ -66,6 +65,7 @@ class World:
 
     recorder = None
     more_settings = ()
+    may_refuse = ()  # receivers that may leave out values even of an ordinary plant
     sets_clocks = True
     host_rate = 0  # the direct host's max_rate; 0 = the default
     stream_bytes = 0  # the limit of each replay's queue
@@ -132,7 +132,7 @@ class World:
         self.central.pump.destination = self.central
         self.driver = self.pumps["host"].destination = Direct(self.pumps["host"], "scada", False)
         self.driver.paused = False
-        self.decoding = Decoding(context, self.settings, int(rows.get(POSITION_KEY, 0)))
+        self.decoding = Decoding(context, self.settings, take_position(rows))
         for name, service in {**self.pumps, "decoded": self.decoding}.items():
             service.stream.dead_letter = functools.partial(self.dead_letter, name)
 
@@ -144,7 +144,7 @@ class World:
         self.refused[name].update(metric.long_value for metric in Pb.FromString(record.payload).metrics)
         return []
 
-    def is_decidable(self, value, wait_ms):
+    def is_decidable(self, value, wait_ms=BIRTH_WAIT_MS):
         node, _, device = self.truth[value].source.partition("/")
         edge = next(edge for edge in self.edges if edge.name == node)
         return edge.naming.is_decidable(value, device or None, wait_ms)
@@ -290,10 +290,10 @@ class World:
 
     def check(self):
         assert list(self.collector.stream) == list(self.stream), "the collector's stream differs"
-        assert not (self.ordinary and any(self.refused.values())), f"an ordinary plant lost {self.refused}"
-        replay_wait_ms = progress.BIRTH_WAIT_MS
-        for name, wait_ms in {"uplink": replay_wait_ms, "host": replay_wait_ms, "decoded": BIRTH_WAIT_MS}.items():
-            needless = [self.truth[value] for value in sorted(self.refused[name]) if self.is_decidable(value, wait_ms)]
+        lost = {name: values for name, values in self.refused.items() if values and name not in self.may_refuse}
+        assert not (self.ordinary and lost), f"an ordinary plant lost {lost}"
+        for name in ("uplink", "host", "decoded"):
+            needless = [self.truth[value] for value in sorted(self.refused[name]) if self.is_decidable(value)]
             assert not needless, f"{name} refused {needless}, whose names are certain"
         for receiver in (*self.receivers, self.collector.republished):
             missing = self.arrived - receiver.got - self.refused.get(receiver.name, set())

@@ -12,7 +12,6 @@ from sparkplug._replay import stream_replay as limits
 from sparkplug._replay import unsent
 from sparkplug._replay.live_feed import ALL_BIRTHS_INTERVAL_MS
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.progress import BIRTH_WAIT_MS
 from sparkplug._replay.sender import PROBES_MS, TOO_LARGE
 from sparkplug._replay.session_control import NEXT_SERVER, REWINDS_MAX
 from sparkplug._replay.stream_replay import Replay, snapshot_of
@@ -524,7 +523,7 @@ def test_data_before_a_new_birth_waits_for_it_and_is_named_where_the_births_agre
     assert (rig.catch_up(), rig.node.refused, rig.replay.history_start()) == ([], [], None)
     if layout is None:
         rig.replay.with_next_birth = lambda record: record
-        rig.node.tick(T0 + BIRTH_WAIT_MS)
+        rig.node.tick(T0)
     else:
         rig.source.layout["plc"] = layout
         rig.source.births()

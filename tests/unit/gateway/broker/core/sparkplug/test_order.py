@@ -378,3 +378,11 @@ def test_device_birth_with_the_number_of_the_node_birth_does_not_end_the_wait_fo
     plant = reconnected()
     plant.edge.put("spBv1.0/g/DBIRTH/e/d", data(0, time=T + 60_001), 0)
     assert (is_resuming(plant.node, plant.broker.now), plant.node.constant_seq, plant.events()) == (True, -1, [])
+
+
+def test_gap_that_begins_at_seq_zero_is_reported():
+    plant = SparkplugRig()
+    plant.say("NBIRTH", nbirth(0, 255, T))
+    plant.events()
+    plant.say("NDATA", data(2, time=T + 20))
+    assert (plant.events(), plant.node.missing_seqs) == ([(GAP, {"missing_messages": 2})], {0, 1})

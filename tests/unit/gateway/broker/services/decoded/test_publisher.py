@@ -8,6 +8,7 @@ import pytest
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded.decoder import Decoder, Output, Result
+from gateway.broker.services.decoded.postponed import Position
 from gateway.broker.services.decoded.publisher import ACKNOWLEDGE_S, CHECKPOINT_MS, IDLE_S, Decoding
 from gateway.broker.services.stream import Batch
 from gateway.common.settings.table import Settings
@@ -37,7 +38,7 @@ def decoding(monkeypatch):
     context.turn.now.side_effect = itertools.count(0, CHECKPOINT_MS)
     context.turn.router.port(BridgePort).node.return_value = None
     replace_ports(context.turn.router, {StreamPort: Mock(end=lambda: 9, lost=lambda _: 0, row=lambda *_: None)})
-    return Decoding(context, Settings(decoded_retain=True), 1)
+    return Decoding(context, Settings(decoded_retain=True), Position(1, {}))
 
 
 async def steps(decoding):
@@ -68,7 +69,7 @@ async def test_a_stop_stores_the_position_only_together_with_the_output(decoding
     await decoding.step()
     decoding.start()
     decoding.stream.has_room.return_value = has_room
-    assert (decoding.finish(), decoding.stream.live.include_deferred.called) == (position, has_room)
+    assert (decoding.finish().published_to, decoding.stream.live.include_deferred.called) == (position, has_room)
 
 
 async def test_a_message_that_was_dropped_since_it_was_read_is_not_published(decoding):

@@ -38,4 +38,4 @@ def test_decoding_continues_where_the_last_run_or_the_last_switch_has_left_it(mo
     service = DecodedTopics(Mock(rows={POSITION_KEY: b"5"}), Settings())
     for enabled in (True, True, False, True):
         service.configure(Settings(decoded_enabled=enabled))
-    assert [made.args[2] for made in module.Decoding.call_args_list] == [5, 9]
+    assert [made.args[2] for made in module.Decoding.call_args_list] == [(5, {}), 9]

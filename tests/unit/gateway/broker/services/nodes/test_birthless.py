@@ -1,10 +1,12 @@
 """A node that sends without a birth is online, and is absent only while its link is down."""
 
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.birthless import GRACE_MS
+from gateway.broker.services.nodes.birthless import GRACE_MS, NAMED_MAX
 from gateway.broker.services.nodes.bridge import Bridge
-from tests.support.core.core_rig import connect
+from gateway.common.base.birth_limits import BIRTH_MISSED_MS
+from tests.support.core.core_rig import broker, connect
 from tests.support.core.report_rig import ReportRig
+from tests.support.sparkplug.buffering_node import BufferingNode
 from tests.support.sparkplug.spb_bytes import data, nbirth
 
 
@@ -34,3 +36,24 @@ def test_each_absence_ends_with_the_first_data():
         assert (bridge.online(), row["without_birth"], row["loss_open"]) == ({"g/n": True}, True, None)
     for ends in ([one["to_ms"] for one in row["loss_windows"]], [one["to"] for one in site.report()["interruptions"]]):
         assert all(0 <= end - at <= 1100 for end, at in zip(sorted(ends), returns, strict=True))
+
+
+def test_health_names_a_node_once_neither_its_births_nor_more_of_its_buffer_come():
+    b = broker()
+    bridge, node = Bridge(b.router.port(BridgePort), [], 0), BufferingNode.in_memory(b, "n")
+    node.births()
+    node.reconnect()
+    for _ in range(2):
+        node.buffer(1)
+        b.now += BIRTH_MISSED_MS - 1000
+        assert bridge.owing_births(b.now) == []
+    b.now += 1000
+    node.source.data()
+    assert bridge.owing_births(b.now) == ["g/n"]
+    node.reconnect()
+    assert bridge.owing_births(b.now) == ["g/n"]
+    node.births()
+    assert bridge.owing_births(b.now) == []
+    for number in range(NAMED_MAX + 1):
+        BufferingNode.in_memory(b, f"n{number}").buffer(1)
+    assert len(bridge.owing_births(b.now + BIRTH_MISSED_MS)) == NAMED_MAX

@@ -6,7 +6,7 @@ from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.core.model.unnamed import Unnamed, node_with
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.interpreter import awaits_birth
-from gateway.broker.services.nodes.next_birth import with_next_birth
+from gateway.broker.services.nodes.next_birth import awaits_next_birth, with_next_birth
 from sparkplug._cache.stored_message import FIRST_BIRTH_MS, Origin, Record
 from tests.property.sparkplug.model.peer import Peer
 from tests.support.core.memory import UTC_OFFSET_MS, MemoryBroker
@@ -24,11 +24,13 @@ class NextBirthRig:
 
     def early(self, seq):
         message = data(T0 + seq, seq, seq)
-        self.peer.publish(*message, 1, False)
+        self.peer.publish(*message, 0, False)
         return Record(-1, *message, self.broker.now + UTC_OFFSET_MS, True, Origin.UNSURE)
 
     def read(self, record):
-        return with_next_birth(self.broker.router.port(BridgePort).node, record, 0, self.broker.now + UTC_OFFSET_MS)
+        node = self.broker.router.port(BridgePort).node("g/e")
+        waits = awaits_next_birth(node, record, self.broker.now + UTC_OFFSET_MS)
+        return None if waits else with_next_birth(node, record)
 
 
 @pytest.mark.parametrize(("delay_ms", "named"), [(FIRST_BIRTH_MS, True), (FIRST_BIRTH_MS + 1, False)])
@@ -75,7 +77,7 @@ NODE, OLD, NEW = nbirth(), dbirth(T0, 1), dbirth(T0 + 1, 1)
 def test_late_data_of_a_device_gets_the_birth_in_force_after_the_wait(births, expected):
     node = node_with([KnownBirth(name, Birth(at, T0, payload), False) for at, (name, payload) in births.items()])
     record = Record(10, topic("DDATA", "d"), b"", T0, True, Origin.UNSEEN, 3)
-    found = with_next_birth(lambda key: node, record, 5000, T0 + 5000)
+    found = with_next_birth(node, record)
     assert found == record if expected is None else found.next_birth == expected[1]
 
 

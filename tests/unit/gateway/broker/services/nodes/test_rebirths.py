@@ -359,3 +359,13 @@ def test_requests_can_be_turned_off_while_one_is_wanted() -> None:
     plant.asking.configure(2000, 0)
     plant.pass_on(5)
     assert plant.commands() == 0
+
+
+def test_node_that_subscribes_only_after_its_buffer_is_asked_then():
+    plant = Asked()
+    plant.say("NBIRTH", nbirth(0))
+    plant.come(1).put(TOPIC.format("NDATA"), data(9), 1)
+    plant.pass_on(10)
+    plant.edge.subscribe(TOPIC.format("NCMD"), qos=0)
+    plant.pass_on(1)
+    assert plant.commands() == 1

@@ -13,12 +13,14 @@ from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.replay.direct import GAP_MS, RETRY_MS, SUBSCRIBE_MS, Direct
 from gateway.broker.services.replay.pump import Options, Pump
+from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS
 from gateway.common.status.report import UNREPEATED
-from sparkplug._cache.last_values import NodeCache
+from sparkplug._cache.last_values import EPOCHS_MAX, NodeCache
 from sparkplug._cache.stored_message import Record
 from sparkplug.topic import NodeId
 from tests.support.core.core_rig import broker, connect
 from tests.support.core.ports import port_lookup
+from tests.support.sparkplug.buffering_node import BufferingNode
 from tests.support.sparkplug.messages import T0
 from tests.support.sparkplug.replay_rig import Source, StrictHost
 
@@ -322,3 +324,51 @@ async def test_message_that_provokes_a_defect_is_refused_and_blocks_no_other(mon
     rig.source.data(times=2)
     await rig.step()
     assert ((await rig.step())["refused"], take.call_count) == (1, 2)
+
+
+async def test_history_after_dropped_messages_is_named_by_the_birth_of_its_device():
+    """The device has had more births than the cache holds, so the one in force must come from the gateway's store."""
+    rig = Stepped()
+    for alias in range(10, 14 + EPOCHS_MAX):
+        rig.source.layout["plc"] = {"a": alias}
+        rig.source.birth("plc")
+    await rig.step()
+    dropped_to = rig.router.port(StreamPort).end()
+    assert rig.router.discard(rig.pump.stream.client_id, rig.broker.now)
+    rig.source.data()
+    kept = rig.source.made[-1]
+    rig.source.layout["plc"] = {"b": alias}
+    rig.source.birth("plc")
+    await rig.step()
+    birth = rig.cache.sources["plc"].at_cursor(dropped_to + 1)
+    assert [(metric.name, metric.alias) for metric in birth.message().metrics] == [(kept.name, alias)]
+
+
+async def test_session_stays_while_a_node_sends_its_buffer_and_ends_when_the_node_leaves():
+    rig = Stepped()
+    rig.host.available, rig.host.room = True, lambda: 10**6
+    node = BufferingNode.in_memory(rig.broker, "n")
+    node.births()
+    await rig.step()
+    node.reconnect()
+    await rig.step()
+    await rig.step()
+    rig.node.end()  # its death
+    node.buffer(2)
+    for _ in range(4):
+        row = await rig.step(30_000)
+        assert (rig.node.finished, row["refused"]) == (False, 0)
+    assert row["stalled_s"] == 0
+    node.disconnect()
+    await rig.step()
+    assert (rig.node.finished, rig.node.wanted, rig.node.progress.backlog_length) == (True, False, 2)
+
+
+async def test_buffer_of_a_node_that_has_never_had_a_birth_is_refused_at_the_limit():
+    rig = Stepped()
+    rig.host.available, rig.host.room, rig.host.serve = True, lambda: 10**6, lambda *_: None
+    BufferingNode.in_memory(rig.broker, "unborn").buffer(2)
+    assert [(await rig.step(10_000))["refused"] for _ in range(4)] == [0] * 4
+    rig.broker.now += BIRTH_OVERDUE_MS
+    await rig.step()
+    assert ((await rig.step())["refused"], rig.pump.replay.nodes[NodeId("g", "unborn")].needed_from) == (2, None)
