@@ -33,7 +33,10 @@ OnRead = Callable[[int, list[ReadRow]], None]
 
 
 class DatedRecords(bytes):
-    """The records of a row with the monotonic ``time`` of its commit, which dates the messages of earlier formats."""
+    """The records of a row with the monotonic ``time`` of its commit, from which a TTL counts.
+
+    It also dates the messages of earlier formats.
+    """
 
     time: int
 
@@ -105,7 +108,9 @@ class SegmentReader:
         """Read the segments on the calling thread."""
         dictionaries = DictionaryReader(self._connection, self._live)
         newest = self._pending().rows  # read these first: the writer drops them once SQLite has them
-        rows = [(id, row.records_crc, row.records, b"") for id in ids if (row := newest.get(id)) is not None]
+        rows = [
+            (id, row.records_crc, row.records, row.packed_time()) for id in ids if (row := newest.get(id)) is not None
+        ]
         try:
             if len(rows) < len(ids):
                 rows[:0] = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()

@@ -312,6 +312,7 @@ def close(core: Core, open_commit: Commit, now: i64) -> None:
             outcomes.note_backdated(core, message)
         last = message.offset
         message.segment = segment
+        message.committed_at = now
         if message.expires_at == 0:
             expires = -1  # one message never expires, so the segment does not
         elif expires >= 0:

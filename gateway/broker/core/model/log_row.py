@@ -87,6 +87,7 @@ class LogRow:
             message = read_message(reader)
             message.offset = self._offset
             message.segment = self.segment
+            message.committed_at = self.time
             if message.clock_state == NO_TIME and self.time:
                 message.arrived_utc = self.time
                 message.clock_state = ROW_TIME

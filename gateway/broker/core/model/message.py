@@ -101,6 +101,7 @@ class Message(PendingAck):
         self.is_copy: bool = False  # a copy in the log for one session alone
         self.offset: i64 = 0
         self.segment: Segment | None = None  # set when it goes to the store
+        self.committed_at: i64 = 0  # monotonic ms of its own commit, whereas a segment may span minutes
         self.arrived_utc: i64 = 0  # UTC ms; read it with ArrivalClock.time_of()
         self.clock_state: i64 = NO_TIME
         self.arrived_at: i64 = 0  # arrival time in monotonic ms; 0 if the message was read from disk

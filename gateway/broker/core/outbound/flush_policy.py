@@ -221,9 +221,8 @@ def device_drop_reason(session: Session, backlog: Backlog, message: Message, now
     limits = session.limits
     if limits.max_messages and queue_length(backlog) > limits.max_messages:
         return QUEUE_FULL
-    segment = message.segment
-    if limits.ttl_ms and message.expires_at == 0 and segment is not None:
-        if now - segment.last_commit_at > limits.ttl_ms:
+    if limits.ttl_ms and message.expires_at == 0 and message.segment is not None:
+        if now - message.committed_at > limits.ttl_ms:
             return EXPIRED
     return ""
 

@@ -161,6 +161,7 @@ def _release_inflight(core: Core, session: Session) -> None:
             delivery.message.arrived_utc = message.arrived_utc
             delivery.message.clock_state = message.clock_state
             delivery.message.segment = message.segment
+            delivery.message.committed_at = message.committed_at
             if message.offset <= backlog.loaded_offset:
                 put_back(backlog, delivery)
             else:

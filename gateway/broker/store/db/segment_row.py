@@ -37,6 +37,10 @@ class SegmentRow(NamedTuple):
     checksums: bytes | None  # the parity of compressed records, or a checksum for each plain one
     padding: int | None = None  # bytes; None in a row of an older format, which the log's total leaves out
 
+    def packed_time(self) -> bytes:
+        """Return the time of its commit, which follows the first offset in ``targets``."""
+        return self.targets[8:16]
+
     def stored_bytes(self) -> int:
         return len(self.targets) + len(self.records) + len(self.checksums or b"") + (self.padding or 0)
 
