@@ -231,6 +231,8 @@ class Drill:
         self._broker.process.kill()
         for node in self._nodes:
             node.gateway_run += 1
+        await until(lambda: not any(node.born for node in self._nodes), "the nodes notice the kill")
+        await self._step()  # so that the nodes have something to buffer, however soon the gateway is back
         restarting = asyncio.ensure_future(asyncio.to_thread(self._broker.restart))
         while not restarting.done():
             await self._step()
