@@ -97,6 +97,7 @@ JSON_COMMANDS: Final = (
     "mapping remove presses",
     "source add press --topic line/press/#",
     "source list",
+    "source show press",
     "alarms",
     "source remove press",
     "history show",

@@ -22,6 +22,7 @@ RELEASES: Final = {
     "0.4.0": "a868177401cee83297b3580ddcc85f2bf75791a0",
     "0.5.0": "0c5624b6f4e1392a0c4b9c9010478c1431ef86f1",
     "0.6.0": "ad2419c3810adc0b91948a628bb6797578278901",
+    "0.7.0": "4fa8f488fc7a770b7a027c34d3227f6220672a8b",
 }
 LATEST: Final = list(RELEASES)[-1]
 SETTINGS: Final = """

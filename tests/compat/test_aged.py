@@ -12,7 +12,7 @@ from tests.compat.scenario import put
 from tests.support.aged import life
 from tests.support.process.harness import gateway_root
 
-pytestmark = pytest.mark.parametrize("version", ["0.6.0"])
+pytestmark = pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
 
 
 @pytest.fixture

@@ -57,7 +57,11 @@ ON_PARTITIONS = [
     ("SELECT forebay_values_expire(interval '1 year')", [("",)]),
     ("SELECT count(*) FROM forebay_values", [(3,)]),
 ]
-STATEMENTS = {"0.5.0": ON_EVERY_LAYOUT, "0.6.0": ON_EVERY_LAYOUT + ON_PARTITIONS}
+STATEMENTS = {
+    "0.5.0": ON_EVERY_LAYOUT,
+    "0.6.0": ON_EVERY_LAYOUT + ON_PARTITIONS,
+    "0.7.0": ON_EVERY_LAYOUT + ON_PARTITIONS,
+}
 
 
 def store_one_reading(root, folder, payload, until=lambda: True):

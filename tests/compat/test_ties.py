@@ -1,4 +1,4 @@
-"""0.6.0 numbered each series on its own. Its rows keep their keys, and both releases count on after each other."""
+"""Rows keep their keys, and releases count on after each other, although 0.6.0 numbered each series on its own."""
 
 import json
 import time
@@ -10,7 +10,7 @@ from tests.compat.scenario import put
 from tests.support.process.harness import gateway_root
 from tests.support.process.waiting import wait_for
 
-pytestmark = pytest.mark.parametrize("version", ["0.6.0"])
+from_0_6_0 = pytest.mark.parametrize("version", ["0.6.0"])
 
 SECOND = (time.time_ns() // 10**9 - 600) * 1000
 DATABASE = """
@@ -71,6 +71,7 @@ def stopped(*parts):
     return [("press", 0, {"part": part}) for part in parts]
 
 
+@from_0_6_0
 def test_a_stopped_clock_counts_on_through_an_update_a_rollback_and_a_second_update(released, tmp_path):
     site, current = Site(tmp_path / "site"), gateway_root()
     unchanged = ("meter", 0, {"volts": 230})
@@ -83,6 +84,7 @@ def test_a_stopped_clock_counts_on_through_an_update_a_rollback_and_a_second_upd
     assert (site.values("part"), site.values("volts")) == ([*range(1, 10)], [230])
 
 
+@from_0_6_0
 def test_a_rollback_after_a_crash_replaces_no_row(released, tmp_path):
     site = Site(tmp_path / "site")
     site.run(released, *stopped(1, 2))
@@ -95,6 +97,7 @@ def test_a_rollback_after_a_crash_replaces_no_row(released, tmp_path):
     assert site.values("part") == [1, 2, 3, 4, 5]
 
 
+@from_0_6_0
 def test_the_release_takes_a_note_of_possible_doubles_for_no_gap(released, tmp_path):
     site = Site(tmp_path / "site")
     site.run(gateway_root(), *[("press", second, {"part": part}) for part, second in enumerate((0, 1, 0))])
@@ -111,6 +114,7 @@ HISTORY = [*COARSE, ("press", -5, {"part": 99, "ok": 1}), *COARSE[4:7]]
 
 
 @pytest.mark.parametrize("direction", ["update", "rollback"])
+@from_0_6_0
 def test_a_resend_by_the_other_release_changes_no_row(released, direction, tmp_path):
     first, second = (released, gateway_root()) if direction == "update" else (gateway_root(), released)
     site = Site(tmp_path / "site")
@@ -124,6 +128,7 @@ def test_a_resend_by_the_other_release_changes_no_row(released, direction, tmp_p
 
 
 @pytest.mark.parametrize("central_release", ["released", "current"])
+@from_0_6_0
 def test_a_resend_of_a_released_period_changes_no_row_behind_a_second_gateway(released, central_release, tmp_path):
     central = Site(tmp_path / "central", 'timestamp.trusted_users = ["line"]')
     (central.folder / "secret").write_text("correct horse")
@@ -150,3 +155,14 @@ rules = [{{ direction = "out", filter = "plant/#", qos = 1 }}]
             here.cli("resend central --since 1h -c forebay.toml")
             central.store(collector, len(HISTORY) + 1)
     assert central.table == delivered
+
+
+@pytest.mark.parametrize("version", ["0.7.0"])
+def test_each_version_knows_the_readings_that_the_other_has_saved_of_a_device_with_many_tags(released, tmp_path):
+    site = Site(tmp_path / "site")
+    scans = [("press", second, {f"tag{number}": 0 for number in range(100)}) for second in range(1, 6)]
+    site.run(released, *scans)
+    for turn, root in enumerate([gateway_root(), released, gateway_root()], start=1):
+        site.run(root, ("press", 1, {"tag99": turn}), scans[turn])
+    ties = [tie for name, _, tie in sorted(site.table) if name == "tag99"]
+    assert (site.values("tag99"), ties) == ([0, 1, 2, 3, 0, 0, 0, 0],) * 2

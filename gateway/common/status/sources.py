@@ -73,8 +73,14 @@ class SourceSummary(TypedDict):
     refusals: list[RefusalRow]  # of the last 24 hours, the latest first
 
 
+class NamedDestination(TypedDict):
+    kind: str  # collector, output, uplink, sparkplug_host or subscriber
+    name: str
+
+
 class SourceDetails(SourceSummary):
-    destinations: list[str]
+    destinations: list[str]  # labels, such as "database history"
+    delivers_to: list[NamedDestination]  # the same destinations, for programs
     gaps: list[GapRow]  # of the last seven days
     interruptions: list[InterruptionRow]
 

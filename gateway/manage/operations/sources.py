@@ -28,10 +28,11 @@ from gateway.common.settings.groups.source import (
 )
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
+from gateway.common.settings.table import Settings
 from gateway.common.status.health import HealthFacts
 from gateway.common.status.sources import SourceDetails, SourceOverview, SourceSummary
 from gateway.common.system.clock import read_clocks
-from gateway.manage.destination_names import label_of
+from gateway.manage.destination_names import kind_and_name, label_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.key_arguments import key_arguments
 from gateway.manage.operation import operation
@@ -119,23 +120,25 @@ def show(gateway: Gateway, name: str) -> SourceDetails:
 
 
 def details_of(gateway: Gateway, source: SourceSummary) -> SourceDetails:
-    details: SourceDetails = {**source, "destinations": [], "gaps": [], "interruptions": []}
+    details: SourceDetails = {**source, "destinations": [], "delivers_to": [], "gaps": [], "interruptions": []}
     if source["topics"]:
         with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
             found = report.report.function(gateway, source=source["name"])
-            details["destinations"] = list(_destinations(gateway, source["topics"]))
+            settings = report.current_settings(gateway)
+            queues = list(_queues(gateway, settings, source["topics"]))
+            details["destinations"] = [label_of(queue, settings) for queue in queues]
+            details["delivers_to"] = [kind_and_name(queue, settings) for queue in queues]
             details["gaps"], details["interruptions"] = found["gaps"], found["interruptions"]
     return details
 
 
-def _destinations(gateway: Gateway, topics: list[str]) -> Iterator[str]:
-    """Name those that now take one of the topics, also through a mapping or the decoded topics."""
-    settings = report.current_settings(gateway)
+def _queues(gateway: Gateway, settings: Settings, topics: list[str]) -> Iterator[str]:
+    """Name the queues that now take one of the topics, also through a mapping or the decoded topics."""
     for destination in stored_destinations(report.read_stored(gateway).rows).values():
         if not destination.end and destination.kind != SERVICE:
             taken = as_declared(destination.name, (own for own in destination.taken if not own.last), settings)
             if any(map(Coverage(taken, settings).takes, topics)):
-                yield label_of(destination.name, settings)
+                yield destination.name
 
 
 @operation("POST", "/sources/ignore", OPERATOR)
