@@ -79,7 +79,9 @@ class Bench:
         """Return a broker that is not started yet. ``settings`` are in its own format."""
         if kind in (MOSQUITTO, AUTOSAVE):
             extra = SAVE_CHANGES if kind == AUTOSAVE else {}
-            return Mosquitto(data / kind, {"max_inflight_messages": inflight, **settings, **extra})
+            return Mosquitto(
+                data / kind, {"max_queued_messages": 0, "max_inflight_messages": inflight, **settings, **extra}
+            )
         chosen = {"mqtt.max_inflight": inflight, "mqtt.receive_maximum": 1000, **settings}
         if kind == FOREBAY:
             return Broker(data / kind, chosen)

@@ -162,7 +162,9 @@ def through_telegraf(database, count):
 
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        broker = stack.enter_context(Mosquitto(folder / "mosquitto", {"max_inflight_messages": 10_000}))
+        broker = stack.enter_context(
+            Mosquitto(folder / "mosquitto", {"max_queued_messages": 0, "max_inflight_messages": 10_000})
+        )
         with Wire.connect(broker.port, "history", clean=False) as subscriber:
             subscriber.subscribe(("plant/#", 1))
         publish(broker.port, json_messages(count))

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.property.uplinks import reverts
+from tests.property.uplinks.outage import outage_in_memory
 from tests.property.uplinks.run import against_mosquitto, in_memory
 from tests.property.uplinks.scenario import Mishap, Scenario
 
@@ -21,6 +22,12 @@ ROOT = Path(__file__).parents[2]
 )
 def test_uplink_scenarios_pass_in_memory(seed: int) -> None:
     in_memory(seed)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(12))
+def test_backlog_reaches_a_slow_or_late_subscriber(seed: int) -> None:
+    outage_in_memory(seed)
 
 
 def test_uplink_survives_a_kill_with_many_open_publisher_handshakes() -> None:

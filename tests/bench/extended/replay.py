@@ -131,7 +131,7 @@ def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
     uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{port}"], "sparkplug": {"primary_host": "host"}}
     uplink["max_rate"] = "unlimited"
     settings = {"uplink": json.dumps([uplink]), "store.max_bytes": "4GiB", "log.level": "warning"}
-    central = Mosquitto(bench.directory / "central", port=port)
+    central = Mosquitto(bench.directory / "central", {"max_queued_messages": 0}, port=port)
     with bench.serving(FOREBAY, settings, 32) as gateway, pinned(cores()[1]), central:
         source = Nodes(gateway.port, nodes)
         while source.published < backlog:

@@ -83,6 +83,7 @@ def server(name: str, folder: Path, shape: Shape) -> tuple[Server, int]:
         return NatsServer(folder / "data", lines=f'mqtt {{ listen: "127.0.0.1:{port}" }}'), port
     if name == MOSQUITTO:
         lines = {"persistence": True, "queue_qos0_messages": True, "max_inflight_messages": 32, "log_type": "error"}
+        lines["max_queued_messages"] = 0
         return Mosquitto(folder / "data", lines | ({"certfile": cert, "keyfile": key} if tls else {}), port=port), port
     secure = {"listeners.tls": f"127.0.0.1:{port}", "tls.cert": cert, "tls.key": key} if tls else {}
     declared = declare(folder / "data", shape) if shape.declared else {}

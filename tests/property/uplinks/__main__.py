@@ -8,12 +8,17 @@ import traceback
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
+from tests.property.uplinks.outage import outage_in_memory
 from tests.property.uplinks.run import against_mosquitto, in_memory
+
+OUTAGE_EVERY = 5  # seeds
 
 
 def failure(real: bool, seed: int) -> str:
     try:
         (against_mosquitto if real else in_memory)(seed)
+        if not real and seed % OUTAGE_EVERY == 0:
+            outage_in_memory(seed)
     except Exception:
         return f"FAILED seed {seed}\n{traceback.format_exc()}"
     return ""

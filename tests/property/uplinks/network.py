@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from gateway.mqtt import packets as mqtt
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
-from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND
+from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, UNACCEPTABLE_VERSION_V3
 from tests.property.uplinks.peers import now
 
 LATENCY_S = 0.02
@@ -131,6 +131,9 @@ class Pipe:
         return decoder.next()
 
     def _upwards(self, frame: bytes, since: float) -> bool:
+        if frame[0] >> 4 == mqtt.CONNECT and frame[8] == 5 and self.route.version == 4:
+            self.far.put(encode(mqtt.Connack(False, UNACCEPTABLE_VERSION_V3), 4))
+            return False
         if frame[0] >> 4 != mqtt.PUBLISH or not (p := self._decoded(frame)).qos:
             return True
         if b"/NCMD/" in p.topic:

@@ -7,6 +7,7 @@ from gateway.common.base.topics import matches
 from gateway.mqtt import packets as mqtt
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
+from gateway.mqtt.reasons import NO_MATCHING_SUBSCRIBERS
 
 HELD_MAX = 20  # unreleased QoS 2 messages of a session; mosquitto refuses or discards more
 
@@ -111,6 +112,9 @@ class ModelBroker:
     def protocol(self) -> asyncio.Protocol:
         return ModelLink(self)
 
+    def has_subscriber(self, topic: str) -> bool:
+        return any(matches(filter, topic) for session in self.sessions.values() for filter in session.filters)
+
     def route(self, p: mqtt.Publish, bridge: Session | None = None) -> None:
         for s in [s for s in self.sessions.values() if s is not bridge]:
             granted = [qos for filter, qos in s.filters.items() if matches(filter, p.topic.decode())]
@@ -184,4 +188,6 @@ class ModelLink(Endpoint):
         elif p.packet_id not in held and self.decoder.version == 5:
             return self.send(mqtt.Ack(mqtt.PUBREC, p.packet_id, 0x97))
         if p.qos:
-            self.send(mqtt.Ack(mqtt.PUBACK if p.qos == 1 else mqtt.PUBREC, p.packet_id))
+            is_heard = self.decoder.version != 5 or self.broker.has_subscriber(p.topic.decode())
+            reason = 0 if is_heard else NO_MATCHING_SUBSCRIBERS
+            self.send(mqtt.Ack(mqtt.PUBACK if p.qos == 1 else mqtt.PUBREC, p.packet_id, reason))

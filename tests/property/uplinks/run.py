@@ -224,10 +224,10 @@ class Run:
         assert not self.got.get(b"left behind"), "left behind: a session is still subscribed"
 
 
-async def _play(scenario: Scenario, world: MemoryWorld | RealWorld) -> None:
+async def _play(scenario: Scenario, world: MemoryWorld | RealWorld, kind: type[Run] = Run) -> None:
     faults: list[dict] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: faults.append(context))
-    run = Run(scenario, world)
+    run = kind(scenario, world)
     async with world:
         try:
             await run.play()
@@ -241,10 +241,10 @@ async def _play(scenario: Scenario, world: MemoryWorld | RealWorld) -> None:
                 raise AssertionError(f"{fault['message']}\n{scenario}") from fault.get("exception")
 
 
-def in_memory(seed: int, scenario: Scenario | None = None) -> None:
+def in_memory(seed: int, scenario: Scenario | None = None, kind: type[Run] = Run) -> None:
     random.seed(seed)
     with tempfile.TemporaryDirectory() as folder, asyncio.Runner(loop_factory=VirtualLoop) as runner:
-        runner.run(_play(scenario or Scenario(seed), MemoryWorld(Path(folder))))
+        runner.run(_play(scenario or Scenario(seed), MemoryWorld(Path(folder)), kind))
 
 
 def against_mosquitto(seed: int) -> None:

@@ -3,6 +3,8 @@
 import random
 from typing import Any, NamedTuple
 
+from gateway.common.settings.groups.uplink import new_defaults
+
 TOPOLOGIES = ("one broker", "two routes", "two brokers", "balancer", "second Forebay")
 MISHAPS = ("cut", "cut", "silence", "hang", "down", "slow", "poison", "refusals", "lost session", "edit", "kill")
 CUT_AT = ("CONNECT", "CONNACK", "SUBSCRIBE", "SUBACK", "PUBLISH", "PUBACK", "PUBREC", "PUBREL", "PUBCOMP", "UNSUBACK")
@@ -46,6 +48,7 @@ class Scenario:
             )
             for _ in range(rng.choice((2, 3)))
         ]
+        self.is_new = rng.random() < 0.5  # it has the defaults of ``uplink add``, and must find out the MQTT version
 
     def has(self, *kinds: str) -> bool:
         return any(mishap.kind in kinds for mishap in self.mishaps)
@@ -63,7 +66,7 @@ class Scenario:
             "addresses": [f"mqtt://127.0.0.1:{port}" for port in ports],
             "client_id": CLIENT_ID,
             "rules": [{"direction": way, "filter": filter, "qos": self.qos} for way, filter in filters],
-            "version": self.version,
+            **(new_defaults({}) if self.is_new else {"version": self.version}),
             "heartbeat": self.heartbeat_s,
             "keep_alive": KEEP_ALIVE_S,
             "ack_timeout": 3,
@@ -75,5 +78,5 @@ class Scenario:
 
     def __str__(self) -> str:
         ways = "+".join(name for name, used in (("out", self.out), ("in", self.into)) if used)
-        head = f"seed {self.seed}: {self.topology}, MQTT {self.version}, QoS {self.qos}, {ways}"
+        head = f"seed {self.seed}: {self.topology}, MQTT {self.version}, QoS {self.qos}, {ways}, new {self.is_new}"
         return "\n  ".join([f"{head}, heartbeat {self.heartbeat_s}, clean {self.clean}", *map(str, self.mishaps)])

@@ -291,6 +291,7 @@ class Mosquitto(Server):
     """Debian's mosquitto behind the same interface, to validate tests and for comparison.
 
     ``settings`` are lines of its configuration; anonymous clients are let in, acknowledgements are not delayed.
+    Its limits are the defaults, so it queues 1,000 messages for each subscriber.
     """
 
     def __init__(
@@ -313,7 +314,6 @@ class Mosquitto(Server):
             "allow_anonymous": "true",
             "user": "root",
             "set_tcp_nodelay": "true",
-            "max_queued_messages": 0,
             "persistence": "false",
             "persistence_location": f"{self.data_dir}/",
         }

@@ -278,7 +278,7 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
             key for key, (low, high) in spans.items() if not any(low <= at <= high for at in times.get(key[:2], ()))
         ]
 
-    with Mosquitto(tmp_path / "central", {"max_queued_messages": 1000}) as central:
+    with Mosquitto(tmp_path / "central") as central:
         async with Wan(central.port, checker.see) as wan:
             uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{wan.port}"], "sparkplug": {"primary_host": "h"}}
             host = await tahu.Tahu(tmp_path / "host.log", "HostDriver", central.port, "h").start()

@@ -42,7 +42,7 @@ class Pysparkplug(Tahu):
 async def test_host_receives_the_backlog_the_offline_periods_and_the_current_values(tmp_path, driver, keys):
     why = tahu.missing() if driver is Tahu else peers.missing(peers.PEERS[0])
     require("mosquitto", missing=why)
-    with Mosquitto(tmp_path / "central", {"max_queued_messages": 1000}) as central:  # its default
+    with Mosquitto(tmp_path / "central") as central:
         row = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{central.port}"]}
         uplinks = json.dumps([{**row, "sparkplug": {"primary_host": "scada", **keys}}])
         with (

@@ -30,7 +30,7 @@ FAULTS = 20
 @contextlib.asynccontextmanager
 async def plant(folder, **settings):
     require("mosquitto", missing=tahu.missing())
-    with Mosquitto(folder / "central", {"max_queued_messages": 1000}) as central:  # its default
+    with Mosquitto(folder / "central") as central:
         row = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{central.port}"], "sparkplug": {"primary_host": "scada"}}
         host = await Tahu(folder / "host.log", "HostDriver", central.port, "scada").start()
         try:

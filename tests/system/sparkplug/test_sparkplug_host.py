@@ -161,7 +161,7 @@ async def running(plant: TahuPlant) -> AsyncIterator[TahuPlant]:
 @contextlib.asynccontextmanager
 async def central(folder: Path, history: str, **uplink: object) -> AsyncIterator[TahuPlant]:
     checker = Checker(grace_ms=10_000)
-    with Mosquitto(folder / "central", {"max_queued_messages": 1000}) as broker:
+    with Mosquitto(folder / "central") as broker:
         async with Wan(broker.port, checker.see) as wan:
             sparkplug = {"primary_host": "scada", "history": history, "stand_in": True}
             row = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{wan.port}"], "keep_alive": KEEP_ALIVE_S, **uplink}

@@ -18,7 +18,8 @@ from gateway.broker.core.log.durable_queue import pop, recall, requeue_all
 from gateway.broker.core.log.outcomes import arrival_of
 from gateway.broker.core.model.backlog import Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.outcomes import UNCERTAIN
+from gateway.broker.core.model.message import ROW_TIME
+from gateway.broker.core.model.outcomes import LATE_MS, UNCERTAIN
 from gateway.broker.core.model.policy import PASS, SET_ASIDE, WAIT
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.rejection import remove_inflight
@@ -136,7 +137,8 @@ def note_answer(core: Core, session: Session, progress: Progress, delivery: Deli
         if wait.left_ms == 0 and _awaited_audience(progress, topic) is not None:
             utc_ms = arrival_of(core, delivery.message, 0)
             audience.note_missed(utc_ms)
-            _report_gap(core, session, audience, utc_ms, utc_ms)
+            is_estimated = delivery.message.clock_state == ROW_TIME  # an old store knows only the time of the commit
+            _report_gap(core, session, audience, utc_ms - LATE_MS if is_estimated else utc_ms, utc_ms)
         return
     elif audience.first_missed:
         # Reported only if a subscriber returns. A gap that grew for ever could not be acknowledged.

@@ -91,7 +91,7 @@ class Site:
         self.config = folder / "forebay.toml"
         self.port, self.data_dir = free_port(), folder / "data"
         self.gateway = GatewayProcess(self.config, clock.file, folder / "gateway.log")
-        self.mosquitto = Mosquitto(folder / "mosquitto")
+        self.mosquitto = Mosquitto(folder / "mosquitto", {"max_queued_messages": 0})  # the uplink runs at full speed
         self.link = Link(self.network, self.mosquitto.port)
         self.engine: Engine | None = None
         self.may_exit = False  # to salvage its database
