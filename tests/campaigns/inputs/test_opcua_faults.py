@@ -85,6 +85,15 @@ def test_what_a_subscription_has_lost_comes_from_the_history_or_is_a_gap(plant, 
     assert bool(missing) == bool(gaps) == (not history)
 
 
+def test_outage_beyond_the_default_queue_of_open62541_is_a_gap(plant):
+    require(missing=Open62541.missing())
+    server = plant.enter_context(Open62541(plant.folder / "opcua", period_ms=50, queue=100))  # five seconds
+    campaign = Campaign(plant, server, "--security none --sampling 0")
+    campaign.strike(["kill gateway"], 12)
+    missing, gaps = campaign.finish(3)
+    assert missing and gaps
+
+
 def test_a_server_without_queues_works_and_its_gaps_are_reported(plant):
     require(missing=Gopcua.missing())
     server = plant.enter_context(Gopcua(plant.folder / "opcua"))

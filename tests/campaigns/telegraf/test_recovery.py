@@ -1,6 +1,6 @@
 """After a fault behind Telegraf and at most one resend, InfluxDB has every value once, at its time.
 
-The suite runs two small cases with a short flush interval. ``make recovery`` runs all, with Telegraf's defaults.
+The suite runs a few small cases, mostly with a short flush interval. ``make recovery`` runs all, at the defaults.
 """
 
 import os
@@ -17,6 +17,7 @@ IS_FULL = os.environ.get("FOREBAY_RECOVERY") == "full"
 VALUES = 5000 if IS_FULL else 500
 OUTAGE_S = 600 if IS_FULL else 0
 BACKLOG_VALUES = 1_000_000
+DEFAULT_BUFFER = 10_000  # Telegraf's metric_buffer_limit
 
 pytestmark = pytest.mark.timeout(3000)  # Telegraf may have to be built
 only_full = pytest.mark.skipif(not IS_FULL, reason="make recovery runs it")
@@ -97,6 +98,17 @@ def test_database_outage_needs_no_resend(site):
     for _ in range(OUTAGE_S):
         site.publish(100)
         time.sleep(1)
+    site.database.start()
+    verify(site)
+
+
+def test_default_telegraf_takes_a_backlog_beyond_its_buffer_while_its_database_is_down(site):
+    site.agent = ""
+    site.set_up()
+    site.database.kill()
+    site.publish(3 * DEFAULT_BUFFER)
+    site.start_telegraf()
+    site.telegraf_logs("connection refused")
     site.database.start()
     verify(site)
 

@@ -52,11 +52,11 @@ class GatewayWithEngine:
             wire.subscribe(filter, qos=1)
         return wire
 
-    def publish(self, first: int, last: int, topic: str = "plant/a") -> None:
+    def publish(self, first: int, last: int, topic: str = "plant/a", size: int = 0) -> None:
         """Publish one message at a time. The caller handles a lost connection."""
         with Wire.connect(self.gateway.port, "publisher", 5, timeout=WAIT_S) as wire:
             for n in range(first, last):
-                assert wire.publish_done(topic, b"%d" % n)["code"] < 0x80
+                assert wire.publish_done(topic, (b"%d" % n).ljust(size))["code"] < 0x80
             wire.disconnect()
 
     def stored(self) -> int:

@@ -160,6 +160,17 @@ def test_messages_queue_locally_while_the_engine_is_down(outside: GatewayWithEng
         assert list(dict.fromkeys(got)) == list(range(20, 60))
 
 
+def test_backlog_beyond_the_default_limits_of_the_engine_arrives(outside: GatewayWithEngine) -> None:
+    """Both servers take 1 MB at once, and NATS lets a reader have 1,000 unacknowledged messages."""
+    outside.application().close()
+    outside.rig.kill9()
+    outside.gateway.restart()
+    outside.publish(0, 5000, size=1000)
+    outside.rig.start()
+    with outside.application(present=1) as wire:
+        assert numbers(wire.take(5000, 4 * WAIT_S)) == list(range(5000))
+
+
 def test_gateway_starts_without_its_engine(outside: GatewayWithEngine) -> None:
     outside.application().close()
     outside.rig.kill9()
