@@ -45,17 +45,21 @@ class BufferingNode:
         return self._made_since(before)
 
     def buffer(self, count, device="plc", step_ms=1):
-        """Send old values, and return them like ``births``."""
+        """Send old values, and return them like ``births``. Without a step, they have the time of the last one."""
         before = len(self.source.made)
         if self._is_in_sequence:
             self.source._seq = (self.source._seq + 100) % 256
             self._is_in_sequence = False
-        self._buffered_at = max(self._clock() - AGE_MS, self._last_buffered_at)
+        self._buffered_at = max(self._clock() - AGE_MS if step_ms else 0, self._last_buffered_at)
         for _ in range(count):
             self._buffered_at += step_ms
             self.source.data(device)
         self._last_buffered_at, self._buffered_at = self._buffered_at, 0
         return self._made_since(before)
+
+    def new_value(self):
+        self.source.data()
+        return self._made_since(-1)
 
     def _made_since(self, index):
         return [(value.name, value.value) for value in self.source.made[index:]]

@@ -26,6 +26,9 @@ def test_delivery_export_and_resend_give_a_buffer_the_same_names(tmp_path, share
         named = [] if event == "first births" else node.births()
         node.reconnect()
         buffered = node.buffer(300)
+        if event != "first births":  # without any birth, ties are counted only among consecutive values
+            buffered += node.new_value()
+        buffered += node.buffer(3, step_ms=0)  # only their ties tell these apart
         named += other.births()
         other.disconnect()
         site.until(lambda: stored(database) == sorted(named), "the other node's values pass")

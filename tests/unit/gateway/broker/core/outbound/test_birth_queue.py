@@ -22,7 +22,7 @@ class Plant:
     """A broker in memory with an online collector of values."""
 
     def __init__(self):
-        stamp = with_values(NO_STAMP, DEFAULTS, LINE_VALUES, True)._replace(exact_times=True, receiver="historian")
+        stamp = with_values(NO_STAMP, DEFAULTS, LINE_VALUES, True)
         self.broker = b = broker(declared=[Collector("historian", "historian", (), stamp=stamp)])
         b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
         self.restart()
@@ -42,11 +42,11 @@ class Plant:
 
     def values(self, after_ms=IN_PLACE_MS):
         self.broker.now += after_ms
-        self.lines = []
+        lines = []
         for _ in range(6):
             self.broker.advance(300)
-            self.lines += b"".join(packet.payload for packet in self.collector.receive()).decode().splitlines()
-        return [UNNAMED if " payload" in line else _name_and_value(line) for line in self.lines]
+            lines += b"".join(packet.payload for packet in self.collector.receive()).decode().splitlines()
+        return [UNNAMED if " payload" in line else _name_and_value(line) for line in lines]
 
     @property
     def session(self):
@@ -131,15 +131,6 @@ def test_old_buffer_still_waits_for_the_device_birth_that_follows_the_node_birth
     node.source.birth(None)
     assert buffered[0] not in plant.values(DEVICE_BIRTH_MS - 3000)
     assert plant.values(3000) == buffered
-
-
-def test_two_buffered_values_of_one_millisecond_are_two_points(plant):
-    node = plant.node()
-    buffered = node.buffer(2, step_ms=0)
-    plant.values()
-    node.births()
-    lines = dict(zip(plant.values(), plant.lines, strict=True))
-    assert len({lines[value].split()[-1] for value in buffered}) == 2
 
 
 @pytest.mark.slow
