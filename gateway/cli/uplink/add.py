@@ -29,7 +29,7 @@ SetsOption = Annotated[
 ]
 LiveFirstOption = Annotated[
     bool | None,
-    typer.Option("--live-first/--no-live-first", help="After an outage, send new messages ahead of the backlog."),
+    typer.Option("--live-first/--no-live-first", help="After an outage, send new messages ahead of the queue."),
 ]
 
 

@@ -69,7 +69,7 @@ _DESCRIPTIONS: Final = {
     UNSUBSCRIBED: "the destination had unsubscribed from one of its topics, or the host did not subscribe to a node",
     UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
     TABLE_LOST: "the database has lost rows, as after a restore or a failover",
-    NO_SUBSCRIBER: "the remote broker accepted the backlog, but its subscribers had not returned after the outage",
+    NO_SUBSCRIBER: "the remote broker accepted the messages, but its subscribers had not returned after the outage",
     CLOCK: "the clock was wrong, so the records of this period have other times",
     MISDATED: "values were delivered before the gateway's clock was set, and have wrong times",
     ENGINE: "the engine has lost unread messages, or was given up while messages waited",

@@ -55,7 +55,7 @@ def unpaced(has_default_window: Mapping[str, bool], uplinks: Iterable[UplinkStat
             yield Finding(
                 "uplink_unpaced",
                 NOTE,
-                f"the broker {name} gets a backlog at full speed, and may drop it for a slower subscriber",
+                f"the broker {name} gets its queue at full speed, and may drop messages for a slower subscriber",
                 f"the gateway cannot see such a loss. {FULL_SPEED_NEEDS} Then --catch-up full_speed ends this note",
                 f"forebay uplink set {name} --catch-up paced{window}",
                 GATEWAY,
@@ -70,7 +70,7 @@ def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
             "uplink_awaits_subscribers",
             WARNING,
             f"the broker {name} has lost its subscribers",
-            f"the backlog {waits}",
+            f"the queue {waits}",
             "start the programs that subscribe at that broker",
             COLLECTOR,
             machine,
@@ -79,7 +79,7 @@ def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_pace_lifted",
             WARNING,
-            f"the broker {name} has got part of a backlog at full speed, because of {limit}",
+            f"the broker {name} has got part of its queue at full speed, because of {limit}",
             "it may have dropped messages for a slower subscriber",
             "check whether values are missing there, and resend their period",
             GATEWAY,

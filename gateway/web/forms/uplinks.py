@@ -40,7 +40,7 @@ _FIELDS: Final = key_fields(
     "catch_up",
     Field(
         "live_first",
-        "Send new messages ahead of the backlog",
+        "Send new messages ahead of the queue",
         SWITCH,
         "The remote side is up to date at once, but then gets older values after newer ones.",
         section=CATCH_UP_SECTION,
@@ -103,7 +103,7 @@ def _keys(job: Job, edited: Values) -> Values:
 def _new(job: Job) -> Values:
     row = {key: value for key, value in _keys(job, job.given).items() if value is not None}
     # The operation knows when these defaults may be written.
-    if row.get("catch_up") == PACED:
+    if row.get("catch_up") == PACED and "max_rate" not in row:
         del row["catch_up"]
     if job.given["queue_qos0"]:
         del row["queue_qos0"]

@@ -66,7 +66,7 @@ def _uplink_facts(uplink: UplinkStatus) -> list[tuple[str, str]]:
         seconds = uplink["queue_messages"] // rate
     return [
         ("time to catch up", wait_text(uplink) or (f"about {span(1000 * seconds)}" if seconds else "")),
-        ("pace of a backlog", f"{rate} messages/s on top of the live traffic" if rate else ""),
+        ("pace after an outage", f"{rate} messages/s on top of the live traffic" if rate else ""),
         ("MQTT version", uplink.get("mqtt_version") or ""),
     ]
 

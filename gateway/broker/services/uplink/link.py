@@ -23,6 +23,7 @@ class Link:
     remote: Remote
     address: int  # index
     beat_at: int = state_machine.FAR  # when the next heartbeat is due
+    repeat_at: int = state_machine.FAR  # when the first heartbeat is sent again, unless it has returned
     beat_missing: bool = False  # a heartbeat was sent, and its echo is awaited
     forwards: bool = False  # a heartbeat has returned
 

@@ -1,7 +1,7 @@
 """Decide from an uplink's health whether its connection has stalled, and say why."""
 
 import secrets
-from typing import final
+from typing import Final, final
 
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink import state_machine
@@ -13,6 +13,9 @@ from gateway.common.base.uplink_config import (
     Activity,
 )
 from gateway.common.settings.groups.uplink import UplinkRow
+
+# The first heartbeat follows its SUBSCRIBE at once, and some brokers, such as aedes, handle the heartbeat first.
+REPEAT_MS: Final = 3000
 
 
 @final
@@ -35,15 +38,23 @@ class StallWatch:
         self.health.connected(place != self._place)
         self._place = place
         link.beat_at = now if link.login.beat_topic else state_machine.FAR
+        link.repeat_at = now + REPEAT_MS
 
     def beat_if_due(self, row: UplinkRow, link: Link, now: int) -> None:
+        if now >= link.repeat_at:
+            link.repeat_at = state_machine.FAR
+            if link.beat_missing and not link.forwards and now < link.beat_at:
+                self._send_beat(row, now)
         if now < link.beat_at:
             return
         self._beats += 1
         link.beat_at = now + row.heartbeat_ms if row.heartbeat_ms else state_machine.FAR
-        sent = self._port.beat(row.name, f"{self._nonce} {self._beats}".encode(), now)
+        sent = self._send_beat(row, now)
         # mosquitto and Forebay never send a bridge its own messages
         link.beat_missing |= sent and (link.forwards or not link.login.bridge)
+
+    def _send_beat(self, row: UplinkRow, now: int) -> bool:
+        return self._port.beat(row.name, f"{self._nonce} {self._beats}".encode(), now)
 
     def on_beat(self, link: Link, payload: bytes) -> None:
         """Handle a message on the heartbeat topic."""

@@ -42,7 +42,7 @@ PACED: Final = "paced"
 FULL_SPEED: Final = "full_speed"
 UNDECIDED: Final = "undecided"
 FULL_SPEED_NEEDS: Final = (
-    "Full speed is safe only if the remote broker can queue a whole backlog for each subscriber: raise "
+    "Full speed is safe only if the remote broker can hold a whole outage for each subscriber: raise "
     "max_queued_messages in mosquitto, max-queue-size in HiveMQ, or max_mqueue_len in EMQX."
 )
 _FILE_SECTION: Final = "Certificates"

@@ -19,12 +19,12 @@ def without_room(monkeypatch):
     monkeypatch.setattr(destination_page, "room_for_outage", lambda _status: None)
 
 
-def page(activity, *problems):
+def page(activity, *problems, uplinks=()):
     destination = Destination("cloud", UPLINK, "MQTT broker", activity)
     reasons = [found.as_reason() for found in problems]
     state = state_of(destination, reasons)
     shown = Shown(destination, state, Row("cloud", "MQTT broker", state["state"], WARN))
-    return destination_page.page(shown, {}, reasons, True, 0)
+    return destination_page.page(shown, {"uplinks": uplinks}, reasons, True, 0)
 
 
 @pytest.mark.parametrize(
@@ -46,3 +46,13 @@ def test_a_broker_that_was_paused_during_an_outage_can_be_resumed():
     labels = [button.label for button in shown["buttons"]]
     assert "Resume" in labels and "Pause" not in labels
     assert "resume" in shown["reasons"][0]["step"].lower()
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"), [({}, "about 10"), ({"eta_s": 1200}, "about 20"), ({"subscriber_wait_s": 9}, "waits up to 9 s")]
+)
+def test_a_broker_shows_the_time_to_catch_up(fields, text):
+    uplink = {"name": "cloud", "queue_messages": 60_000, "catch_up_rate": 100, "mqtt_version": "3.1.1"} | fields
+    facts = dict(page("forwarding", uplinks=[uplink])["facts"])
+    assert facts["time to catch up"].startswith(text)
+    assert facts["MQTT version"] == "3.1.1"

@@ -13,9 +13,10 @@ from gateway.broker.services.uplink.connect import DialError
 from gateway.broker.services.uplink.connection_test import trial
 from gateway.broker.services.uplink.core_config import NO_HEARTBEAT
 from gateway.common.settings.groups.uplink import parsed
-from gateway.mqtt.packets import Connack, Properties, Suback, Unsubscribe
+from gateway.mqtt.encode import make_publish
+from gateway.mqtt.packets import Connack, Properties, Suback, Subscribe, Unsubscribe
 from tests.support.process.harness import free_port
-from tests.support.uplink.mock_remote import FakeRemote
+from tests.support.uplink.mock_remote import FakeRemote, Told
 
 pytestmark = pytest.mark.slow
 
@@ -198,3 +199,18 @@ async def test_bridge_awaits_no_heartbeat_and_publishes_no_status_that_is_off(mo
     )
     assert list(broker.steps) == ["CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "out", "in"]
     assert broker.steps["heartbeat"].startswith("not awaited")
+
+
+@pytest.mark.parametrize(("topic", "works"), [("spBv1.0/STATE/scada", True), ("spBv1/0/STATE/scada", False)])
+async def test_renamed_sparkplug_topic_is_named(monkeypatch, topic, works):
+    answer = Told.answer
+
+    def with_retained_state(link, packet):
+        answer(link, packet)
+        if isinstance(packet, Subscribe):
+            link.write(make_publish(topic, b"{}", 0, version=5).frame)
+
+    monkeypatch.setattr(Told, "answer", with_retained_state)
+    async with FakeRemote() as remote:
+        last = (await tried(remote, heartbeat=0, sparkplug={"primary_host": "scada"}))[-1]
+    assert last == "Sparkplug" if works else "as RabbitMQ does" in last
