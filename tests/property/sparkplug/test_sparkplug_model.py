@@ -118,6 +118,10 @@ def test_an_undefined_alias_shows_that_an_unbroken_backlog_has_another_birth():
     ValuesWorld(1456).run()
 
 
+def test_waiting_retransmission_keeps_the_birth_from_before_a_restart():
+    BufferingWorld(302, ordinary=False).run()
+
+
 def test_republish_waits_for_a_birth_while_the_gateway_is_down():
     HistoryWorld(236, ordinary=True).run()
 

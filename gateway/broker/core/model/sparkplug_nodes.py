@@ -160,6 +160,7 @@ class Node:
         self.in_doubt: bool = False  # DOUBT was reported, and nothing has resolved it yet
         self.rebirth_requested: bool = False  # a rebirth was requested since the last birth
         self.last_late_offset: i64 = -1  # offset of the last message that may need earlier births
+        self.last_unseen_offset: i64 = -1  # and of the last one that also needs the next birth
         self.gap_offset: i64 = 0  # the last offset before the open gap
         self.last_heard_utc: i64 = 0  # UTC ms of the last message that was in order
         self.backlog_messages: i64 = 0  # data that it has kept while it was offline, since the gateway's start

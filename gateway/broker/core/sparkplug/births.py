@@ -331,15 +331,13 @@ def prune(core: Core, now: i64) -> None:
     for source in core.nodes.superseded:
         births = source.births
         node = source.node
-        expects_late_data = node.last_late_offset >= lowest_needed or is_resuming(
-            node, now
-        )  # a late backlog may need the last few births
+        # A late backlog may need the last few births. If it waits for a birth, timestamps can point to any of them.
+        expects_late_data = node.last_late_offset >= lowest_needed or is_resuming(node, now)
+        needed_after: i64 = node.late_sequence.since_offset
+        if node.last_unseen_offset >= lowest_needed:
+            needed_after = 0
         while len(births) > 1 and births[1].offset <= lowest_needed:
-            if (
-                expects_late_data
-                and len(births) <= EARLIER_BIRTHS + 1
-                and births[1].offset > node.late_sequence.since_offset
-            ):
+            if expects_late_data and len(births) <= EARLIER_BIRTHS + 1 and births[1].offset > needed_after:
                 break
             delete_oldest(core, source, now)
         if len(births) > 1:
@@ -440,6 +438,7 @@ def _load_unseen(core: Core, key: str, data: bytes, now: i64) -> None:
     else:
         source.node.late_sequence.origin = UNSEEN
         source.node.late_sequence.is_unseen_stored = True
+        source.node.last_unseen_offset = core.log.next_offset - 1
 
 
 def _load_birth(core: Core, key: str, data: bytes, late: bool, now: i64) -> None:

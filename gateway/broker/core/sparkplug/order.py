@@ -71,6 +71,8 @@ def classify_late(core: Core, node: Node, origin: i64, since: i64) -> i64:
     core.nodes.origin_offset = since
     if origin != CURRENT:
         node.last_late_offset = core.log.next_offset
+    if origin == UNSEEN:
+        node.last_unseen_offset = core.log.next_offset
     return LATE
 
 

@@ -70,6 +70,7 @@ class BufferingWorld(ValuesWorld):
     """``forebay sparkplug republish`` waits only seconds for a birth, so it alone may refuse an ordinary buffer."""
 
     may_refuse = ("republish",)
+    births_per_cause = 2  # births that overtook a buffer are repeated, if that buffer needs the earlier aliases
 
     def __init__(self, seed, ordinary):
         super().__init__(seed, ordinary)

@@ -196,7 +196,8 @@ class Host(Receiver):
         message, source = strict.messages.pop()[1], topic.split("/", 3)[3]
         self.births[source] += "/NBIRTH/" in topic
         self.in_pass[source] = 0 if "/NDEATH/" in topic else self.in_pass[source] + ("/NBIRTH/" in topic)
-        assert self.in_pass[source] <= self.world.causes, f"{self.name} got too many births of {source}"
+        births_max = self.world.births_per_cause * self.world.causes
+        assert self.in_pass[source] <= births_max, f"{self.name} got too many births of {source}"
         if topic.startswith("spBv1.0/m/"):
             self.mapped.take(topic, message)
         if "DEATH" in topic:

@@ -66,6 +66,7 @@ class World:
     recorder = None
     more_settings = ()
     may_refuse = ()  # receivers that may leave out values even of an ordinary plant
+    births_per_cause = 1
     sets_clocks = True
     host_rate = 0  # the direct host's max_rate; 0 = the default
     stream_bytes = 0  # the limit of each replay's queue
