@@ -63,7 +63,7 @@ def _remedy(reason):
         return "for missing tools ('tools/prepare-debian fast' installs them)"
     if re.search(r"\broot\b", reason):
         return "that only root can run"
-    return "that do not suit this machine"
+    return "for another kind of machine"
 
 
 def last_line(skip_reasons, without_costly):

@@ -94,6 +94,14 @@ def pytest_runtest_teardown(item):
             _remove(path)
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session, exitstatus):
+    """pytest would keep the fast tier's temporary files, almost a gigabyte, although every test has passed."""
+    config = session.config
+    if exitstatus == pytest.ExitCode.OK and config.getoption("tier", None) == "fast" and not config.option.basetemp:
+        shutil.rmtree(config._tmp_path_factory.getbasetemp(), ignore_errors=True)
+
+
 def _remove(path: Path):
     if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)

@@ -40,8 +40,10 @@ class SqliteOutbox:
                 database.table("owner").insert({"client_id": self._client_id, "version": self._version})
             owner = next(iter(database.table("owner").rows))
         except Exception as error:  # sqlite3's own, without naming it here
+            self.close()
             raise OutboxError(f"{self._path}: cannot be used as an outbox: {error}") from None
         if (owner["client_id"], owner["version"]) != (self._client_id, self._version):
+            self.close()
             raise OutboxError(
                 f"{self._path}: belongs to client id {owner['client_id']!r} and MQTT version {owner['version']},"
                 f" expected {self._client_id!r} and {self._version}"

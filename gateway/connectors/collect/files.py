@@ -84,8 +84,10 @@ class Database:
             if self._values is not None:
                 database.executescript(_VALUES_SCHEMA)
         except FileError:
+            self.close()
             raise
         except Exception as error:  # the driver's own kinds
+            self.close()
             raise FileError(f"{self._path}: cannot be used as a database: {error}") from None
 
     def write(self, rows: Sequence[Row]) -> int:

@@ -11,10 +11,18 @@ from gateway.mqtt.packets import Properties
 from tests.support.appliance.read_only_mount import needs_root, read_only_by_force
 
 
-def opened(path: Path, boot: str = "b1", now_ms: int = 0) -> Journal:
-    journal = Journal(path, boot)
-    assert journal.open(now_ms) == ""
-    return journal
+@pytest.fixture
+def opened():
+    journals = []
+
+    def open_journal(path: Path, boot: str = "b1", now_ms: int = 0) -> Journal:
+        journals.append(Journal(path, boot))
+        assert journals[-1].open(now_ms) == ""
+        return journals[-1]
+
+    yield open_journal
+    for journal in journals:
+        journal.close()
 
 
 def full() -> Outgoing:
@@ -43,13 +51,13 @@ def vars_of(properties: Properties) -> dict[str, str]:
     return {name: repr(getattr(properties, name)) for name in names}
 
 
-def test_message_round_trips_through_the_journal(tmp_path: Path) -> None:
+def test_message_round_trips_through_the_journal(opened, tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     journal.add([(full(), 10), (Outgoing("t", b"", 1), 5)], 100)
     assert [shown(one.message) for one in journal.due(110, 9)] == [shown(Outgoing("t", b"", 1)), shown(full())]
 
 
-def test_due_retry_copies_are_returned_in_order(tmp_path: Path) -> None:
+def test_due_retry_copies_are_returned_in_order(opened, tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     assert journal.next_due_ms() is None
     journal.add([(Outgoing("c", b"", 1), 30), (Outgoing("a", b"", 1), 10), (Outgoing("b", b"", 1), 10)], 100)
@@ -62,7 +70,7 @@ def test_due_retry_copies_are_returned_in_order(tmp_path: Path) -> None:
     assert (journal.due(899, 9), journal.next_due_ms(), journal.count()) == ([], 900, 1)
 
 
-def test_journal_survives_a_restart(tmp_path: Path) -> None:
+def test_journal_survives_a_restart(opened, tmp_path: Path) -> None:
     first = opened(tmp_path / "j")
     first.add([(Outgoing("a", b"x", 1), 1000)], 100)
     second = opened(tmp_path / "j", now_ms=200)  # the first is not closed: as after kill -9, or while it still runs
@@ -71,7 +79,7 @@ def test_journal_survives_a_restart(tmp_path: Path) -> None:
     assert [one.message.topic for one in second.due(300, 9)] == ["b"]
 
 
-def test_delay_restarts_after_a_reboot(tmp_path: Path) -> None:
+def test_delay_restarts_after_a_reboot(opened, tmp_path: Path) -> None:
     opened(tmp_path / "j", "b1").add([(Outgoing("a", b"", 1), 5000)], 1_000_000)
     journal = opened(tmp_path / "j", "b2", now_ms=30)
     assert journal.next_due_ms() == 5030
@@ -85,6 +93,7 @@ def test_damaged_journal_file_is_moved_aside(tmp_path: Path) -> None:
     assert (tmp_path / "j.damaged-1").read_bytes().startswith(b"no database")
     journal.add([(Outgoing("a", b"", 1), 0)], 0)
     assert journal.count() == 1
+    journal.close()
 
 
 def test_journal_file_that_cannot_be_created_gives_a_one_line_error(tmp_path: Path) -> None:
@@ -95,7 +104,7 @@ def test_journal_file_that_cannot_be_created_gives_a_one_line_error(tmp_path: Pa
 
 
 @pytest.mark.parametrize("frame", [b"", b"\x30", b"x" * 50, b"\x32\x05\x00\x01#\x00\x01", b"\xc0\x00", "text", None])
-def test_invalid_journal_row_is_moved_to_the_damaged_table(tmp_path: Path, frame: object) -> None:
+def test_invalid_journal_row_is_moved_to_the_damaged_table(opened, tmp_path: Path, frame: object) -> None:
     journal = opened(tmp_path / "j")
     journal.add([(Outgoing("a", b"", 1), 1)], 0)
     database = sqlite3.connect(tmp_path / "j", isolation_level=None)
@@ -107,9 +116,10 @@ def test_invalid_journal_row_is_moved_to_the_damaged_table(tmp_path: Path, frame
     assert [one.message.topic for one in journal.due(9, 9)] == ["b"]
     assert (journal.damaged, journal.count()) == (1, 1)
     assert database.execute("SELECT count(*) FROM damaged").fetchone() == (1,)
+    database.close()
 
 
-def test_locked_file_raises_a_busy_error(tmp_path: Path) -> None:
+def test_locked_file_raises_a_busy_error(opened, tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     other = sqlite3.connect(tmp_path / "j", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -117,17 +127,19 @@ def test_locked_file_raises_a_busy_error(tmp_path: Path) -> None:
         journal.add([(Outgoing("a", b"", 1), 1)], 0)
     assert raised.value.is_busy
     other.execute("COMMIT")
+    other.close()
     journal.add([(Outgoing("a", b"", 1), 1)], 0)
     assert journal.count() == 1
 
 
-def test_journal_writes_are_atomic(tmp_path: Path) -> None:
+def test_journal_writes_are_atomic(opened, tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     database = sqlite3.connect(tmp_path / "j")
     database.execute(
         "CREATE TRIGGER full BEFORE INSERT ON copies WHEN NEW.delay_ms = 13 BEGIN SELECT RAISE(ABORT, 'disk'); END"
     )
     database.commit()
+    database.close()
     with pytest.raises(JournalError, match=r"j: disk"):
         journal.add([(Outgoing("a", b"", 1), 1), (Outgoing("b", b"", 1), 13)], 0)
     assert journal.count() == 0
@@ -138,7 +150,7 @@ def test_journal_writes_are_atomic(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_forced_read_only_disk_fails_the_write(tmp_path: Path) -> None:
+def test_forced_read_only_disk_fails_the_write(opened, tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     with read_only_by_force(tmp_path), pytest.raises(JournalError, match="Read-only file system"):
         journal.add([(full(), 10)], 0)
@@ -154,7 +166,7 @@ def test_sqlite_versions_with_the_wal_reset_bug_are_recognized() -> None:
 
 
 def test_sqlite_with_the_wal_reset_bug_leaves_wal_mode_when_file_is_not_shared(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    opened, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, wal = tmp_path / "journal", tmp_path / "journal-wal"
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 51, 3))
@@ -171,7 +183,7 @@ def test_sqlite_with_the_wal_reset_bug_leaves_wal_mode_when_file_is_not_shared(
     third.close()
 
 
-def test_expiry_alone_is_kept_and_postponing_moves_one_copy(tmp_path):
+def test_expiry_alone_is_kept_and_postponing_moves_one_copy(opened, tmp_path):
     journal, properties = opened(tmp_path / "j"), Properties()
     properties.message_expiry_interval = 0
     journal.add([(Outgoing("t", b"", 1, properties), 0)] * 2, 0)
