@@ -30,6 +30,10 @@ class PairUpdater(Updater):
         updating.store_authorities_on_standby(text)
         super()._store_authorities(where, text)
 
+    def _lock_publishers(self, where: Appliance) -> None:
+        updating.lock_standby(authorities.stored_pem(where))
+        super()._lock_publishers(where)
+
     def gateway_problem(self, wait_s: float) -> str:
         return trial.trial_problem(super().gateway_problem, wait_s)
 

@@ -12,7 +12,7 @@ from gateway.appliance.pair.channel import Channel, Handler
 from gateway.appliance.pair.link import Ends, ends_of
 from gateway.appliance.provisioning import pair_section
 from gateway.appliance.provisioning.boot_steps import PLACES
-from gateway.appliance.updates import authorities
+from gateway.appliance.updates import authorities, publisher_lock
 from gateway.appliance.updates.bundle import Bundle
 from gateway.appliance.updates.update_history import CONFIRMED, release_numbers
 from gateway.appliance.updates.update_steps import download_path, forget_download
@@ -73,6 +73,20 @@ def store_authorities_on_standby(text: str) -> None:
         return
     try:
         channel.ask(own_ends(), "store_authorities", text=text)
+    except OSError as error:
+        raise OSError(f"standby: {error}") from error
+
+
+def lock_standby(stored_authorities: str) -> None:
+    """Give the standby this box's CAs, and lock them. Otherwise a switch to the standby would get round the lock."""
+    pair = _with_standby()
+    if pair is None:
+        raise OSError("both boxes must be locked: repeat this on the active box while the standby is ready")
+    if not publisher_lock.is_enforced_by(pair["other"]["version"]):
+        raise OSError(f"the standby's version {pair['other']['version']} would ignore the lock: update it first")
+    store_authorities_on_standby(stored_authorities)
+    try:
+        channel.ask(own_ends(), "lock_publishers")
     except OSError as error:
         raise OSError(f"standby: {error}") from error
 
@@ -139,7 +153,15 @@ def _roll_back(active: Channel, request: dict[str, Any]) -> None:
 
 
 def _store_authorities(active: Channel, request: dict[str, Any]) -> None:
-    authorities.store(appliance(ROOT), request["text"])
+    machine = appliance(ROOT)
+    if not authorities.are_trusted(machine, request["text"]):
+        publisher_lock.require_unlocked(machine.own)
+    authorities.store(machine, request["text"])
+    active.send()
+
+
+def _lock_publishers(active: Channel, request: dict[str, Any]) -> None:
+    Updater(ROOT).lock_publishers()
     active.send()
 
 
@@ -152,6 +174,7 @@ def _reboot(active: Channel) -> None:
 
 STANDBY_HANDLERS: Final[dict[str, Handler]] = {
     "install": _install,
+    "lock_publishers": _lock_publishers,
     "rollback": _roll_back,
     "store_authorities": _store_authorities,
     "update_status": lambda active, _: active.send(**Updater().status()),

@@ -25,6 +25,7 @@ from gateway.appliance.provisioning.card_files import CardFile, read_files
 from gateway.appliance.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
 from gateway.appliance.provisioning.host import damaged_networks, prepare_new_installation
 from gateway.appliance.provisioning.network import KeyedCardError
+from gateway.appliance.updates import publisher_lock
 from gateway.common.auth.policy import ADMIN
 from gateway.common.installation import audit_log
 from gateway.common.installation.facts import CARD_ERRORS
@@ -111,6 +112,7 @@ def apply(
     step("network", lambda: network_trial.revert(places.own))
     step("network", lambda: prepare_new_installation(places.own))
     step(serial_console.KEY, lambda: serial_console.store(places.own, card.serial_console, card.may_omit))
+    has_set_lock = step(publisher_lock.CARD_KEY, lambda: _apply_lock(places, card, now_ms))
     step("hostname", lambda: name_machine(places))
     step("settings", lambda: first_settings(places, stamp))
     if is_new:
@@ -129,13 +131,12 @@ def apply(
         step("ca.crt", lambda: notices.update(identity.card_files(places, files)))
 
     secrets = _wiped(data, changes, errors) if data is not None and is_new and card.is_toml and lasts else {}
-    # The errors file is written anew, deleted if the whole card is in effect, or else kept from an earlier boot.
-    if is_new or (unread and (data is None or not (places.fat / ERRORS).exists())):
-        notices[ERRORS] = _report(errors) if errors else None
-    elif not errors and not card.errors and on_card.items() <= record.items():
-        notices[ERRORS] = None
-    else:
-        notices[ERRORS] = _card_errors(places.fat) or None
+    if data is not None and card.lock_publishers is False and has_set_lock and lasts:
+        # The line counts once. Otherwise a reboot, which the gateway's user can ask for, would lift a later lock.
+        secrets[cards.FILE] = cards.with_lock_as_comment(secrets.get(cards.FILE) or data)
+    is_in_effect = not card.errors and on_card.items() <= record.items()
+    is_rewritten = is_new or bool(unread and (data is None or not (places.fat / ERRORS).exists()))
+    notices[ERRORS] = _errors_file(places.fat, errors, is_rewritten, is_in_effect)
     report = notices[ERRORS] or b""
     is_news = is_new or report != _card_errors(places.fat)
     try:
@@ -152,6 +153,22 @@ def apply(
             _as_gateway(places, partial(_tell_broker, list(lines)))
     codes = frozenset(error.parts.code for error in errors if isinstance(error, Message))
     return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys, codes)
+
+
+def _errors_file(folder: Path, errors: list[str], is_rewritten: bool, is_in_effect: bool) -> bytes | None:
+    """The file is written anew, deleted (None) if the whole card is in effect, or else kept from an earlier boot."""
+    if is_rewritten:
+        return _report(errors) if errors else None
+    if is_in_effect and not errors:
+        return None
+    return _card_errors(folder) or None
+
+
+def _apply_lock(places: Places, card: Card, now_ms: int) -> None:
+    wanted = card.lock_publishers
+    if wanted is not None and wanted != publisher_lock.is_locked(places.own):
+        publisher_lock.store(places.own, wanted)
+        _audit(places, now_ms, "card.apply", [f"{publisher_lock.CARD_KEY} = {json.dumps(wanted)}"], audit_log.OK)
 
 
 def _ignored_files(folder: Path) -> list[str]:

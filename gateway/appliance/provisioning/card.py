@@ -22,6 +22,7 @@ from gateway.appliance.provisioning.network import (
 from gateway.appliance.provisioning.pair_section import PairSection, parse_pair
 from gateway.appliance.provisioning.ssh import parse_keys
 from gateway.appliance.provisioning.topology import parse_networks
+from gateway.appliance.updates.publisher_lock import CARD_KEY as LOCK
 from gateway.common.auth.passwords import is_name
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
@@ -39,6 +40,7 @@ _SECTIONS: Final = (
     "hostname",
     "ssh_keys",
     "serial_console",
+    LOCK,
     "network",
     "wifi",
     "pair",
@@ -50,6 +52,7 @@ _SECTIONS: Final = (
 )
 _HEADER: Final = re.compile(r"\s*(?P<comment>#[#\s]*)?(?P<header>\[\[?\s*\w+\s*]]?)\s*(#.*)?")
 _KEY: Final = re.compile(r"\s*([\w-]+)[\w.-]*\s*=")
+_LOCK_LINE: Final = re.compile(rf"""^(?=[ \t]*["']?{LOCK}\b)""", re.MULTILINE)
 T = TypeVar("T")
 
 
@@ -95,6 +98,7 @@ class Card:
     may_omit: set[str] = field(default_factory=set)  # sections that are certainly absent, rather than misspelled
     pair: PairSection | None = None
     serial_console: str = ""
+    lock_publishers: bool | None = None  # None leaves the lock as it is
 
     @property
     def network(self) -> Network | None:
@@ -145,6 +149,7 @@ def parse(data: bytes) -> Card:
     card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
     card.serial_console = read(serial_console.KEY, table.get(serial_console.KEY), serial_console.parse_choice) or ""
+    card.lock_publishers = read(LOCK, table.get(LOCK), _lock_choice)
     card.networks = read("network", table.get("network"), parse_networks) or ()
     card.wifi = read("wifi", table.get("wifi"), parse_wifi)
     card.pair = read("pair", table.get("pair"), parse_pair)
@@ -187,8 +192,9 @@ def _take_misplaced(table: Mapping[str, Any]) -> Iterator[str]:
     that section.
     """
     for section, value in table.items():
-        has_remote_host = section in ("uplink", "output")  # which "hostname" may mean there
-        keys = ["ssh_keys", serial_console.KEY] if has_remote_host else ["hostname", "ssh_keys", serial_console.KEY]
+        keys = ["ssh_keys", serial_console.KEY, LOCK]
+        if section not in ("uplink", "output"):  # there, it may mean the remote host
+            keys.insert(0, "hostname")
         inside = [value]
         for part in inside:
             if isinstance(part, dict):
@@ -221,6 +227,12 @@ def _require_plain(where: str, value: object, doubts: Mapping[str, str]) -> None
         raise CardError(f"{where}: {doubts[value]}")
     elif value in PLACEHOLDERS and where.endswith(SECRET):
         raise CardError(f"{where}: this is the example text: replace it with a password of your own")
+
+
+def _lock_choice(value: object) -> bool:
+    if not isinstance(value, bool):
+        raise CardError(f"{LOCK} = {value!r}: expected true or false without quotes")
+    return value
 
 
 def _user(where: str, row: object) -> User:
@@ -287,6 +299,12 @@ def _collector(where: str, row: object) -> Preset:
 
 def is_secret(key: str) -> bool:
     return key.lower() == "token" or (SECRET in key.lower() and not key.endswith("_file"))
+
+
+def with_lock_as_comment(data: bytes) -> bytes:
+    """Turn the line that lifts the lock into a comment. Raises TextError."""
+    parsed = typed_toml.parse(data)
+    return parsed.source.encode(_LOCK_LINE.sub("# ", parsed.toml))
 
 
 def wiped(data: bytes, keep: Callable[[str, Mapping[str, Any]], bool]) -> bytes:

@@ -22,7 +22,17 @@ from gateway.common.util.text import TextError
 from gateway.connectors.presets.collector_config import WITHOUT_SPARKPLUG
 
 _SETTINGS = {key.partition(".")[0] for key in TABLE}
-_CARD_ONLY = {"hostname", "ssh_keys", "serial_console", "network", "wifi", "pair", "user", "settings"} - _SETTINGS
+_CARD_ONLY = {
+    "hostname",
+    "ssh_keys",
+    "serial_console",
+    "lock_publishers",
+    "network",
+    "wifi",
+    "pair",
+    "user",
+    "settings",
+} - _SETTINGS
 _EXAMPLE_USER = b"# [[user]]"  # as in the card that an image comes with
 _CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|pair|user|settings)\])|\A{\\rtf")
 

@@ -13,6 +13,7 @@ from typing import IO, Final
 from gateway.appliance.provisioning import card as cards
 from gateway.appliance.provisioning.card_check import companions, problems, read_card
 from gateway.appliance.provisioning.network import CardError, parse_hostname
+from gateway.appliance.updates import publisher_lock
 from gateway.common.settings.file import edited
 from gateway.common.util import typed_toml
 
@@ -21,9 +22,12 @@ _LABEL: Final = b"FOREBAY    "
 _LABEL_OFFSETS: Final = (43, 71)  # in the boot sector of FAT16 and of FAT32
 _GPT_ENTRIES_MAX: Final = 128
 _HOSTNAME_EXAMPLE: Final = re.compile(r"^# hostname = .*\n", re.MULTILINE)
+_LOCK_ON: Final = b"\nlock_publishers = true\n"  # as in the card that an image comes with
+_LOCK_OFF: Final = b"\n# lock_publishers=true\n"  # of the same length
+_SEARCH_BYTES: Final = 1 << 20
 
 
-def prepare(card: Path | None, hostname: str) -> dict[str, bytes]:
+def prepare(card: Path | None, hostname: str, lock: bool = False) -> dict[str, bytes]:
     """Validate the card file and return it, and the files that it names, by name. Raises CardError and OSError."""
     if shutil.which("mcopy") is None:
         raise CardError("--card and --hostname need mcopy: install the package mtools")
@@ -34,7 +38,8 @@ def prepare(card: Path | None, hostname: str) -> dict[str, bytes]:
     if errors := problems(card):
         raise CardError(f"{card}: {'; '.join(errors)}")
     files = {name: (card.parent / name).read_bytes() for name in companions(card)}
-    return {**files, cards.FILE: _named(read_card(card), hostname)}
+    data = _named(read_card(card), hostname)
+    return {**files, cards.FILE: _locked(data) if lock else data}
 
 
 def write(target: Path, files: Mapping[str, bytes], hostname: str) -> None:
@@ -52,6 +57,46 @@ def write(target: Path, files: Mapping[str, bytes], hostname: str) -> None:
     for name, data in files.items():
         if _mcopy(drive, f"::{name}", "-") != data:
             raise CardError(f"{target}: {name} was read back differently: the disk may be failing")
+
+
+def has_template_lock(target: Path) -> bool:
+    """Tell whether the image's own card locks the publishers of updates. Raises OSError."""
+    return _find_template_lock(target) is not None
+
+
+def remove_template_lock(target: Path) -> bool:
+    """Turn the lock on the image's own card into a comment, and tell whether there was one. Raises OSError.
+
+    The line is overwritten in place, since flashing without a card must work without mtools.
+    """
+    position = _find_template_lock(target)
+    if position is None:
+        return False
+    with target.open("r+b", buffering=0) as disk:
+        disk.seek(position)
+        disk.write(_LOCK_OFF)
+        os.fsync(disk.fileno())
+    return True
+
+
+def _find_template_lock(target: Path) -> int | None:
+    try:
+        start = _offset(target)
+    except CardError:  # any image can be flashed
+        return None
+    with target.open("rb") as disk:
+        few_sectors, many_sectors = struct.unpack_from("<19xH11xI", _read_at(disk, start, _SECTOR))  # one is 0
+        end = start + (few_sectors or many_sectors) * _SECTOR
+        for position in range(start, end, _SEARCH_BYTES - len(_LOCK_ON)):
+            found = _read_at(disk, position, min(_SEARCH_BYTES, end - position)).find(_LOCK_ON)
+            if found >= 0:
+                return position + found
+    return None
+
+
+def _locked(data: bytes) -> bytes:
+    document = typed_toml.parse(data)
+    return document.source.encode(edited(document.toml, {publisher_lock.CARD_KEY: True}))
 
 
 def _named(data: bytes, hostname: str) -> bytes:
@@ -74,9 +119,8 @@ def _mcopy(drive: str, *arguments: str) -> bytes:
 
 def _offset(target: Path) -> int:
     with target.open("rb") as disk:
-        for start in list(_partitions(disk)):
-            disk.seek(min(start, 1 << 40) * _SECTOR)
-            sector = disk.read(_SECTOR)
+        for start in _partitions(disk):
+            sector = _read_at(disk, start * _SECTOR, _SECTOR)
             if any(sector[at : at + len(_LABEL)] == _LABEL for at in _LABEL_OFFSETS):
                 return start * _SECTOR
     raise CardError(f"{target}: the image has no FOREBAY partition for {cards.FILE}")
@@ -90,5 +134,9 @@ def _partitions(disk: IO[bytes]) -> Iterator[int]:
         return
     table, count, size = struct.unpack_from("<QII", head, _SECTOR + 72)
     for number in range(min(count, _GPT_ENTRIES_MAX)):
-        disk.seek(min(table, 1 << 40) * _SECTOR + number * size + 32)
-        yield int.from_bytes(disk.read(8), "little")
+        yield int.from_bytes(_read_at(disk, table * _SECTOR + number * size + 32, 8), "little")
+
+
+def _read_at(disk: IO[bytes], position: int, count: int) -> bytes:
+    """Return nothing beyond the end of the disk, where a seek would fail."""
+    return os.pread(disk.fileno(), count, min(position, 1 << 60))

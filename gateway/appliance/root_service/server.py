@@ -39,6 +39,7 @@ VERBS: Final[Mapping[str, Callable[[Call], Mapping[str, object] | None]]] = {
     "update_trusted": lambda call: {"authorities": _updater(call).trusted()},
     "update_trust": lambda call: _updater(call).trust(call.value("certificate", str).encode(errors="replace")),
     "update_distrust": lambda call: _updater(call).distrust(call.value("fingerprint", str)),
+    "update_lock": lambda call: _updater(call).lock_publishers(),
     "machine_backup": network.backup,
     "restore": restoring.restore,
     "restore_status": restoring.status,

@@ -39,6 +39,11 @@ def store(where: Appliance, text: str) -> None:
     replace_durably(_stored_path(where), text.encode(), 0o644)
 
 
+def are_trusted(where: Appliance, text: str) -> bool:
+    """Tell whether storing these certificates would add no CA. Raises PemError."""
+    return not text or set(pem.parse(text.encode()).certificates) <= set(_trusted(where))
+
+
 def listing(where: Appliance) -> list[UpdateAuthority]:
     built_in = _read(where.root / BUILT_IN)
     return [describe(certificate, certificate in built_in) for certificate in _trusted(where)]

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
-from gateway.appliance.updates import rauc
+from gateway.appliance.updates import publisher_lock, rauc
 from gateway.appliance.updates.bootfiles import KERNEL, remove, require_kernel
 from gateway.appliance.updates.bundle import Bundle, BundleError, require_fit
 from gateway.appliance.updates.piboot import CONFIG, PiBoot
@@ -89,8 +89,9 @@ class Updates:
             )
 
     def require_fit(self, bundle: Bundle, data_min_reader: int, no_rollback: bool) -> None:
-        """Raise BundleError if the bundle must not be installed here."""
+        """Raise BundleError or LockedError if the bundle must not be installed here."""
         require_fit(bundle, self.where.compatible, self.own, data_min_reader, no_rollback)
+        publisher_lock.require_enforced_by(self.where.own, bundle.holds.version)
 
     def install(self, bundle: Bundle, no_rollback: bool, progress: Callable[[int, str], None]) -> None:
         """Install a verified bundle into the inactive slot, for a trial at the next boot."""
@@ -179,6 +180,7 @@ class Updates:
                 "version": slots[other(where.slot)].version if other(where.slot) in slots else None,
                 "can_boot": self.loader.is_good(other(where.slot)),
             },
+            "publishers_locked": publisher_lock.is_locked(where.own),
             **plain(self.journal),
         }
 

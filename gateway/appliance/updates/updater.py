@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
-from gateway.appliance.updates import authorities, network_check, rauc, update_sources
+from gateway.appliance.updates import authorities, network_check, publisher_lock, rauc, update_sources
 from gateway.appliance.updates.authorities import AuthorityError
 from gateway.appliance.updates.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.updates.health import wait_for_health
+from gateway.appliance.updates.publisher_lock import LockedError
 from gateway.appliance.updates.systemd_boot import LoaderError
 from gateway.appliance.updates.update_history import Version
 from gateway.appliance.updates.update_sources import SourceError
@@ -43,7 +44,7 @@ class UpdateError(Exception):
 def _translated() -> Iterator[None]:
     try:
         yield
-    except (AuthorityError, BundleError, LoaderError, NoApplianceError, SourceError) as error:
+    except (AuthorityError, BundleError, LoaderError, LockedError, NoApplianceError, SourceError) as error:
         raise UpdateError(str(error)) from None
     except OSError as error:
         raise UpdateError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
@@ -71,7 +72,7 @@ class Updater:
                     name = update_sources.UPLOAD if isinstance(source, int) else source or bundle.path.name
                     try:
                         updates.require_fit(bundle, self._data_min_reader(), False)
-                    except BundleError as error:
+                    except (BundleError, LockedError) as error:
                         reason = str(error).replace(str(download_path(updates.where)), name)
         running = updates.where.version
         return {"source": name, "version": version, "running": running, "same": version == running, "refused": reason}
@@ -92,6 +93,9 @@ class Updater:
     def rollback(self, data_min_reader: int = 0, progress: Progress = lambda _percent, _step: None) -> NextBoot:
         """A standby has no store, and is told the ``data_min_reader``."""
         with self._exclusive() as updates, self._switching():
+            previous = updates.status()["other"]
+            if previous["can_boot"]:
+                publisher_lock.require_enforced_by(updates.where.own, previous["version"])
             return {"boots_next": self._roll_back(updates, data_min_reader or self._data_min_reader(), progress)}
 
     def trusted(self) -> list[UpdateAuthority]:
@@ -102,6 +106,7 @@ class Updater:
     def trust(self, certificate_file: bytes) -> UpdateAuthority:
         """Also install the updates of the CA in this file."""
         with self._exclusive() as updates:
+            publisher_lock.require_unlocked(updates.where.own)
             certificate = authorities.parse(certificate_file)
             self._store_authorities(updates.where, authorities.with_added(updates.where, certificate))
         added = authorities.describe(certificate)["fingerprint"]
@@ -109,7 +114,23 @@ class Updater:
 
     def distrust(self, fingerprint: str) -> None:
         with self._exclusive() as updates:
+            publisher_lock.require_unlocked(updates.where.own)
             self._store_authorities(updates.where, authorities.without(updates.where, fingerprint))
+
+    def lock_publishers(self) -> None:
+        """Refuse changes of the trusted CAs from now on, and versions that would allow them."""
+        with self._exclusive() as updates:
+            require_data(updates.where)
+            status = updates.status()
+            if status["on_trial"] or status["pending"] is not None:  # the next boot may be of an earlier version
+                raise UpdateError("an update or a rollback is not confirmed yet: lock the publishers afterwards")
+            self._lock_publishers(updates.where)
+
+    def unlock_publishers(self) -> None:
+        """Lift this box's lock. Neither the root service nor the other box of a pair may be able to call this."""
+        with self._exclusive() as updates:
+            require_data(updates.where)
+            publisher_lock.store(updates.where.own, locked=False)
 
     def gateway_problem(self, wait_s: float) -> str:
         """Return "" as soon as this machine's gateway is healthy, or else why it is not."""
@@ -165,7 +186,7 @@ class Updater:
             systemd.reboot()
 
     def _install(self, updates: Updates, bundle: Bundle, no_rollback: bool, progress: Progress) -> None:
-        """The updater of a pair extends this step, ``_roll_back``, ``_store_authorities`` and ``gateway_problem``."""
+        """The updater of a pair extends this step, the next three, and ``gateway_problem``."""
         network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
         updates.install(bundle, no_rollback, progress)
 
@@ -176,6 +197,9 @@ class Updater:
         require_data(where)
         authorities.store(where, text)
         rauc.write_conf(where)
+
+    def _lock_publishers(self, where: Appliance) -> None:
+        publisher_lock.store(where.own, locked=True)
 
     def _updates(self) -> Updates:
         where = appliance(self._root)

@@ -51,6 +51,9 @@ def flash_command(
     ] = None,
     hostname: Annotated[str, typer.Option("--hostname", metavar="NAME", help="Set the host name on the card.")] = "",
     as_json: JsonOption = False,
+    lock_publishers: Annotated[
+        bool, typer.Option("--lock-publishers", help="Let only the card or root add a publisher of updates.")
+    ] = False,
 ) -> None:
     """Write an image to a disk and verify it.
 
@@ -59,13 +62,15 @@ def flash_command(
     if target is None:
         raise UsageError(f"DEVICE: expected {_choice()}")
     try:
-        files = card_writing.prepare(card, hostname) if card or hostname else {}
+        files = card_writing.prepare(card, hostname, lock_publishers) if card or hostname else {}
     except CardError as error:
         raise UsageError(f"{error}; nothing was written") from None
     for line in card_check.warnings(card) if card else ():
         print_error(f"{card}: warning: {line}")
     try:
         disk, done = _flash(image, target, force, bmap)
+        if card is None:
+            _choose_lock(target, lock_publishers)
         if card or hostname:
             card_writing.write(target, files, hostname)
     except BmapError as error:
@@ -88,6 +93,15 @@ def flash_command(
         if hostname:
             typer.echo(f"Boot it, then run: forebay login {hostname.partition('.')[0]}.local")
             typer.echo("Unless the card has an admin, that needs the setup code from the gateway's console.")
+
+
+def _choose_lock(target: Path, is_wanted: bool) -> None:
+    """Keep the lock of the image's card only on request, since scripts flash and then run ``update trust``."""
+    if is_wanted:
+        if not card_writing.has_template_lock(target):
+            raise CardError(f"{target}: written, but not locked: --lock-publishers needs an image of 0.8.0 or later")
+    elif card_writing.remove_template_lock(target):
+        print_error("the publishers of updates are not locked: use --lock-publishers, or later forebay update lock")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:

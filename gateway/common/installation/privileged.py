@@ -113,6 +113,11 @@ def update_distrust(fingerprint: str) -> None:
     _call("update_distrust", fingerprint=fingerprint)
 
 
+def update_lock() -> None:
+    """Lock the publishers of updates. The root service cannot undo this."""
+    _call("update_lock")
+
+
 def machine_backup() -> appliance.HostTables | None:
     """Return the host name, network and Wi-Fi (with its password); None if this is not a flashed gateway."""
     try:

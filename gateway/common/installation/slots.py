@@ -57,9 +57,14 @@ class Appliance:
         return self.root / "boot"
 
     @property
+    def own(self) -> Path:
+        """The folder of this machine's own settings on the data partition, which only root can change."""
+        return self.root / "data/appliance"
+
+    @property
     def state_dir(self) -> Path:
         """The folder for update state on the data partition."""
-        return self.root / "data/appliance/update"
+        return self.own / "update"
 
     @property
     def boot_id(self) -> str:

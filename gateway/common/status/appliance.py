@@ -1,7 +1,7 @@
 """The results of the root service: updates, restores and the network of a flashed gateway."""
 
 from collections.abc import Sequence
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 
 class UpdateCheck(TypedDict):
@@ -38,6 +38,7 @@ class UpdateStatus(StoredHistory):
     on_trial: bool
     boots_next: str  # a slot
     other: OtherSlot
+    publishers_locked: NotRequired[bool]  # since 0.8.0
 
 
 class UpdateAuthority(TypedDict):

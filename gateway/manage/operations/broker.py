@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final, cast
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import RefusedError
+from gateway.common.installation import privileged
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.common.status.broker import Status
 from gateway.manage.gateway import Gateway
@@ -35,6 +36,8 @@ def facts(gateway: Gateway) -> Any:
     with contextlib.suppress(RefusedError):  # by a broker of an earlier release
         if samples := gateway.ask("value_samples"):
             facts["doubts"] = doubts_in(samples, gateway.settings)
+    with contextlib.suppress(privileged.PrivilegedError):  # only a flashed gateway has publishers
+        facts["publishers_locked"] = privileged.update_status().get("publishers_locked")
     return facts
 
 

@@ -71,3 +71,10 @@ def distrust(gateway: Gateway, fingerprint: str) -> dict[str, str]:
     """Stop installing the updates of the CA with this SHA-256 fingerprint."""
     privileged.update_distrust(fingerprint)
     return {"removed": fingerprint}
+
+
+@operation("POST", "/update/lock", ADMIN)
+def lock(gateway: Gateway) -> dict[str, bool]:
+    """Lock the list of trusted CAs. Only the card or root on the gateway can lift the lock."""
+    privileged.update_lock()
+    return {"publishers_locked": True}

@@ -26,6 +26,7 @@ LOCAL_BY_NATURE = {
     "image",
     "update backend",
     "update confirm",
+    "update unlock",
     "config init",
     "profile check",
     "sparkplug decode",

@@ -175,6 +175,7 @@ WALK = [
     ("update trust publisher/ca.crt --yes", "0", "now installs updates"),
     ("update trusted", "0", "(built in)"),
     ("update distrust 00:11", "1", "gw: no trusted CA has the fingerprint 00:11"),
+    ("update lock --yes", "0", "are locked"),
     ("update rollback", "1", "gw: "),
     ("update install new.raucb", "0", "version 1.3.0 boots next"),
     ("update status", "0", "pending   1.3.0"),

@@ -54,10 +54,11 @@ def test_complete_sd_card_provisioning_file_is_parsed() -> None:
     assert card.settings == {"log.level": "debug", "mqtt.max_inflight": 64}
 
 
-def test_shipped_provisioning_file_sets_nothing_and_its_examples_are_valid() -> None:
+def test_shipped_provisioning_file_sets_only_the_lock_and_its_examples_are_valid() -> None:
     text = (Path(__file__).parents[5] / "images/fat/forebay.toml").read_bytes()
     card = parse(text)
     assert card.errors == []
+    assert card.lock_publishers
     assert (card.hostname, card.network, card.user, card.uplinks, card.settings) == ("", None, None, [], {})
     text = re.sub(rb"# \[network]\n(# .*\n)+# interface.*\n", b"", text)  # [[network]] is its alternative
     text = text.replace(b"ssh-ed25519 AAAA...", b"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5")

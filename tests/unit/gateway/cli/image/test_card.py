@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from gateway.appliance.provisioning.card import parse
 from gateway.appliance.provisioning.card_check import is_card, problems, warnings
 from gateway.appliance.provisioning.card_files import CardFile
 from tests.support.process.command import Forebay
@@ -98,6 +99,7 @@ def test_flash_writes_the_card_file_and_its_companion_files(
     assert read(disk, "tls/plant.crt") == (tmp_path / "tls/plant.crt").read_bytes()
     assert forebay("image", "flash", source, str(disk), "--force", "disk", "--hostname", "line-5").code == 0
     without_example_name = SHIPPED.read_text().replace('# hostname = "line-4"\n', "")
+    without_example_name = without_example_name.replace("lock_publishers = true", "# lock_publishers=true")
     assert read(disk, "forebay.toml").decode() == f'hostname = "line-5"\n{without_example_name}'
 
 
@@ -108,3 +110,24 @@ def test_nothing_is_flashed_with_an_invalid_card_file(forebay: Forebay, tmp_path
     for options, cause in ((("--card", str(card)), "no such file on the card"), (("--hostname", "a b"), "hyphens")):
         code, _, error = forebay(*flash, *options)
         assert code == 2 and cause in error and not (tmp_path / "disk").exists()
+
+
+@needs_tools
+@pytest.mark.parametrize("options", ["", "--hostname line-4", "--card card.toml"])
+@pytest.mark.parametrize("lock", [None, True])
+def test_flash_locks_the_publishers_only_on_request(forebay, tmp_path, card, monkeypatch, options, lock):
+    source = image(tmp_path / "image", "dos")
+    with monkeypatch.context() as patch:
+        if not options:
+            patch.setenv("PATH", "")  # without mtools
+        result = forebay(
+            "image", "flash", str(source), "disk", *options.split(), *(["--lock-publishers"] if lock else [])
+        )
+    written = parse(read(tmp_path / "disk", "forebay.toml"))
+    assert (result.code, written.errors, written.lock_publishers) == (0, [], lock)
+
+
+def test_flash_says_if_the_image_has_no_lock(forebay, tmp_path):
+    (tmp_path / "image").write_bytes(bytes(4096))
+    result = forebay("image", "flash", "image", "disk", "--lock-publishers")
+    assert result.code == 1 and "written, but not locked" in result.err
