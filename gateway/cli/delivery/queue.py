@@ -275,13 +275,14 @@ def _messages(file: Path, prefix: str) -> Iterator[Exported]:
     number = 1
     try:
         for line in read_lines(file):
-            yield _read(json.loads(line), prefix)
+            if line.strip():
+                yield _read(json.loads(line), prefix)
             number += 1
     except TextError as error:
         raise QueueError(f"{file}: {error}") from None
     except OSError as error:
         raise QueueError(f"{file}: cannot be read: {error.strerror}") from None
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         raise QueueError(f"{file}: line {number}: expected a message as forebay queue export writes it") from None
 
 

@@ -109,7 +109,8 @@ def read_lines(path: Path) -> Iterator[str]:
         if start.startswith(tuple(mark for mark, _ in _MARKS)) or _unmarked_encoding(start) != "utf-8":
             yield from io.StringIO(decode(file.read()).content)
         else:
-            yield from (line.decode() for line in file)
+            for chunk in file:
+                yield from (line.decode() for line in chunk.splitlines(keepends=True))  # a lone CR ends a line too
 
 
 def without_mark(data: bytes) -> bytes:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import tempfile
 from pathlib import Path
@@ -14,6 +15,7 @@ from gateway.broker.store.db.migrations import MIN_READER, SCHEMA
 from gateway.common.installation import privileged
 from tests.support.appliance.signed_bundles import bundle, needs_rauc
 from tests.support.process.harness import REPO
+from tests.support.process.managed_gateway import PASSWORD
 from tests.support.process.waiting import wait_for
 
 RAUC = "de.pengutronix.rauc"
@@ -63,6 +65,19 @@ def test_locked_gateway_takes_updates_but_no_other_publisher(gateway, forebay, t
     assert forebay("update", "unlock", "--root", str(gateway.system.root)).code == 0
     privileged.update_trust((stranger / "ca.crt").read_text())
     assert len(privileged.update_trusted()) == 3
+
+
+def test_admin_locks_the_publishers_in_the_browser(gateway):
+    def submit(path, **form):
+        token = re.search(r'name="token" value="([^"]*)"', page.get(path).text)
+        page.post(path, token=token[1] if token else "", **form)
+        return page.get("/system").text
+
+    page = gateway.page()
+    before = submit("/login", user="admin", password=PASSWORD)
+    assert "Lock the publishers" in before and "Trust this CA" in before
+    after = submit("/system", action="lock")
+    assert "This list is locked" in after and "Trust this CA" not in after
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it acts as two users")

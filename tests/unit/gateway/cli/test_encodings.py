@@ -60,3 +60,10 @@ def test_tokens_secrets_hex_and_exported_messages_load(forebay, tmp_path, encodi
     assert read_secret("VARIABLE", str(saved("hasło"))) == "hasło"
     assert "seq 7" in forebay("sparkplug", "decode", str(saved("1807")), "--hex").out
     assert [json.loads(line) for line in read_lines(saved('"Łódź\u2028"\r\n2'))] == ["Łódź\u2028", 2]
+
+
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-16", "\r\n"), ("utf-8", "\r")])
+def test_replay_skips_empty_lines_and_names_a_wrong_one(forebay, tmp_path, encoding, newline):
+    line = '{"topic": "Łódź", "payload": "1", "qos": 1, "retain": false}\n\n'
+    (tmp_path / "queue.jsonl").write_text(line + line.replace(": 1", ": Infinity"), encoding, newline=newline)
+    assert "line 3: expected a message" in forebay("queue", "replay", "queue.jsonl").err
