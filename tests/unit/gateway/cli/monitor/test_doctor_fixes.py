@@ -35,6 +35,7 @@ NOT_RUN_HERE = {
     "sparkplug ladder",
     "status",
     "sub",
+    "update lock",  # tests/system/management/test_publisher_lock.py
     "uplink dead-letters",
     "uplink admit",  # tests/system/management/steps.py
     "uplink list",
