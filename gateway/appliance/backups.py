@@ -19,6 +19,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.migrations import COMPRESSED
 from gateway.broker.store.space import room_of
 from gateway.common.auth.tokens import FILE as TOKENS
+from gateway.common.control.declaration import Command, Result
 from gateway.common.installation import facts, privileged
 from gateway.common.installation.slots import may_switch
 from gateway.common.settings.kinds import lasting
@@ -56,8 +57,8 @@ def create(
     return take(settings.data_dir, files, target, __version__, utc_now(), progress, machine, room, keeps, warn, history)
 
 
-def _ask(settings: Settings, command: str) -> object:
-    return control_client.ask(settings.control_socket, {"cmd": command})
+def _ask(settings: Settings, command: Command[[], Result]) -> Result:
+    return control_client.ask(settings.control_socket, command.call())
 
 
 def verify_upload(file: Path | int, settings: Settings, data_only: bool = False) -> Manifest:

@@ -36,6 +36,7 @@ from gateway.cli.common.terminal import confirm
 from gateway.cli.common.terminal import shown as printable
 from gateway.common.auth.passwords import AuthError
 from gateway.common.auth.policy import AccessError
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.common.installation import pair
 from gateway.common.installation.facts import Facts, about, read
@@ -248,14 +249,14 @@ def _add_user(name: str, password: str, role: str) -> None:
 def tell_broker(settings: Settings) -> None:
     """Reload access control in the broker, if it is running. Raises RefusedError."""
     with contextlib.suppress(NoBrokerError):  # its next start reads what was written
-        control.ask(settings.control_socket, {"cmd": "reload_users"})
+        control.ask(settings.control_socket, commands.reload_users.call())
 
 
 def _broker_notes() -> list[str]:
     """Say why the broker does not run, or does not run as configured."""
     with as_owner_of(PLACES.data):
         try:
-            faults = control.ask(PLACES.data / "control.sock", {"cmd": "status"}, _ANSWER_S)["settings_faults"]
+            faults = control.ask(PLACES.data / "control.sock", commands.status.call(), _ANSWER_S)["settings_faults"]
         except NotStartedError as error:
             return [printable(str(error)), "management still works: log in and correct the settings, or edit the card"]
         except (NoBrokerError, RefusedError, ValueError):

@@ -2,17 +2,16 @@
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from gateway.broker.core.outbound.permissions import rule_of
 from gateway.broker.store.admin.queue_reader import QueueError, queue_users, waiting
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.destinations import replay_id, uplink_id
 from gateway.common.base.limits import ClientQueueLimits, queue_limits_of
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.table import Settings
-from gateway.common.status.broker import Status
-from gateway.common.status.sessions import SessionRow
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.units import size, span
 from gateway.manage.gateway import Gateway
@@ -75,7 +74,7 @@ def _quota(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
     if not _is_lower(quota, before):
         return
     try:
-        store = cast(Status, gateway.ask("status"))["store"]
+        store = gateway.ask(commands.status)["store"]
         used, about = store["used_bytes"] - store["kept_bytes"], "about"
     except NoBrokerError:
         file = gateway.data_dir / DATABASE
@@ -87,7 +86,7 @@ def _quota(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
 def _backlogs(gateway: Gateway, is_lowered: Callable[[Owner], bool]) -> Iterator[Backlog]:
     """Yield the persistent queues whose limits are lowered. Raises QueueError."""
     try:
-        rows = cast(list[SessionRow], gateway.ask("sessions"))
+        rows = gateway.ask(commands.sessions)
     except NoBrokerError:
         database = gateway.data_dir / DATABASE
         owners = map(Owner._make, queue_users(database).items()) if database.exists() else ()

@@ -9,6 +9,7 @@ from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import socket_of
 from gateway.broker.store.admin.queue_reader import QueueError, newest
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
@@ -53,6 +54,7 @@ def from_inputs(gateway: Gateway, is_wanted: Callable[[str], bool], tags_max: in
     for row in gateway.settings.input:
         if is_wanted(row.topic):
             with contextlib.suppress(NoBrokerError, RefusedError):  # it is not running
-                payload = control.ask(socket_of(gateway.data_dir, row.name), {"latest": tags_max}, INPUT_ANSWER_S)
+                request = commands.latest_values.call(latest=tags_max)
+                payload = control.ask(socket_of(gateway.data_dir, row.name), request, INPUT_ANSWER_S)
                 if payload:
                     yield EarlierMessage(row.topic, payload.encode(), utc_ms())

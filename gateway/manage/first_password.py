@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from gateway.common.base.identity import quoted
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
 
@@ -28,11 +29,11 @@ def warning_of_lockout(gateway: Gateway, added: Collection[str]) -> Iterator[Non
 
 def _unverified_clients(gateway: Gateway, added: Collection[str]) -> list[str]:
     try:
-        rows = gateway.ask("sessions")
+        rows = gateway.ask(commands.sessions)
     except (NoBrokerError, RefusedError):
         return []
     return sorted(
-        f"{quoted(row['client_id'])} (user {quoted(row['user'])})"
+        f"{quoted(row['client_id'])} (user {quoted(row['user'] or '')})"
         for row in rows
         if row.get("user_unverified") and row["user"] not in added
     )

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple, final
+from typing import NamedTuple, final
 
 from gateway.broker.net import control_client as control
 from gateway.common.auth.tokens import ADMIN, ROLES
+from gateway.common.control import commands
+from gateway.common.control.declaration import Arguments, Command, Result
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings, Sources, load
@@ -101,13 +103,15 @@ class Gateway:
             )
         raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG, or forebay init")
 
-    def ask(self, command: str, /, **arguments: object) -> Any:
+    def ask(
+        self, command: Command[Arguments, Result], /, *none: Arguments.args, **arguments: Arguments.kwargs
+    ) -> Result:
         """Send a control command to the broker. Raises NoBrokerError and RefusedError."""
-        return control.ask(self.control_socket, {"cmd": command, **arguments})
+        return control.ask(self.control_socket, command.call(*none, **arguments))
 
     def running_sources(self) -> Sources:
         """Return the settings' sources with the running broker's overrides, such as --listen. Raises as ``ask``."""
-        answer = self.ask("sources")
+        answer = self.ask(commands.sources)
         if self.caller.address or self.sources.folder is not None:  # the web process has them already
             return self.sources
         options = tuple((name, value) for name, value in answer["options"][:-1])  # the last is the data folder in use
@@ -116,7 +120,7 @@ class Gateway:
     def reload_users(self) -> None:
         """Apply changed users, roles, rules and bans. A stopped broker reads them at its next start."""
         try:
-            self.ask("reload_users")
+            self.ask(commands.reload_users)
         except NoAnswerError as error:
             self.warn_of_unconfirmed_reload(error)
         except NoBrokerError:

@@ -10,6 +10,7 @@ from typing import Final
 
 from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import COMMAND, Job, missing_library, socket_of
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import STARTING, InputStatus, Probe
@@ -21,7 +22,7 @@ PROBE_S: Final = 300.0  # browsing a large server takes long
 
 def states(gateway: Gateway) -> dict[str, InputStatus]:
     """Raises NoBrokerError."""
-    return {row["name"]: row for row in gateway.ask("status").get("inputs", ())}
+    return {row["name"]: row for row in gateway.ask(commands.status).get("inputs", ())}
 
 
 def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> Probe:
@@ -32,9 +33,8 @@ def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> P
         if _connection(own) == _connection(row) and (node is not None or own == row):
             with contextlib.suppress(NoBrokerError):
                 _await_start(gateway, own.name)
-                request = {"node": node, "recursive": recursive}
-                found: Probe = control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
-                return found
+                request = commands.probe_plc.call(node=node, recursive=recursive)
+                return control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
     job = pickle.dumps(Job(row, gateway.data_dir, None, node, recursive))
     try:
         done = subprocess.run(COMMAND, input=job, capture_output=True, timeout=PROBE_S, check=False)
@@ -43,7 +43,7 @@ def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> P
     if done.returncode:
         last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         return {"error": f"the test ended with status {done.returncode}: {last or 'probably for lack of memory'}"}
-    found = json.loads(done.stdout)
+    found: Probe = json.loads(done.stdout)
     return found
 
 

@@ -11,6 +11,7 @@ from typing import Final, NotRequired, TypedDict
 
 from gateway.broker.net import served_https
 from gateway.broker.server import last_good, listener_trial, start_check
+from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, NoAnswerError, NoBrokerError, NotStartedError, RefusedError
 from gateway.common.installation import facts, settings_gate
 from gateway.common.messages import message
@@ -163,7 +164,7 @@ def _require_backlog_kept(gateway: Gateway, text: str, sources: Sources, discard
 
 def _reload(gateway: Gateway) -> Reloaded:
     try:
-        return {"running": True, "later": gateway.ask("reload")}
+        return {"running": True, "later": gateway.ask(commands.reload)}
     except NotStartedError:
         return {"running": False, "retrying": True}
     except NoAnswerError as error:
@@ -233,7 +234,7 @@ def _require_startable(gateway: Gateway, text: str, can_revert: bool, sources: S
 def _running(gateway: Gateway) -> tuple[Sources, list[Port]]:
     """Return the overrides and working directory of the broker that uses this file, and the ports that it holds."""
     try:
-        sources, values = gateway.running_sources(), gateway.ask("settings")
+        sources, values = gateway.running_sources(), gateway.ask(commands.settings)
     except (NoBrokerError, RefusedError, SettingsError):
         return gateway.sources, []
     addresses = {key: Addresses().parse(listed(values[key])) for key in (*MANAGEMENT_KEYS, *MQTT_KEYS)}

@@ -10,6 +10,7 @@ from gateway.broker.services.report.sources import selected_by
 from gateway.broker.services.report.state import NEVER
 from gateway.broker.services.report.traffic_summary import Seen, seen_in
 from gateway.broker.store.db.connection import DATABASE, StoreError
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.table import SettingsError
@@ -28,7 +29,7 @@ from gateway.manage.source_directory import (
 
 def read_facts(gateway: Gateway) -> SourceFacts:
     try:
-        facts: SourceFacts = gateway.ask("source_facts")
+        facts = gateway.ask(commands.source_facts)
     except RefusedError:  # by a broker of an earlier release
         return NO_FACTS
     except NoBrokerError:
@@ -40,7 +41,7 @@ def read_facts(gateway: Gateway) -> SourceFacts:
 def traffic_rows(gateway: Gateway) -> list[traffic.Row]:
     """Return the counts by source, of a running or a stopped broker."""
     try:
-        rows = {key: base64.b64decode(data) for key, data in gateway.ask("traffic")["rows"]}
+        rows = {key: base64.b64decode(data) for key, data in gateway.ask(commands.traffic)["rows"]}
     except RefusedError:  # by a broker of an earlier release
         return []
     except NoBrokerError:

@@ -7,6 +7,7 @@ from typing import Any, Final, NotRequired, TypedDict, final
 
 from gateway.broker.net.control_client import refusal
 from gateway.broker.net.control_path import ShortPath, elsewhere
+from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NoBrokerError as NoBrokerError
 from gateway.common.errors import RefusedError as RefusedError
 
@@ -30,7 +31,7 @@ class Control:
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
 
-    async def ask(self, request: dict[str, Any]) -> Any:
+    async def ask(self, request: Call[Result]) -> Result:
         """Send a request and return the broker's result. Raises NoBrokerError and RefusedError."""
         async with self._lock:
             try:
@@ -45,7 +46,8 @@ class Control:
                 raise
         if not answer["ok"]:
             raise refusal(answer)
-        return answer["result"]
+        result: Result = answer["result"]
+        return result
 
     async def _exchange(self, line: bytes, limit: asyncio.Timeout) -> _Response:
         fresh = self._writer is None

@@ -11,6 +11,8 @@ from markupsafe import Markup
 
 from gateway.common.auth.tokens import FILE as TOKENS
 from gateway.common.auth.tokens import READ_ONLY, Tokens
+from gateway.common.control import commands
+from gateway.common.control.declaration import Call, Result
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import Health
 from gateway.common.status.sources import CLIENT, DEVICE, EXPECTED, INPUT, NODE, TOPICS, SourceDetails, SourceSummary
@@ -57,7 +59,7 @@ HEALTH_S_MAX: Final = 30.0  # unless it would get older than this
 LARGE: Final = 300  # with more sessions or declared sources, a page loads without waiting for the health
 _HEADER: Final = Caller("the web UI", READ_ONLY)
 # The health and the list of sources cost more with each session, so a larger plant renews them less often.
-PLANT_WIDE: Final = ("source_facts", "traffic")
+PLANT_WIDE: Final = (commands.source_facts, commands.traffic)
 SESSIONS_PER_S: Final = 30
 PLANT_WIDE_S_MAX: Final = 10.0
 PROFILES_S: Final = 60.0
@@ -85,7 +87,7 @@ class PageState:
         self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
         self.runner = Runner(settings, log, access.log)
         self.saved = self.runner.saved
-        self.plant = Plant(self.saved, control, self.ask)
+        self.plant = Plant(self.saved, control, self._cached)
         self.outage = OutageTest(settings.data_dir)
         poll.on_report = lambda report: self.outage.take(report["status"], report["sessions"], utc_ms())
         self._made: dict[tuple[str, Wanted, tzinfo | None], tuple[int, Markup]] = {}
@@ -195,7 +197,7 @@ class PageState:
         began = time.monotonic()
         if began >= self._doubts_until:
             try:
-                samples = await self.control.ask({"cmd": "value_samples"})
+                samples = await self.control.ask(commands.value_samples.call())
             except RefusedError:  # by a broker of an earlier release
                 samples = []
             found = await asyncio.to_thread(sample_review.doubts_in, samples, await self.saved.last_valid())
@@ -203,11 +205,12 @@ class PageState:
             self._doubts_until = _reused_until(began)
         return self._doubts
 
-    async def ask(self, command: str, made: Callable[[Any], Any] | None = None, **arguments: object) -> Any:
-        """Send a request to the broker, optionally transform the result, and cache it for a time proportional to the
-        request's cost.
-        """
-        question = {"cmd": command, **arguments}
+    async def ask(self, question: Call[Result]) -> Result:
+        """Send a request to the broker, and cache the result for a time proportional to the request's cost."""
+        return cast(Result, await self._cached(question, None))
+
+    async def _cached(self, question: Call[Any], made: Callable[[Any], Any] | None) -> Any:
+        """``made`` transforms the result, in a thread, before it is cached."""
         key = repr(question)
         until, answer = self._answers.get(key, (0.0, None))
         began = time.monotonic()
@@ -222,7 +225,7 @@ class PageState:
         if len(self._answers) > 100:
             self._answers.clear()
         reused_s = max(0.9, SHARE * (now - began))
-        if command in PLANT_WIDE:
+        if question["cmd"] in PLANT_WIDE:
             reused_s = max(reused_s, self._plant_wide_interval_s())
         self._answers[key] = now + reused_s, answer
         return answer
@@ -243,7 +246,7 @@ class PageState:
         self._values[key] = values  # the one looked at last is the last to go
         if len(self._values) > LOOKED_AT_MAX:
             del self._values[next(iter(self._values))]
-        values.take(await self.control.ask({"cmd": "sparkplug_values", "node": key, "after": values.number}))
+        values.take(await self.control.ask(commands.sparkplug_values.call(node=key, after=values.number)))
         return values
 
     def known(self) -> dict[str, Profile]:
@@ -370,7 +373,7 @@ async def _sessions(state: PageState, _: Wanted) -> tuple[str, Values]:
 
 
 async def _session(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    row = await state.ask("session", client_id=wanted.subject)
+    row = await state.ask(commands.session.call(client_id=wanted.subject))
     return "session", status.session(row, state.poll.history)
 
 
@@ -387,15 +390,15 @@ async def _flows(state: PageState, wanted: Wanted) -> tuple[str, Values]:
 
 
 async def _sparkplug(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    rows = await state.ask("sparkplug_nodes", find=wanted.subject, most=nodes.NODES_MAX)
-    online, host_id = await state.ask("sparkplug_online"), state.settings.bridge_host_id
-    decoded = (await state.ask("status")).get("decoded") if state.settings.decoded_enabled else None
+    rows = await state.ask(commands.sparkplug_nodes.call(find=wanted.subject, most=nodes.NODES_MAX))
+    online, host_id = await state.ask(commands.sparkplug_online.call()), state.settings.bridge_host_id
+    decoded = (await state.ask(commands.status.call())).get("decoded") if state.settings.decoded_enabled else None
     return "sparkplug", nodes.tree(rows, online, wanted.subject, state.known(), host_id) | {"decoded": decoded}
 
 
 async def _node(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     key = wanted.subject
-    rows = await state.ask("sparkplug_nodes", node=key)
+    rows = await state.ask(commands.sparkplug_nodes.call(node=key))
     if not rows:
         raise RefusedError(f"{key} is not a known node")
     values = await state.values_of(key)

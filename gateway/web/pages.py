@@ -12,6 +12,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from gateway.appliance.provisioning import setup_code
 from gateway.broker.net.login_lockout import BusyError
 from gateway.common.auth.policy import ADMIN
+from gateway.common.control import commands
 from gateway.common.installation.audit_log import REFUSED
 from gateway.common.system.clock import read_clocks
 from gateway.manage import queued
@@ -243,7 +244,7 @@ class PageHandlers:
         """Ask for confirmation on GET; delete the session on POST."""
         client_id = form.get("id", request.query_params.get("id", ""))
         try:
-            row = await self._state.control.ask({"cmd": "session", "client_id": client_id})
+            row = await self._state.control.ask(commands.session.call(client_id=client_id))
             if request.method == "POST":
                 await self.run(sessions.remove, request, visitor, client_id=client_id)
                 return RedirectResponse("/sessions", 303)

@@ -15,6 +15,9 @@ from gateway.broker.services.report.coverage import FilterIndex
 from gateway.broker.services.report.state import NEVER
 from gateway.broker.services.report.traffic_summary import Seen, machine_of, seen_in
 from gateway.common.auth.policy import AccessError
+from gateway.common.control import commands
+from gateway.common.control.declaration import Call, Command, Result
+from gateway.common.control.results import SessionsByRole, TrafficRows
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
@@ -45,7 +48,7 @@ _NO_QUEUES: Final = Queues((), (), {})
 
 
 class Ask(Protocol):
-    def __call__(self, command: str, made: Callable[[Any], Any] | None = None) -> Awaitable[Any]: ...
+    def __call__(self, question: Call[Any], made: Callable[[Any], Any] | None) -> Awaitable[Any]: ...
 
 
 class Listed(NamedTuple):
@@ -76,31 +79,31 @@ class Plant:
         self._removed: dict[str, int] = {}  # former inputs, and by when they had stopped
 
     async def queues(self) -> Queues:
-        def made(answer: dict[str, Any]) -> Queues:
+        def made(answer: SessionsByRole) -> Queues:
             totals = {row["client_id"]: row["acknowledged"] for row in answer["receivers"] if "acknowledged" in row}
             rates = self._queue_rates.take(totals, time.monotonic())
-            return Queues(answer["receivers"], answer["senders"], rates)
+            return Queues(list(answer["receivers"]), list(answer["senders"]), rates)
 
-        return await self._answer("sessions_by_role", made, _NO_QUEUES)
+        return await self._answer(commands.sessions_by_role, made, _NO_QUEUES)
 
     async def counts(self) -> list[traffic.Row]:
         """Return the recorded messages of the sources, as of now."""
         try:
-            return _counts(await self._control.ask({"cmd": "traffic"}))
+            return _counts(await self._control.ask(commands.traffic.call()))
         except (NoBrokerError, RefusedError):
             return []
 
     async def overview(self, is_admin: bool) -> SourceOverview:
         """Join the sources again only if the settings or an answer of the broker is new."""
         settings = await self._saved.last_valid()
-        facts = await self._answer("source_facts", None, NO_FACTS)
-        counted = await self._answer("traffic", self._traffic_of, _Traffic({}, FilterIndex()))
+        facts = await self._answer(commands.source_facts, None, NO_FACTS)
+        counted = await self._answer(commands.traffic, self._traffic_of, _Traffic({}, FilterIndex()))
         if not self._joined_from or not all(map(operator.is_, self._joined_from, (settings, facts, counted))):
             self._overview = await asyncio.to_thread(self._join, settings, facts, counted)
             self._joined_from = (settings, facts, counted)
         return self._overview if is_admin else without_accounts(self._overview)
 
-    def _traffic_of(self, answer: dict[str, list[list[str]]]) -> _Traffic:
+    def _traffic_of(self, answer: TrafficRows) -> _Traffic:
         rows, rates = _counts(answer), FilterIndex[float]()
         totals = {topic: seen.messages for topic, seen in seen_in(rows, 0, NEVER).items()}
         for topic, rate in self._source_rates.take(totals, time.monotonic()).items():
@@ -150,13 +153,13 @@ class Plant:
         sessions = {row["client_id"]: row for row in (await self.queues()).sessions}
         return backlog.plots(rows, sessions, self._backlog_log, status["store"]["max_bytes"], period, utc_ms())
 
-    async def _answer(self, command: str, made: Callable[[Any], T] | None, absent: T) -> T:
+    async def _answer(self, command: Command[[], Result], made: Callable[[Result], T] | None, absent: T) -> T:
         try:
-            found: T = await self._ask(command, made)
+            found: T = await self._ask(command.call(), made)
         except (NoBrokerError, RefusedError):
             return absent
         return found
 
 
-def _counts(answer: dict[str, list[list[str]]]) -> list[traffic.Row]:
+def _counts(answer: TrafficRows) -> list[traffic.Row]:
     return traffic.stored_rows({key: base64.b64decode(data) for key, data in answer["rows"]})

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, final
 
+from gateway.common.control import commands
 from gateway.common.errors import NotStartedError
 from gateway.common.status.broker import LogLine, Report
 from gateway.common.util.log import RECENT_LINES
@@ -60,7 +61,7 @@ class Poll:
             began, self._is_expired = _now(), False
             after = self.log[-1][0] if self.log else 0
             try:
-                report = await self._control.ask({"cmd": "report", "sessions": self._sessions, "log_after": after})
+                report = await self._control.ask(commands.report.call(sessions=self._sessions, log_after=after))
             except (NoBrokerError, RefusedError) as error:
                 self.report, self.error = None, str(error)
                 self._cannot_start = isinstance(error, NotStartedError)

@@ -4,12 +4,13 @@ import sys
 
 from gateway.appliance.container import paths
 from gateway.broker.net.control_client import ask
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 
 
 def main() -> int:
     try:
-        status = ask(paths.DATA / "control.sock", {"cmd": "status"})
+        status = ask(paths.DATA / "control.sock", commands.status.call())
         fault = status["read_only"] or status["store"]["error"]
     except (NoBrokerError, RefusedError) as error:
         fault = str(error)

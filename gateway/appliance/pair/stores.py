@@ -7,8 +7,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from gateway.common.control import commands
+from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NoBrokerError, RefusedError
 
 if TYPE_CHECKING:
@@ -36,7 +38,7 @@ def note_doubt(data_dir: Path) -> None:
 def note_split(config: Path, since_ms: int) -> None:
     """Have the running broker show a gap until ``deliver`` succeeds. Raises RescueError."""
     with _as_rescue_error():
-        _ask(_settings_in(config).control_socket, cmd="rescue_expect", since=since_ms)
+        _ask(_settings_in(config).control_socket, commands.rescue_expect.call(since=since_ms))
 
 
 def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
@@ -75,17 +77,17 @@ def deliver(config: Path, folder: Path, since_ms: int) -> int:
     """
     settings = _settings_in(config)
     with _as_rescue_error():
-        state: Resend = _ask(settings.control_socket, cmd="rescue", folder=str(folder.absolute()), since=since_ms)
+        state = _ask(settings.control_socket, commands.rescue.call(folder=str(folder.absolute()), since=since_ms))
         while not state["done"]:  # the broker bounds each of its waits
             time.sleep(_POLL_S)
-            state = _ask(settings.control_socket, cmd="resend_progress", id=state["id"])
+            state = _ask(settings.control_socket, commands.resend_progress.call(id=state["id"]))
     _audit(settings.data_dir, state)
     if state["error"]:
         raise RescueError(state["error"])
     return state["messages"]
 
 
-def _ask(control_socket: Path, **request: object) -> Any:
+def _ask(control_socket: Path, request: Call[Result]) -> Result:
     """Wait for a broker that is starting or busy."""
     from gateway.broker.net.control_client import ask
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Self, final
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX, NOT_STARTED, NOT_STARTED_CODE, ShortPath, elsewhere
+from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NoAnswerError, NoBrokerError, NotStartedError, RefusedError, UsageError
 from gateway.common.messages import Message, Parts
 
@@ -26,7 +27,7 @@ def is_not_started(code: str | None, text: str) -> bool:
     return text.startswith(NOT_STARTED) if code is None else code == NOT_STARTED_CODE
 
 
-def ask(path: Path, request: dict[str, Any], timeout_s: float = _TIMEOUT_S) -> Any:
+def ask(path: Path, request: Call[Result], timeout_s: float = _TIMEOUT_S) -> Result:
     """Send one request and return its result. Raises NoBrokerError or RefusedError."""
     with ControlConnection(path, timeout_s) as talk:
         return talk.ask(request)
@@ -109,7 +110,7 @@ class ControlConnection:
         self._lines.close()
         self._link.close()
 
-    def ask(self, request: dict[str, Any]) -> Any:
+    def ask(self, request: Call[Result]) -> Result:
         line = json.dumps(request).encode() + b"\n"
         if len(line) > LINE_BYTES_MAX:
             raise UsageError(f"the request is longer than {LINE_BYTES_MAX} bytes")
@@ -120,4 +121,5 @@ class ControlConnection:
             raise unreachable(self._path, error) from None
         if not answer.endswith(b"\n"):
             raise NoBrokerError(f"{self._path}: the broker closed the connection without a response")
-        return _result_of(answer)
+        result: Result = _result_of(answer)
+        return result

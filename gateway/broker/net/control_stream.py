@@ -5,10 +5,11 @@ MQTT. Neither has a timeout, because the process ends with the broker.
 import asyncio
 import json
 from pathlib import Path
-from typing import Any, final
+from typing import final
 
 from gateway.broker.net.control_client import connect_socket, open_tunnel
 from gateway.broker.net.small_client import SmallClient
+from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NotStartedError, RefusedError
 
 
@@ -43,7 +44,7 @@ class ControlStream:
         except OSError as error:
             raise BrokerLostError(f"{path}: {error.strerror}") from None
 
-    async def ask(self, **request: object) -> Any:
+    async def ask(self, request: Call[Result]) -> Result:
         async with self._asking:
             self._writer.write(json.dumps(request).encode() + b"\n")
             try:
@@ -52,4 +53,5 @@ class ControlStream:
                 raise BrokerLostError("the broker closed the connection") from None
         if not response["ok"]:
             raise BrokerLostError(response["error"])
-        return response["result"]
+        result: Result = response["result"]
+        return result

@@ -12,6 +12,8 @@ from gateway.broker.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED
 from gateway.broker.core.session.probe import withhold
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control import CommandError, ControlProtocol
+from gateway.common.control import commands
+from gateway.common.control.results import OpenedProbe, ProbeEvents
 from gateway.common.status.probe_event import ProbeEvent
 from gateway.mqtt.packets import Connect
 
@@ -106,14 +108,14 @@ class Probes:
         self._turn = turn
         self._probes: dict[ControlProtocol, Probe] = {}
 
-    def command(self, command: dict[str, Any], peer: ControlProtocol) -> Any:
+    def command(self, command: dict[str, Any], peer: ControlProtocol) -> OpenedProbe | ProbeEvents | bool:
         """Handle ``probe``, ``probe_do`` and ``probe_events``. Raises CommandError."""
-        if command["cmd"] == "probe":
+        if command["cmd"] == commands.probe:
             return self._open(command, peer)
         probe = self._probes.get(peer)
         if probe is None:
             raise CommandError("no probe was opened on this connection")
-        if command["cmd"] == "probe_do":
+        if command["cmd"] == commands.probe_do:
             action = command.get("action")
             if action not in ACTIONS:
                 raise CommandError(f"no such action: expected one of {', '.join(ACTIONS)}")
@@ -131,7 +133,7 @@ class Probes:
         for peer in list(self._probes):
             self._end(peer)
 
-    def _open(self, command: dict[str, Any], peer: ControlProtocol) -> dict[str, Any]:
+    def _open(self, command: dict[str, Any], peer: ControlProtocol) -> OpenedProbe:
         node, client_id = command.get("node"), command.get("client_id") or ""
         if not isinstance(node, str) or node.count("/") != 1 or not isinstance(client_id, str):
             raise CommandError("probe needs a node: expected GROUP/NODE and an optional client_id")

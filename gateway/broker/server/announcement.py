@@ -9,18 +9,12 @@ import hashlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, TypedDict
+from typing import Final
 
+from gateway.common.control.results import SettingsSources
 from gateway.common.settings.table import Settings
 
 REMEMBERED_MAX: Final = 100  # settings files
-
-
-class SettingsSources(TypedDict):
-    folder: str
-    config: str | None
-    sets: list[str]
-    options: list[tuple[str, object]]
 
 
 def _folder() -> Path:

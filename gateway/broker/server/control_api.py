@@ -24,16 +24,20 @@ from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.nodes.qos_upgrades import BridgeError
 from gateway.broker.services.registry import Services
 from gateway.common.base.identity import VOUCHED
+from gateway.common.control import commands
+from gateway.common.control.declaration import Command, Result
+from gateway.common.control.results import DoctorFacts
 from gateway.common.settings.table import Settings, as_toml
+from gateway.common.status.broker import Report
 from gateway.common.status.sparkplug import NodeIdentity, NodeRow
 
 _NODE_COMMANDS: Final = (
-    "sparkplug_nodes",
-    "sparkplug_online",
-    "sparkplug_values",
-    "sparkplug_rebirth",
-    "sparkplug_write",
-    "sparkplug_note",
+    commands.sparkplug_nodes,
+    commands.sparkplug_online,
+    commands.sparkplug_values,
+    commands.sparkplug_rebirth,
+    commands.sparkplug_write,
+    commands.sparkplug_note,
 )
 
 
@@ -63,43 +67,54 @@ class Commands:
         self._turn = turn
         self._flush_commit = 0
         self._probes = Probes(turn)
-        self._table: dict[str, Callable[[Request], Any]] = {
-            "status": lambda _: reporter.status(turn.now()),
-            "report": self._report,
-            "completeness": lambda _: None if context.recorder is None else context.recorder.snapshot(),
-            "traffic": lambda _: {"rows": [] if context.recorder is None else context.recorder.traffic_rows()},
-            "close_gaps": functools.partial(report_commands.close_gaps, context),
-            "ignore": functools.partial(report_commands.ignore, context),
-            "is_saved": functools.partial(report_commands.is_saved, context),
-            "doctor": self._doctor,
-            "value_samples": lambda _: value_samples(turn.router.port(ConversionPort).value_samples, turn.now()),
-            "uplinks": lambda _: reporter.uplinks(),
-            "settings": lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)),
-            "sources": lambda _: sources_of(self.settings),
-            "reload": lambda _: reload(),
-            "reload_users": functools.partial(_confirm, reload_users),
-            "safe_mode_leave": functools.partial(_confirm, leave_safe_mode),
-            "restart": functools.partial(_confirm, restart),
-            "history": lambda _: turn.router.port(HistoryPort).status(turn.now()),
-            "history_flush": lambda _: self._flush_history(),
-            "history_is_flushed": lambda _: self._is_history_flushed(),
-            "history_erase": functools.partial(_confirm, self._erase_history),
-            "has_import": lambda _: has_import(),
-            "bans": lambda _: access.bans(turn.now()),
-            "unban": lambda request: access.lift(sessions.client_id_of(request), turn.now()),
-            "sessions": lambda _: turn.router.sessions(turn.now()),
-            "sessions_by_role": lambda _: sessions.by_role(context, self.settings.all_collectors),
-            "session": functools.partial(sessions.show, context),
-            "remove": functools.partial(sessions.remove, context),
-            "abandoned": functools.partial(sessions.abandoned, context),
-            "reassign": functools.partial(sessions.reassign, context),
-            "discard": functools.partial(sessions.discard, context),
-            "queue_drop": functools.partial(sessions.start_edit, context),
-            "queue_requeue": functools.partial(sessions.start_edit, context),
-            "queue_edit": functools.partial(sessions.edit_progress, context),
+        self._table: dict[str, Callable[[Request], object]] = {
             **dict.fromkeys(_NODE_COMMANDS, self._node_command),
             **{name: functools.partial(services.command, name) for name in services.commands},
         }
+        self._handle(commands.status, lambda _: reporter.status(turn.now()))
+        self._handle(commands.report, self._report)
+        self._handle(commands.completeness, lambda _: None if context.recorder is None else context.recorder.snapshot())
+        self._handle(
+            commands.traffic, lambda _: {"rows": [] if context.recorder is None else context.recorder.traffic_rows()}
+        )
+        self._handle(commands.close_gaps, functools.partial(report_commands.close_gaps, context))
+        self._handle(commands.ignore, functools.partial(report_commands.ignore, context))
+        self._handle(commands.is_saved, functools.partial(report_commands.is_saved, context))
+        self._handle(commands.doctor, self._doctor)
+        self._handle(
+            commands.value_samples, lambda _: value_samples(turn.router.port(ConversionPort).value_samples, turn.now())
+        )
+        self._handle(commands.uplinks, lambda _: reporter.uplinks())
+        self._handle(commands.settings, lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)))
+        self._handle(commands.sources, lambda _: sources_of(self.settings))
+        self._handle(commands.reload, lambda _: reload())
+        self._handle(commands.reload_users, functools.partial(_confirm, reload_users))
+        self._handle(commands.safe_mode_leave, functools.partial(_confirm, leave_safe_mode))
+        self._handle(commands.restart, functools.partial(_confirm, restart))
+        self._handle(commands.history, lambda _: turn.router.port(HistoryPort).status(turn.now()))
+        self._handle(commands.history_flush, lambda _: self._flush_history())
+        self._handle(commands.history_is_flushed, lambda _: self._is_history_flushed())
+        self._handle(commands.history_erase, functools.partial(_confirm, self._erase_history))
+        self._handle(commands.has_import, lambda _: has_import())
+        self._handle(commands.bans, lambda _: access.bans(turn.now()))
+        self._handle(commands.unban, lambda request: access.lift(sessions.client_id_of(request), turn.now()))
+        self._stream(commands.sessions, lambda _: turn.router.sessions(turn.now()))
+        self._handle(commands.sessions_by_role, lambda _: sessions.by_role(context, self.settings.all_collectors))
+        self._handle(commands.session, functools.partial(sessions.show, context))
+        self._handle(commands.remove, functools.partial(sessions.remove, context))
+        self._stream(commands.abandoned, functools.partial(sessions.abandoned, context))
+        self._handle(commands.reassign, functools.partial(sessions.reassign, context))
+        self._handle(commands.discard, functools.partial(sessions.discard, context))
+        self._handle(commands.queue_drop, functools.partial(sessions.start_edit, context))
+        self._handle(commands.queue_requeue, functools.partial(sessions.start_edit, context))
+        self._handle(commands.queue_edit, functools.partial(sessions.edit_progress, context))
+
+    def _handle(self, command: Command[..., Result], handler: Callable[[Request], Result]) -> None:
+        self._table[command] = handler
+
+    def _stream(self, command: Command[..., list[Result]], handler: Callable[[Request], Iterable[Result]]) -> None:
+        """The rows are written over many event-loop iterations."""
+        self._table[command] = handler
 
     def close(self) -> None:
         """Undo all probes."""
@@ -112,13 +127,13 @@ class Commands:
         if name == "mqtt":  # like a probe, it lasts as long as the caller's connection
             who = VOUCHED if command.get("vouched") else "control socket"
             return peer.become(cast(asyncio.Protocol, MqttProtocol(self._turn, who, True)))
-        if name in ("probe", "probe_do", "probe_events"):
+        if name in (commands.probe, commands.probe_do, commands.probe_events):
             return self._probes.command(command, peer)
         if name not in self._table:
             raise CommandError(f"no such command: {name}")
         return self._table[name](cast(Request, command))
 
-    def _report(self, request: Request) -> Any:
+    def _report(self, request: Request) -> Report:
         numbers = request.get("sessions", 0), request.get("log_after", 0)
         if any(type(number) is not int or number < 0 for number in numbers):
             raise CommandError("report: expected sessions and log_after as whole numbers")
@@ -128,26 +143,26 @@ class Commands:
         if not self.settings.bridge_enabled:
             raise CommandError("the Sparkplug bridge is disabled: bridge.enabled = false")
         name, node, now = request["cmd"], request.get("node"), self._turn.now()
-        if name == "sparkplug_nodes":
+        if name == commands.sparkplug_nodes:
             return self._nodes(request)
-        if name == "sparkplug_online":
+        if name == commands.sparkplug_online:
             return self._bridge.online()
         if not isinstance(node, str):
             raise CommandError(f"{name} needs a node")
         try:
-            if name == "sparkplug_values":
+            if name == commands.sparkplug_values:
                 after = request.get("after", 0)
                 return self._bridge.values(node, after if type(after) is int else 0, now)
-            if name == "sparkplug_rebirth":
+            if name == commands.sparkplug_rebirth:
                 self._bridge.rebirth(node, now)
-            elif name == "sparkplug_note":
+            elif name == commands.sparkplug_note:
                 self._bridge.note(node, request, now)
             else:
                 self._bridge.write(node, request.get("metric"), request.get("datatype"), request.get("value"), now)
         except BridgeError as e:
             raise CommandError(str(e)) from e
         self._turn.touch()
-        if name == "sparkplug_rebirth":
+        if name == commands.sparkplug_rebirth:
             return True
         return asyncio.create_task(await_commit(self._services.context))  # a crash must not undo the owner's decision
 
@@ -178,7 +193,7 @@ class Commands:
         if history := self._services.context.history:
             history.erase()
 
-    def _doctor(self, request: Request) -> Any:
+    def _doctor(self, request: Request) -> DoctorFacts:
         """``brief`` leaves out the sessions that only publish, and ``errors_only`` the observations of edge nodes."""
         from gateway.broker.server.diagnostics import collect, unreadable_filters
 

@@ -14,6 +14,7 @@ from gateway.broker.server.snapshot import Gateway
 from gateway.common.base.destinations import uplink_id
 from gateway.common.base.limits import NEVER
 from gateway.common.base.stamp import OFF
+from gateway.common.control.results import DoctorFacts, SampledMessage, ValueSample
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.settings.groups.output import INFLUXDB
 from gateway.common.settings.groups.values import VALUES
@@ -33,11 +34,11 @@ OTHERS_BYTES_MAX: Final = 262_144  # of the further messages on which doctor tri
 _RECORD_BYTES: Final = 64  # around the payload of such a message
 
 
-def value_samples(samples: Samples, now: int) -> list[dict[str, Any]]:
+def value_samples(samples: Samples, now: int) -> list[ValueSample]:
     """Return the recent messages in which doctor looks for the reader's doubts. Those with an alarm come first."""
     recent = [topic for topic, sample in samples.by_topic.items() if now - sample.taken < STALE_MS]
     recent.sort(key=lambda topic: topic not in samples.suspects)
-    rows: list[dict[str, Any]] = []
+    rows: list[ValueSample] = []
     room = SHOWN_BYTES_MAX
     for topic in recent[:SHOWN_SAMPLES_MAX]:
         sample = samples.by_topic[topic]
@@ -59,7 +60,7 @@ def value_samples(samples: Samples, now: int) -> list[dict[str, Any]]:
     return rows
 
 
-def _add_other_messages(rows: list[dict[str, Any]], samples: Samples) -> None:
+def _add_other_messages(rows: list[ValueSample], samples: Samples) -> None:
     room = OTHERS_BYTES_MAX
     for row in rows:
         messages = samples.recent.of(row["topic"])
@@ -72,7 +73,7 @@ def _add_other_messages(rows: list[dict[str, Any]], samples: Samples) -> None:
     _add_earlier_messages([row for row in rows if "others" in row], samples, room)
 
 
-def _add_earlier_messages(rows: list[dict[str, Any]], samples: Samples, room: int) -> None:
+def _add_earlier_messages(rows: list[ValueSample], samples: Samples, room: int) -> None:
     """Each topic gets an equal share of the room that is left."""
     for at, row in enumerate(rows):
         reserved = room - room // (len(rows) - at)  # for the following topics
@@ -86,7 +87,7 @@ def _add_earlier_messages(rows: list[dict[str, Any]], samples: Samples, room: in
         row["others"] = _records_of(messages) + row["others"]
 
 
-def _records_of(messages: list[Message]) -> list[dict[str, Any]]:
+def _records_of(messages: list[Message]) -> list[SampledMessage]:
     return [
         {
             "payload": base64.b64encode(message.payload).decode(),
@@ -127,7 +128,7 @@ def collect(
     nodes: Iterable[NodeRow | NodeIdentity],
     alarms: AlarmsStatus | None = None,
     ignored: Iterable[str] = (),
-) -> dict[str, Any]:
+) -> DoctorFacts:
     """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""
     gateway = gateway_of(settings, status, facts)
     return {

@@ -10,6 +10,8 @@ from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.name_patterns import matches
+from gateway.common.control import commands
+from gateway.common.control.results import SessionsByRole
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.sessions import AbandonedRow, EditProgress, SenderRow, SessionRow
 
@@ -29,7 +31,7 @@ def show(context: Context, request: Request) -> SessionRow:
     return session
 
 
-def by_role(context: Context, collectors: Sequence[CollectorRule]) -> dict[str, Iterator[object]]:
+def by_role(context: Context, collectors: Sequence[CollectorRule]) -> SessionsByRole:
     """List the ``senders`` briefly, and then all other sessions and groups in full, as ``receivers``.
 
     ``refused`` has the users who cannot log in.
@@ -116,12 +118,12 @@ def start_edit(context: Context, request: Request) -> EditProgress:
     """Start ``queue_drop`` or ``queue_requeue`` for the messages at ``positions``, which are log offsets."""
     turn, client_id = context.turn, client_id_of(request)
     name = request["cmd"]
-    start = turn.router.queue_editor.drop if name == "queue_drop" else turn.router.port(DeadLetterPort).requeue
+    start = turn.router.queue_editor.drop if name == commands.queue_drop else turn.router.port(DeadLetterPort).requeue
     positions: Any = request.get("positions")
     valid = isinstance(positions, list) and all(
         type(position) is int and 0 < position < 2**62 for position in positions
     )
-    if not valid and (positions is not None or name == "queue_drop"):
+    if not valid and (positions is not None or name == commands.queue_drop):
         raise CommandError(f"{name} needs positions: a list of positive whole numbers")
     if refusal := start(client_id, positions, turn.now()):
         raise CommandError(refusal)

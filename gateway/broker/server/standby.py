@@ -22,6 +22,7 @@ from gateway.broker.server import last_good, start_check
 from gateway.broker.server.announcement import sources_of
 from gateway.broker.server.settings_faults import failures_file, note_on_card
 from gateway.broker.server.web_process import StatusPage
+from gateway.common.control import commands
 from gateway.common.messages import message
 from gateway.common.settings.ports import Port, displaced, ports_of
 from gateway.common.settings.table import Settings, SettingsError, Sources, as_toml, load
@@ -110,9 +111,9 @@ class Standby:
         self._ending.set()
 
     def _answer(self, command: dict[str, Any], _: ControlProtocol) -> Any:
-        if command.get("cmd") == "sources":
+        if command.get("cmd") == commands.sources:
             return sources_of(self._settings)
-        if command.get("cmd") == "settings":
+        if command.get("cmd") == commands.settings:
             with contextlib.suppress(SettingsError):
                 return dict(line.split(" = ", 1) for line in as_toml(self._settings.reload()))
         raise CommandError(message(NOT_STARTED_CODE, NOT_STARTED + ": {cause}", cause=self._cause))

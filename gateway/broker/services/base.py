@@ -3,24 +3,25 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Required, TypedDict, final
+from typing import Any, Final, Required, final
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.retired_topics import RetiredTopics
+from gateway.common.control.results import Expectation
 from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import Progress
-from gateway.common.status.outputs import Assurance, Writing
+from gateway.common.status.outputs import Writing
 from gateway.common.util.log import Log
 
 SAVE_MS: Final = 10_000  # that a process waits for a commit; a failing disk must not stop it for ever
 
 
-class Request(TypedDict, total=False):
+class Request(Expectation, total=False):
     """A control command and its arguments. It is unchecked JSON, so a handler validates the fields that it uses."""
 
     cmd: Required[str]
@@ -52,13 +53,6 @@ class Request(TypedDict, total=False):
     progress: Progress
     tag_values: dict[str, str]  # the payloads for the topics of an input's tags, by their names
     writing: Writing
-    expected: dict[str, Any]  # this and the next five are from an output's ``LossWatch``
-    assurance: Assurance
-    is_compared: bool
-    must_save: bool
-    lost_from: tuple[int, int]  # a log offset and a time
-    back_at: int  # the UTC time to which a database has gone back
-    is_certain: bool
     problems: list[ProblemRow]
     missed: tuple[str, int, int]  # a cause and two times
 

@@ -15,6 +15,7 @@ from gateway.common.base.destinations import (
     REPLAY_PREFIX,
     UPLINK_PREFIX,
 )
+from gateway.common.control import commands
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import ServicesStatus
 
@@ -34,7 +35,12 @@ class Registration(NamedTuple):
     in_status: bool = True
 
 
-_SOURCE_COMMANDS: Final = ("source_facts", "source_ignore", "source_rename", "source_retire")
+_SOURCE_COMMANDS: Final = (
+    commands.source_facts,
+    commands.source_ignore,
+    commands.source_rename,
+    commands.source_retire,
+)
 
 SERVICES: Final = (  # configured in this order, and stopped in reverse
     Registration(
@@ -43,7 +49,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: settings.uplink,
         [],
         sessions=(UPLINK_PREFIX, REPLAY_PREFIX),
-        commands=("uplink_pause", "uplink_resume", "uplink_rename", "uplink_move"),
+        commands=(commands.uplink_pause, commands.uplink_resume, commands.uplink_rename, commands.uplink_move),
     ),
     Registration(
         "replays",
@@ -66,7 +72,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: settings.mapping,
         sessions=(MAPPING_ID,),
         rows=("mapping ",),
-        commands=("real_node", "reclaim_node", "forget_metrics"),
+        commands=(commands.real_node, commands.reclaim_node, commands.forget_metrics),
     ),
     Registration(
         "engine",
@@ -97,13 +103,13 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: False,
         rows=("resend ",),
         commands=(
-            "resend",
-            "resend_check",
-            "resend_progress",
-            "resend_copies",
-            "resend_unnamed",
-            "rescue",
-            "rescue_expect",
+            commands.resend,
+            commands.resend_check,
+            commands.resend_progress,
+            commands.resend_copies,
+            commands.resend_unnamed,
+            commands.rescue,
+            commands.rescue_expect,
         ),
         in_status=False,
     ),
@@ -131,7 +137,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "gateway.broker.services.alarms.service:Alarms",
         lambda settings: True,
         rows=("source ", "client certificates"),
-        commands=("alarms", "alarm_test", "health", "surveyed", *_SOURCE_COMMANDS),
+        commands=(commands.alarms, commands.alarm_test, commands.health, commands.surveyed, *_SOURCE_COMMANDS),
         in_status=False,
     ),
 )

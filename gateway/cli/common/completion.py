@@ -8,6 +8,7 @@ import typer
 
 from gateway.broker.net.control_client import ask
 from gateway.common.auth.policy import Access
+from gateway.common.control import commands
 from gateway.common.settings.table import TABLE, Settings, Sources, load
 
 _TIMEOUT_S: Final = 1.0
@@ -38,7 +39,7 @@ def _users(settings: Settings) -> set[str]:
 
 
 def _sessions(settings: Settings) -> list[str]:
-    return [row["client_id"] for row in ask(settings.control_socket, {"cmd": "sessions"}, _TIMEOUT_S)]
+    return [row["client_id"] for row in ask(settings.control_socket, commands.sessions.call(), _TIMEOUT_S)]
 
 
 sessions: Final = _names(_sessions)

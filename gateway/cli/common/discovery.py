@@ -8,6 +8,7 @@ from typing import Final
 from gateway.broker.net import control_client as control
 from gateway.broker.server import announcement
 from gateway.cli.common.terminal import print_error
+from gateway.common.control import commands
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.sources import Sources, read
 from gateway.common.settings.table import SettingsError
@@ -155,11 +156,11 @@ def _go_on_or_raise(error: NoAnswerError, is_folder_known: bool) -> None:
 
 def _ask(socket: Path, timeout_s: float) -> Sources | None:
     try:
-        sources = control.ask(socket, {"cmd": "sources"}, timeout_s)
+        sources = control.ask(socket, commands.sources.call(), timeout_s)
     except NoAnswerError:
         raise
     except (NoBrokerError, RefusedError):  # not running, or an older version
         return None
-    config = sources["config"] if sources["config"] and os.access(sources["config"], os.R_OK) else None
+    config = Path(sources["config"]) if sources["config"] and os.access(sources["config"], os.R_OK) else None
     options = tuple((name, value) for name, value in sources["options"])
-    return Sources(config and Path(config), tuple(sources["sets"]), options, Path(sources["folder"]))
+    return Sources(config, tuple(sources["sets"]), options, Path(sources["folder"]))

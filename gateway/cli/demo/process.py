@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.broker.net import control_client as control
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.entry import PREFIX
 from gateway.common.settings.table import TABLE, Settings, Sources, load
@@ -104,7 +105,7 @@ class DemoGateway:
 
     def backlog(self, client_id: str) -> int:
         """Return the number of messages that a session has not acknowledged."""
-        row = control.ask(self._socket, {"cmd": "session", "client_id": client_id}, TIMEOUT_S)
+        row = control.ask(self._socket, commands.session.call(client_id=client_id), TIMEOUT_S)
         return int(row["queue_messages"] or row["inflight"])
 
     async def until(self, what: str, is_done: Callable[[], bool], timeout_s: float | None = TIMEOUT_S) -> None:
@@ -121,7 +122,7 @@ class DemoGateway:
 
     def _answers(self) -> bool:
         try:
-            control.ask(self._socket, {"cmd": "sources"})
+            control.ask(self._socket, commands.sources.call())
         except NoBrokerError:
             return False
         return True

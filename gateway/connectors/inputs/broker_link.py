@@ -12,6 +12,7 @@ from typing import Final, final
 from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.broker.net.control_stream import BrokerLostError, ControlStream, open_mqtt
 from gateway.broker.net.small_client import ClientError, RejectedError, SmallClient
+from gateway.common.control import commands
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import Progress
 from gateway.common.status.report import INPUT_GAP
@@ -64,10 +65,10 @@ class BrokerLink:
 
     async def report(self, progress: Progress) -> bool:
         """Return whether the topic has got a new destination since the last report."""
-        return bool(await self._control.ask(cmd="input", name=self._row.name, progress=progress))
+        return await self._control.ask(commands.input_progress.call(name=self._row.name, progress=progress))
 
     async def missed(self, cause: str, first: int, last: int) -> None:
-        await self._control.ask(cmd="input", name=self._row.name, missed=[cause, first, last])
+        await self._control.ask(commands.input_missed.call(name=self._row.name, missed=(cause, first, last)))
 
     async def publish(self, samples: Sequence[Sample]) -> None:
         """Publish one message, or several if one would be too large."""
@@ -84,7 +85,7 @@ class BrokerLink:
             self.latest.update((sample.name, sample) for sample in samples)
             if self._row.tag_topics:
                 for payloads in _tag_payloads(samples, is_clock_unset):
-                    await self._control.ask(cmd="input", name=self._row.name, tag_values=payloads)
+                    await self._control.ask(commands.input_tag_values.call(name=self._row.name, tag_values=payloads))
         elif len(samples) == 1:
             await self.missed(INPUT_GAP, samples[0].time, samples[0].time)
         else:

@@ -12,10 +12,13 @@ Only a check moves the mark, so writes to a restored database cannot hide the lo
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator
-from typing import Any, Final, final
+from collections.abc import Iterator
+from typing import Final, Unpack, final
 
+from gateway.broker.net.control_stream import ControlStream
 from gateway.common.base.output_notes import LogPosition
+from gateway.common.control import commands
+from gateway.common.control.results import Expectation
 from gateway.common.status.outputs import Assurance, LastRun
 from gateway.common.status.report import PROOF_ACKNOWLEDGED, PROOF_STORED, PROOF_UNVERIFIED
 from gateway.connectors.outputs.database import (
@@ -54,11 +57,12 @@ class AwaitsRestoreError(UnreachableError):
 class LossWatch:
     """All connections of an output share one. ``ask`` sends a request to the broker's service for outputs."""
 
-    def __init__(self, ask: Callable[..., Awaitable[Any]], last_run: LastRun) -> None:
+    def __init__(self, name: str, control: ControlStream, last_run: LastRun) -> None:
         self.assurance: Assurance = {"proof": PROOF_STORED, "proof_note": None, "warning": None}
         self.is_repairing = False
         self.losses = 0  # that this process has found
-        self._ask = ask
+        self._name = name
+        self._control = control
         self._last_run: LastRun | None = last_run  # until the first check
         self._expected = Expected.from_json(last_run["expected"])
         self._number = max([self._expected.last.number, *self._expected.receipts])  # the last one that was used
@@ -124,7 +128,7 @@ class LossWatch:
             self._must_save |= self._has_mark
         elif len(last_point) <= SAMPLE_BYTES_MAX and time_of(last_point):
             expected.newest_point = last_point.decode()
-        await self._ask(expected={key: vars(expected)[key] for key in _CHANGED_BY_WRITES})
+        await self._tell_broker(expected={key: vars(expected)[key] for key in _CHANGED_BY_WRITES})
 
     def note_failure(self, error: UnavailableError) -> None:
         self._has_failed = True
@@ -175,7 +179,7 @@ class LossWatch:
 
     async def _check(self, database: Database, is_writing: bool) -> None:
         written_at = self._written_at
-        position = await self._ask(wants_position=True)
+        position = await self._control.ask(commands.output_position.call(name=self._name, wants_position=True))
         self.is_repairing = position["is_repairing"]
         receipts, newest_point = set(self._expected.receipts), self._expected.newest_point
         found = await self._inspect(database, receipts)
@@ -239,7 +243,7 @@ class LossWatch:
             note = f"lost rows may go unnoticed, because the progress mark cannot be kept: {self._no_mark_reason}"
         self.assurance["proof"], self.assurance["proof_note"] = proof, note
         must_save, self._must_save = self._must_save, False
-        await self._ask(
+        await self._tell_broker(
             expected=vars(self._expected),
             assurance=self.assurance,
             is_compared=self._last_run is None,
@@ -343,11 +347,14 @@ class LossWatch:
         expected.table = found.table
         expected.newest_point = ""
         expected.add_resend(first._replace(number=now.number + 1))
-        await self._ask(
-            lost_from=[first.offset, first.utc], back_at=back_at.utc, is_certain=is_certain, expected=vars(expected)
+        await self._tell_broker(
+            lost_from=(first.offset, first.utc), back_at=back_at.utc, is_certain=is_certain, expected=vars(expected)
         )
         self.is_repairing = True
         self._note_compared()
+
+    async def _tell_broker(self, **report: Unpack[Expectation]) -> None:
+        await self._control.ask(commands.output_expected.call(name=self._name, **report))
 
     async def _find_reload(self, database: Database, found: Found, now: Mark) -> Mark | None:
         """Return the mark that the rows are back at, if the newest are missing. Old ones may be deleted."""

@@ -1,13 +1,13 @@
 """Connect an output to the broker, and report its state. If a connection ends, so does the process."""
 
 import asyncio
-import functools
 from pathlib import Path
 from typing import Final
 
 from gateway.broker.net.control_stream import ControlStream, open_mqtt
 from gateway.broker.net.small_client import SmallClient
 from gateway.common.base.limits import NEVER
+from gateway.common.control import commands
 from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.delivery import Delivery
@@ -24,15 +24,17 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     """Raises BrokerLostError or ClientError, perhaps in a group. The broker has made the subscriptions."""
     gateway_name = row.gateway_name or (own_name(data_dir) if row.type == POSTGRESQL or row.gateway_tag else "")
     control = await ControlStream.open(control_socket)
-    ask = functools.partial(control.ask, cmd="output", name=row.name)
-    watch = LossWatch(ask, await ask(wants_last_run=True))
+    last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
+    watch = LossWatch(row.name, control, last_run)
     connections = open_connections(row, gateway_name)
     mqtt = await open_mqtt(control_socket)
     properties = Properties()
     properties.session_expiry_interval = NEVER
     properties.receive_maximum = row.window
     await mqtt.connect(Connect(V5, row.client_id, False, KEEP_ALIVE_S, row.client_id, properties=properties))
-    delivery = Delivery(row, Inbox(mqtt), connections, watch, ask)
+    delivery = Delivery(
+        row, Inbox(mqtt), connections, watch, lambda: control.ask(commands.output_may_write.call(name=row.name))
+    )
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(delivery.run())
         tasks.create_task(_report(row.name, delivery, control, mqtt))
@@ -40,6 +42,6 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
 
 async def _report(name: str, delivery: Delivery, control: ControlStream, mqtt: SmallClient) -> None:
     while True:
-        await control.ask(cmd="output", name=name, writing=delivery.progress())
+        await control.ask(commands.output_progress.call(name=name, writing=delivery.progress()))
         mqtt.ping()
         await mqtt.outlasts("delivery", REPORT_S)

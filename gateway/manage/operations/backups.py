@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from gateway.common.auth.tokens import ADMIN
+from gateway.common.control import commands
 from gateway.common.errors import NotStartedError, RefusedError
 from gateway.common.installation import privileged
 from gateway.common.status.appliance import RestoreStatus
@@ -50,7 +51,7 @@ def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace
     Afterwards the gateway has the backup's CA, users and tokens. `replace` must allow the loss of queued messages.
     """
     try:
-        status = gateway.ask("status")
+        status = gateway.ask(commands.status)
         at_risk = queued.in_gateway(status) if queued.has_backlog(status) else 0
     except NotStartedError as error:
         if not replace:

@@ -2,9 +2,10 @@
 
 import contextlib
 import time
-from typing import Annotated, Any, Final, cast
+from typing import Annotated, Any, Final
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError
 from gateway.common.installation import privileged
 from gateway.common.status.alarms import AlarmsStatus
@@ -21,7 +22,7 @@ Seconds = Annotated[int, Range(1, 315_360_000)]
 @operation("GET", "/status", READ_ONLY, control="status")
 def status(gateway: Gateway) -> Status:
     """Return the health, sessions, queues, storage, uplinks and dropped messages."""
-    found: Status = gateway.ask("status")
+    found = gateway.ask(commands.status)
     with contextlib.suppress(RefusedError):  # by a broker of an earlier release
         found["health"] = health.function(gateway)
     return found
@@ -32,9 +33,9 @@ def facts(gateway: Gateway) -> Any:
     """Return the raw status data from which `forebay doctor` derives its findings."""
     from gateway.manage.doctor.sample_review import doubts_in
 
-    facts = gateway.ask("doctor")
+    facts = gateway.ask(commands.doctor)
     with contextlib.suppress(RefusedError):  # by a broker of an earlier release
-        if samples := gateway.ask("value_samples"):
+        if samples := gateway.ask(commands.value_samples):
             facts["doubts"] = doubts_in(samples, gateway.settings)
     with contextlib.suppress(privileged.PrivilegedError):  # only a flashed gateway has publishers
         facts["publishers_locked"] = privileged.update_status().get("publishers_locked")
@@ -53,22 +54,22 @@ def doctor(gateway: Gateway, outage_s: Seconds = 28_800) -> Any:
 @operation("GET", "/alarms", READ_ONLY)
 def alarms(gateway: Gateway) -> AlarmsStatus:
     """Return the active alarms, and the state of the webhook and of the other `channels`."""
-    return cast(AlarmsStatus, gateway.ask("alarms"))
+    return gateway.ask(commands.alarms)
 
 
 @operation("POST", "/alarms/test", OPERATOR)
 def test_alarm(gateway: Gateway) -> AlarmsStatus:
     """Send a test notice, and return the alarms once all channels have accepted it or a few seconds have passed."""
-    gateway.ask("alarm_test")
+    gateway.ask(commands.alarm_test)
     deadline = time.monotonic() + WEBHOOK_WAIT_S
-    found: AlarmsStatus = gateway.ask("alarms")
+    found = gateway.ask(commands.alarms)
     while any(channel["pending"] for channel in channels_of(found).values()) and time.monotonic() < deadline:
         time.sleep(0.1)
-        found = gateway.ask("alarms")
+        found = gateway.ask(commands.alarms)
     return found
 
 
 @operation("POST", "/safe-mode/leave", OPERATOR)
 def leave_safe_mode(gateway: Gateway) -> Any:
     """Apply the current settings and reconnect the uplinks."""
-    return gateway.ask("safe_mode_leave")
+    return gateway.ask(commands.safe_mode_leave)

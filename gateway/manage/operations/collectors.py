@@ -13,6 +13,7 @@ from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import OFF, PROPERTY, Stamp
 from gateway.common.base.topics import check_filter, without_share
 from gateway.common.base.value_options import Options
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.messages import Message, invalid, message
@@ -35,7 +36,6 @@ from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import Settings
-from gateway.common.status.sessions import SessionRow
 from gateway.connectors.presets import sparkplug_values
 from gateway.connectors.presets.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
 from gateway.connectors.presets.collector_presets import CollectorSpec, decoded_filters, grant, is_ours, rows
@@ -450,7 +450,7 @@ def _require_movable(gateway: Gateway, rule: CollectorRule, client_id: str) -> N
             f"{rule.name}: a queue in NATS or Kafka keeps its client id; know the collector by its login"
         )
     try:
-        sessions: list[SessionRow] = gateway.ask("sessions")
+        sessions = gateway.ask(commands.sessions)
     except NoBrokerError:
         if rule.by_login:
             return

@@ -2,10 +2,11 @@
 
 import contextlib
 import difflib
-from typing import Any, NotRequired, TypedDict, cast
+from typing import Any, NotRequired, TypedDict
 
 from gateway.broker.server import last_good, start_check
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.settings import file
@@ -36,7 +37,7 @@ class Drift(TypedDict):
 @operation("GET", "/settings", READ_ONLY, control="settings")
 def running(gateway: Gateway) -> dict[str, str]:
     """Return the running broker's settings, each value as TOML. Passwords are masked."""
-    return cast(dict[str, str], gateway.ask("settings"))
+    return gateway.ask(commands.settings)
 
 
 @operation("POST", "/settings", OPERATOR, control="config")
@@ -82,7 +83,7 @@ def check(gateway: Gateway) -> Checked:
 @operation("GET", "/settings/diff", READ_ONLY)
 def diff(gateway: Gateway) -> dict[str, Drift]:
     """List the settings in which the running broker differs from the file."""
-    active = gateway.ask("settings")
+    active = gateway.ask(commands.settings)
     saved = dict(line.split(" = ", 1) for line in as_toml(gateway.settings))
     return {
         name: {"running": active.get(name), "file": value} for name, value in saved.items() if active.get(name) != value
@@ -111,7 +112,7 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
 @operation("POST", "/settings/reload", OPERATOR, control="reload")
 def reload(gateway: Gateway) -> list[str]:
     """Read the settings file again, and return the changed settings that need a restart."""
-    return cast(list[str], gateway.ask("reload"))
+    return gateway.ask(commands.reload)
 
 
 @operation("DELETE", "/settings/faults", OPERATOR)
@@ -122,7 +123,7 @@ def dismiss(gateway: Gateway) -> dict[str, bool]:
     (gateway.data_dir / CARD_ERRORS).unlink(missing_ok=True)
     last_good.dismiss(gateway.settings_file)
     with contextlib.suppress(NoBrokerError):
-        gateway.ask("reload")
+        gateway.ask(commands.reload)
     return {"dismissed": True}
 
 

@@ -1,6 +1,7 @@
 """The states of all destinations, whatever their kind."""
 
 from gateway.common.auth.tokens import READ_ONLY
+from gateway.common.control import commands
 from gateway.manage.destination_states import DestinationState, find_destinations, state_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -13,6 +14,6 @@ def list_(gateway: Gateway) -> list[DestinationState]:
     from gateway.manage.operations.report import current_settings
 
     reasons = examine(gateway).reasons
-    sessions = gateway.ask("sessions_by_role")["receivers"]
-    found = find_destinations(current_settings(gateway), gateway.ask("status"), sessions)
+    sessions = gateway.ask(commands.sessions_by_role)["receivers"]
+    found = find_destinations(current_settings(gateway), gateway.ask(commands.status), sessions)
     return [state_of(destination, reasons) for destination in found]

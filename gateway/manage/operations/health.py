@@ -3,8 +3,9 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 from gateway.common.auth.tokens import READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError
-from gateway.common.status.health import Health, HealthFacts, Reason
+from gateway.common.status.health import Health, Reason
 from gateway.common.status.history import HistoryStatus
 from gateway.common.status.report import GapRow
 from gateway.manage.gateway import Gateway
@@ -40,8 +41,8 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     from gateway.manage.doctor.report import report
     from gateway.manage.operations.report import current_settings, open_gaps, read_stored
 
-    facts: HealthFacts = gateway.ask("health")
-    answer = gateway.ask("doctor", brief=True, errors_only=not with_doctor)
+    facts = gateway.ask(commands.health)
+    answer = gateway.ask(commands.doctor, brief=True, errors_only=not with_doctor)
     found = report(answer, Ask()) if with_doctor else None
     # The doctor also checks an ignored session that may be meant as a collector. The health does not.
     if found is None or answer.get("ignored"):
@@ -61,7 +62,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
             missing, destinations, log_is_kept, current_settings(gateway).primary_host_id, kept_since
         )
     if facts.get("takes_survey"):
-        gateway.ask("surveyed", problems=for_alarms(problems))
+        gateway.ask(commands.surveyed, problems=for_alarms(problems))
     watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     named = [with_name(problem, facts.get("source_names", {})) for problem in problems]
     return Examination(judge(watched, named), found, all_reasons(watched, named))
@@ -71,7 +72,7 @@ def _misread_topics(gateway: Gateway) -> "list[Finding]":
     from gateway.manage.operations.report import current_settings
 
     try:
-        samples = gateway.ask("value_samples")
+        samples = gateway.ask(commands.value_samples)
     except RefusedError:  # by a broker of an earlier release
         return []
     if not samples:

@@ -4,6 +4,7 @@ import time
 from typing import Final
 
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError
 from gateway.common.status.history import RETAINED_LOG, HistoryStatus
 from gateway.manage.gateway import Gateway
@@ -24,7 +25,7 @@ def erase(gateway: Gateway) -> HistoryStatus:
     """Delete the history, so that nothing delivered so far can be resent. Queued messages stay."""
     if _status(gateway)["state"] == RETAINED_LOG:
         raise RefusedError("application_log.keep_bytes retains the log in place of the history: set it to 0 first")
-    gateway.ask("history_erase")
+    gateway.ask(commands.history_erase)
     least, deadline = None, time.monotonic() + _PATIENCE_S
     while (found := _status(gateway))["erasing"]:
         if least is None or found["bytes"] < least:
@@ -36,5 +37,5 @@ def erase(gateway: Gateway) -> HistoryStatus:
 
 
 def _status(gateway: Gateway) -> HistoryStatus:
-    found: HistoryStatus = gateway.ask("history")
+    found = gateway.ask(commands.history)
     return found

@@ -23,9 +23,10 @@ from gateway.common.base.acl import Permissions
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.topics import check_filter, matches
 from gateway.common.base.value_options import DEFAULTS
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
-from gateway.common.status.history import CAUSES, RETAINED_LOG, HistoryStatus
+from gateway.common.status.history import CAUSES, RETAINED_LOG
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import parse_time, utc_ms
 from gateway.manage import history_text
@@ -130,7 +131,7 @@ def _write_waiting(gateway: Gateway, first: int, last: int) -> bool:
     if warning := history_flush.flush(gateway.ask):
         gateway.warn(warning)
     try:
-        history: HistoryStatus = gateway.ask("history")
+        history = gateway.ask(commands.history)
     except (NoBrokerError, RefusedError):
         return False
     if stopped_by := history["stopped_by"]:

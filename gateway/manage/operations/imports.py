@@ -14,6 +14,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.name_patterns import matches
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.installation import privileged
 from gateway.common.settings import file
@@ -60,7 +61,7 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
     path = gateway.settings_file
     with settings_lock(path):
         old, before = gateway.settings, file.read(path)
-        gateway.ask("status")  # a broker that cannot start must be repaired first
+        gateway.ask(commands.status)  # a broker that cannot start must be repaired first
         hashes = _new_users(gateway, files.get(values.pop("password_file", ""), b""), keep_users)
         with _stored(gateway, values, files, keep=not dry_run) as stored:
             changes = _changes(old, stored, parse(before.encode(), str(path)))
@@ -85,7 +86,7 @@ def _restart(gateway: Gateway) -> None:
     try:
         privileged.restart()  # it also moves systemd's sockets
     except privileged.PrivilegedError:
-        gateway.ask("restart")
+        gateway.ask(commands.restart)
 
 
 def _new_users(gateway: Gateway, content: bytes, keep_users: bool) -> dict[str, str]:
@@ -194,13 +195,13 @@ def _check_database(gateway: Gateway, new: Settings, data: bytes, spare: int) ->
     from gateway.broker.server.state_import import room
 
     try:
-        if gateway.ask("has_import"):
+        if gateway.ask(commands.has_import):
             raise ImportFileError("this gateway has already imported a database, and can do so only once")
-        if len(data) > room(new) - gateway.ask("status")["store"]["used_bytes"]:
+        if len(data) > room(new) - gateway.ask(commands.status)["store"]["used_bytes"]:
             raise ImportFileError("it does not fit into the store: raise store.max_bytes")
         database = mosquitto_db.parse(data, spare)
         names = sessions_of(database, new)
-        for row in gateway.ask("sessions"):
+        for row in gateway.ask(commands.sessions):
             if row["client_id"] in names and (count := row["queue_messages"] + row["inflight"]):
                 raise ImportFileError(
                     f"the session {row['client_id']!r} already exists here, with {count} queued messages; collect them"

@@ -7,6 +7,7 @@ from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.acl import READ
 from gateway.common.base.topics import matches, overlap
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.settings.entry import RowError
@@ -64,7 +65,7 @@ def list_(gateway: Gateway) -> MappingList:
     defaults = {key: field.default for key, field in FIELDS.items()}
     status = None
     with contextlib.suppress(NoBrokerError):
-        status = gateway.ask("status").get("mapping")
+        status = gateway.ask(commands.status).get("mapping")
     return {"mappings": [defaults | row.as_table() for row in gateway.settings.mapping], "status": status}
 
 
@@ -125,14 +126,14 @@ def forget(gateway: Gateway, name: str, older_than: str = STALE_AFTER, source: s
         raise UsageError(f"older_than: expected {_AGE.allowed}") from None
     if source and source.count("/") not in (1, 2):
         raise UsageError("source: expected GROUP/NODE or GROUP/NODE/DEVICE")
-    count = gateway.ask("forget_metrics", name=name, older_than_ms=age_ms, node=source or "")
+    count = gateway.ask(commands.forget_metrics, name=name, older_than_ms=age_ms, node=source or "")
     return {"name": name, "forgotten": int(count)}
 
 
 @operation("POST", "/mappings/reclaim", ADMIN)
 def reclaim(gateway: Gateway, node: str) -> dict[str, str | bool]:
     """Let the mappings use the id GROUP/NODE of a real edge node that is offline, until its next birth."""
-    if not gateway.ask("reclaim_node", node=node):
+    if not gateway.ask(commands.reclaim_node, node=node):
         raise UsageError(f"{node}: no real edge node has this id; expected GROUP/NODE as in forebay sparkplug nodes")
     return {"node": node, "reclaimed": True}
 
@@ -181,6 +182,6 @@ def _parsed(mapping: dict[str, Any]) -> MappingRow:
 
 def _is_real(gateway: Gateway, group: str, node: str) -> bool:
     try:
-        return bool(gateway.ask("real_node", node=f"{group}/{node}"))
+        return bool(gateway.ask(commands.real_node, node=f"{group}/{node}"))
     except NoBrokerError:
         return False

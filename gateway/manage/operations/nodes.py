@@ -5,6 +5,7 @@ from typing import Any, TypedDict, cast
 
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError
 from gateway.common.status.sparkplug import NodeCommand, NodeRow
 from gateway.manage.commission.protection import protection_of
@@ -46,13 +47,13 @@ class Upgrade(TypedDict):
 @operation("GET", "/sparkplug/nodes", READ_ONLY, control="sparkplug_nodes")
 def list_(gateway: Gateway) -> list[NodeRow]:
     """List the nodes with their connection details, QoS and possible data loss."""
-    return cast(list[NodeRow], gateway.ask("sparkplug_nodes"))
+    return gateway.ask(commands.sparkplug_nodes)
 
 
 @operation("POST", "/sparkplug/rebirth", OPERATOR, control="sparkplug_rebirth")
 def rebirth(gateway: Gateway, node: str) -> Any:
     """Ask a node (GROUP/EDGE_NODE) to publish its births again."""
-    return gateway.ask("sparkplug_rebirth", node=node)
+    return gateway.ask(commands.sparkplug_rebirth, node=node)
 
 
 @operation("GET", "/sparkplug/ladder", READ_ONLY)
@@ -94,14 +95,14 @@ def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> Upgrade:
         }
     command = NodeCommand(metric=advice.ncmd.metric, datatype=advice.ncmd.datatype, value=advice.ncmd.value)
     if not dry_run:
-        gateway.ask("sparkplug_write", node=node, **command)
+        gateway.ask(commands.sparkplug_write, node=node, **command)
     return {"command": command, "why": ""}
 
 
 @operation("DELETE", "/sparkplug/upgrade", OPERATOR)
 def withdraw(gateway: Gateway, node: str) -> None:
     """Stop keeping a node at QoS 1, and accept its data at QoS 0. Nothing is written to the node."""
-    gateway.ask("sparkplug_note", node=node, withdraw=True)
+    gateway.ask(commands.sparkplug_note, node=node, withdraw=True)
 
 
 def facts_of(gateway: Gateway, node: str) -> NodeFacts:
@@ -110,7 +111,7 @@ def facts_of(gateway: Gateway, node: str) -> NodeFacts:
 
 
 def _facts(gateway: Gateway, node: str) -> list[NodeFacts]:
-    found = [NodeFacts.from_dict(row) for row in gateway.ask("sparkplug_nodes", node=node or None)]
+    found = [NodeFacts.from_dict(row) for row in gateway.ask(commands.sparkplug_nodes, node=node or None)]
     if node and not found:
         raise RefusedError(f"{node} is not a known node")
     return found

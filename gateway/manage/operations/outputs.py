@@ -11,6 +11,7 @@ from gateway.broker.store.admin.queue_reader import QueueError, queue_names, wai
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.base.destinations import dead_queue_of
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.installation.memory_need import missing_memory
@@ -73,7 +74,7 @@ def list_(gateway: Gateway) -> list[Output]:
     """List the outputs, with their states."""
     states: dict[str, OutputStatus] = {}
     with contextlib.suppress(NoBrokerError):
-        states = {row["name"]: row for row in gateway.ask("status").get("outputs", ())}
+        states = {row["name"]: row for row in gateway.ask(commands.status).get("outputs", ())}
     return [
         {
             "name": row.name,
@@ -187,7 +188,7 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
     discarded = sum(_queued(gateway, queue) for queue in queues)
     for queue in queues:
         with contextlib.suppress(RefusedError):  # it has none
-            gateway.ask("remove", client_id=queue)
+            gateway.ask(commands.remove, client_id=queue)
     return {**changed, "discarded": discarded}
 
 
@@ -266,20 +267,20 @@ def _left_after_wait(gateway: Gateway, row: OutputRow) -> int:
     if status is None or status["state"] != CONNECTED:
         return _queued(gateway, row.client_id)
     deadline = time.monotonic() + STORE_S
-    session = gateway.ask("session", client_id=row.client_id)
+    session = gateway.ask(commands.session, client_id=row.client_id)
     due = session["acknowledged"] + queued.in_session(session)
     while queued.in_session(session) and session["acknowledged"] < due:
         if time.monotonic() > deadline:
             return queued.in_session(session)
         time.sleep(0.1)
-        session = gateway.ask("session", client_id=row.client_id)
+        session = gateway.ask(commands.session, client_id=row.client_id)
     return 0
 
 
 def _queued(gateway: Gateway, client_id: str) -> int:
     """Count a session's queued and inflight messages, also while the broker is stopped."""
     try:
-        session = gateway.ask("session", client_id=client_id)
+        session = gateway.ask(commands.session, client_id=client_id)
     except NoBrokerError:
         return _stored(gateway, client_id)
     except RefusedError:

@@ -2,10 +2,13 @@
 the probe's faults.
 """
 
-from typing import Any, Final, TypedDict, cast
+from typing import Any, Final
 
 from gateway.broker.net.control_client import ControlConnection
 from gateway.common.auth.tokens import OPERATOR
+from gateway.common.control import commands
+from gateway.common.control.declaration import Call, Result
+from gateway.common.control.results import OpenedProbe
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
 from gateway.manage.operation import operation
@@ -14,11 +17,8 @@ IDLE_S: Final = 30.0  # a probe whose caller has gone must not keep a device off
 _probes: Final[Held[ControlConnection]] = Held("probe", 16, IDLE_S)
 
 
-class StartedProbe(TypedDict):
+class StartedProbe(OpenedProbe):
     id: str
-    client_id: str
-    peer: str
-    now: int
 
 
 @operation("POST", "/sparkplug/probe", OPERATOR)
@@ -26,7 +26,7 @@ def start(gateway: Gateway, node: str, client_id: str = "") -> StartedProbe:
     """Start recording a node's traffic, and return the probe's `id`. A probe ends after 30 s without a request."""
     id = _probes.open(ControlConnection(gateway.control_socket))
     try:
-        return cast(StartedProbe, {"id": id, **_ask(id, "probe", node=node, client_id=client_id)})
+        return {"id": id, **_ask(id, commands.probe.call(node=node, client_id=client_id))}
     except BaseException:
         _probes.close(id)
         raise
@@ -35,7 +35,7 @@ def start(gateway: Gateway, node: str, client_id: str = "") -> StartedProbe:
 @operation("POST", "/sparkplug/probe/events", OPERATOR, audited=False)
 def events(gateway: Gateway, id: str) -> Any:
     """Return what the node did since the last request."""
-    return _ask(id, "probe_events")
+    return _ask(id, commands.probe_events.call())
 
 
 @operation("POST", "/sparkplug/probe/keep", OPERATOR, audited=False)
@@ -48,7 +48,7 @@ def keep(gateway: Gateway, id: str) -> None:
 @operation("POST", "/sparkplug/probe/action", OPERATOR)
 def act(gateway: Gateway, id: str, action: str) -> Any:
     """Inject or remove a fault: withhold, release, cut, refuse, admit, deaden or revive."""
-    return _ask(id, "probe_do", action=action)
+    return _ask(id, commands.probe_do.call(action=action))
 
 
 @operation("DELETE", "/sparkplug/probe", OPERATOR, audited=False)
@@ -60,9 +60,9 @@ def stop(gateway: Gateway, id: str) -> None:
 @operation("POST", "/sparkplug/probe/figures", OPERATOR)
 def record_figures(gateway: Gateway, node: str, figures: dict[str, int | None]) -> None:
     """Store the losses and times that a probe has measured, for the node's answer in the ladder."""
-    gateway.ask("sparkplug_note", node=node, measured=figures)
+    gateway.ask(commands.sparkplug_note, node=node, measured=figures)
 
 
-def _ask(id: str, command: str, **arguments: str) -> Any:
+def _ask(id: str, request: Call[Result]) -> Result:
     with _probes.use(id) as connection:
-        return connection.ask({"cmd": command, **arguments})
+        return connection.ask(request)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.util import typed_toml
 from gateway.common.util.files import locked, remove_durably, replace
@@ -114,7 +115,7 @@ def use(gateway: Gateway, node: str, profile: str) -> dict[str, str]:
     """Choose the profile of a node's product. With an empty `profile`, the node is matched by its birth again."""
     if profile and profile not in known(gateway):
         raise UsageError(f"{profile} is not a profile: forebay profile list shows them")
-    gateway.ask("sparkplug_note", node=node, profile=profile)
+    gateway.ask(commands.sparkplug_note, node=node, profile=profile)
     return {"node": node, "profile": profile}
 
 
@@ -135,7 +136,7 @@ def match(
     """Find the profiles that match a known node or the given facts, best first."""
     facts = {"client_id": client_id, "make": make, "model": model, "topic": _node(topic)}
     if node:
-        row = next((row for row in gateway.ask("sparkplug_nodes") if row["node"] == node), None)
+        row = next((row for row in gateway.ask(commands.sparkplug_nodes) if row["node"] == node), None)
         if row is None:
             raise RefusedError(f"{node} is not a known node")
         live = {"client_id": row["client_id"], "make": row["make"], "model": row["model"], "topic": node}

@@ -4,10 +4,11 @@ import json
 import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Annotated, Final, cast
+from typing import Annotated, Final
 
 from gateway.broker.store.admin.queue_reader import Waiting, waiting
 from gateway.common.auth.tokens import ADMIN, OPERATOR
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.values import VALUES
@@ -60,24 +61,22 @@ def export(
 @operation("DELETE", "/queue", OPERATOR, control="discard")
 def drop(gateway: Gateway, client_id: str) -> int:
     """Delete an offline session's queued messages, and return their number."""
-    return cast(int, gateway.ask("discard", client_id=session_named(gateway, client_id)))
+    return gateway.ask(commands.discard, client_id=session_named(gateway, client_id))
 
 
 @operation("POST", "/queue/drop", OPERATOR, slow=True)
 def drop_messages(gateway: Gateway, client_id: str, positions: list[int]) -> int:
     """Delete the messages at these positions, and return their number. A client with one inflight is disconnected."""
-    return _edited(gateway, "queue_drop", session_named(gateway, client_id), positions)
+    client_id = session_named(gateway, client_id)
+    return finish_edit(gateway, client_id, gateway.ask(commands.queue_drop, client_id=client_id, positions=positions))
 
 
 @operation("POST", "/queue/requeue", OPERATOR, slow=True)
 def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None) -> int:
     """Move dead letters, all or those at these positions, back to their uplink or engine. Return their number."""
-    return _edited(gateway, "queue_requeue", client_id, positions)
-
-
-def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int] | None) -> int:
-    """Start a queue edit and wait until it finishes."""
-    return finish_edit(gateway, client_id, gateway.ask(command, client_id=client_id, positions=positions))
+    return finish_edit(
+        gateway, client_id, gateway.ask(commands.queue_requeue, client_id=client_id, positions=positions)
+    )
 
 
 def finish_edit(gateway: Gateway, client_id: str, state: EditProgress) -> int:
@@ -87,7 +86,7 @@ def finish_edit(gateway: Gateway, client_id: str, state: EditProgress) -> int:
         if time.monotonic() > deadline:
             raise RefusedError(f"{client_id}: still in progress after {state['messages']} messages; check the disk")
         time.sleep(_POLL_S)
-        state = gateway.ask("queue_edit", client_id=client_id)
+        state = gateway.ask(commands.queue_edit, client_id=client_id)
     if state.get("expired"):
         gateway.warn(f"{client_id}: {state['expired']} Sparkplug commands were dropped as expired")
     if state["error"]:

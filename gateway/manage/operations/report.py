@@ -22,6 +22,7 @@ from gateway.common.base.acl import covers
 from gateway.common.base.destinations import output_name
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.base.topics import SHARE
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.groups.collector import is_sparkplug
@@ -65,7 +66,7 @@ def report(
         gap["id"] = gap_id(gap)
     if found["running"]:
         with suppress(NoBrokerError, RefusedError):  # it has just stopped, or is of an earlier release
-            found["history"] = gateway.ask("history")
+            found["history"] = gateway.ask(commands.history)
     _qualify_proofs(gateway, found)
     settings = current_settings(gateway)
     found["labels"] = {row["name"]: label_of(row["name"], settings) for row in found["destinations"]}
@@ -78,7 +79,7 @@ def _qualify_proofs(gateway: Gateway, found: Report) -> None:
     known: dict[str, Assurance | None] = {}
     with suppress(NoBrokerError, StoreError):  # it has just stopped or started
         if outputs and found["running"]:
-            known = {row["name"]: row.get("assurance") for row in gateway.ask("status")["outputs"]}
+            known = {row["name"]: row.get("assurance") for row in gateway.ask(commands.status)["outputs"]}
         elif outputs:
             for key, data in _read_while_stopped(gateway, ROW_PREFIX).bridge:
                 if (record := unpack_record(data)) is not None:
@@ -135,14 +136,14 @@ def close_gaps(gateway: Gateway, gaps: list[Entry], note: str = "", filled: bool
         count = _GAPS_PER_REQUEST
         while count > 1 and len(json.dumps(gaps[at : at + count])) > LINE_BYTES_MAX * 3 // 4:
             count //= 2
-        commit = gateway.ask("close_gaps", gaps=gaps[at : at + count], user=user, note=note, filled=filled)
+        commit = gateway.ask(commands.close_gaps, gaps=gaps[at : at + count], user=user, note=note, filled=filled)
         at += count
     await_commit(gateway, commit)
 
 
 def await_commit(gateway: Gateway, commit: int, seconds: float = _COMMIT_S) -> None:
     deadline = time.monotonic() + seconds
-    while commit and not gateway.ask("is_saved", id=commit):
+    while commit and not gateway.ask(commands.is_saved, id=commit):
         if time.monotonic() > deadline:
             raise RefusedError(
                 message(
@@ -290,7 +291,7 @@ def _read_while_stopped(gateway: Gateway, prefix: str) -> Snapshot:
 
 def read_stored(gateway: Gateway) -> Stored:
     try:
-        live = gateway.ask("completeness")
+        live = gateway.ask(commands.completeness)
     except NoBrokerError as no_broker:
         written = last_written(gateway.data_dir)
         try:
@@ -303,5 +304,7 @@ def read_stored(gateway: Gateway) -> Stored:
             found.meta, found.counters, bool(found.damage), witness=read_witness(gateway.data_dir), written=written
         )
         return Stored(dict(found.bridge), read_clocks().wall_ms, None, previous)
+    if live is None:
+        raise RefusedError("the report is not recorded: forebay status shows why")
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
     return Stored(rows, live["now"], [Queued(*queue) for queue in live["queues"]])

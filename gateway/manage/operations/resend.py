@@ -3,7 +3,7 @@
 import functools
 import time
 from pathlib import Path
-from typing import Final
+from typing import Final, NotRequired, TypedDict, Unpack
 
 from gateway.broker.core.model.outcomes import LATE_MS, LOST
 from gateway.broker.services.report import summary
@@ -18,6 +18,7 @@ from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import SPARKPLUG_HOST, output_id
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
@@ -51,10 +52,23 @@ _SETUP_MS: Final = 1000  # the history may take in a new destination so much lat
 OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, REMOVED, UNSUBSCRIBED, CRASH, RESTORE, REJECTED)
 
 
+class _Given(TypedDict):
+    destination: str
+    since: str
+    until: str
+    folder: NotRequired[str]
+
+
+class _Options(TypedDict, total=False):
+    force: bool
+    own_times: bool
+    correct_times: bool
+
+
 @operation("GET", "/resend/risks", OPERATOR)
 def risks(gateway: Gateway, destination: str, since: str) -> list[str]:
     """Tell beforehand why a resend to this destination can double or misdate rows. An empty list knows no reason."""
-    found: list[str] = gateway.ask("resend_check", destination=destination, since=since)
+    found = gateway.ask(commands.resend_check, destination=destination, since=since)
     return found
 
 
@@ -104,7 +118,7 @@ def _remedy_for_name(row: OutputRow, other_name: str) -> str:
 @operation("GET", "/resend/progress", OPERATOR)
 def progress(gateway: Gateway) -> list[Resend]:
     """List the resend that is running, if any."""
-    state: Resend | None = gateway.ask("resend_progress")
+    state = gateway.ask(commands.running_resend)
     return [] if state is None else [state]
 
 
@@ -127,7 +141,7 @@ def resend(
     rows unless the misdated ones were deleted.
     The period selects by arrival, and `omits_late` tells if that has left out values of it. `own_times` adds those.
     """
-    given = {"destination": destination, "since": since, "until": until}
+    given: _Given = {"destination": destination, "since": since, "until": until}
     return _run(gateway, "resend.resend", given, force=force, correct_times=correct_times, own_times=own_times)
 
 
@@ -151,13 +165,13 @@ def from_folder(
     if found and not yes:
         text = "nothing was resent: {risks}. {option[yes]} resends anyway"
         raise RefusedError(message("may_double_rows", text, risks="; ".join(found)))
-    given = {"folder": folder, "destination": destination, "since": since or f"{0:011d}", "until": until}
+    given: _Given = {"folder": folder, "destination": destination, "since": since or f"{0:011d}", "until": until}
     return _run(gateway, "resend.from_folder", given, force=force, own_times=own_times)
 
 
-def _run(gateway: Gateway, name: str, given: dict[str, str], **options: bool) -> Resend:
+def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]) -> Resend:
     before = read_stored(gateway)  # the copies do not fill what is lost later
-    state: Resend = gateway.ask("resend", **given, **options)
+    state = gateway.ask(commands.resend, **given, **options)
     try:
         while not state["done"]:  # the broker bounds each of its waits
             gateway.progress(state["percent"], f"{state['messages']} messages")
@@ -240,7 +254,7 @@ def _replace_unnamed(
     gateway: Gateway, state: Resend, counted: list[tuple[str, Gap]], covered: list[tuple[str, Gap]]
 ) -> None:
     """Take as many messages out of a gap that stays open as the unnamed copies add to it again."""
-    runs: list[UnnamedRun] = gateway.ask("resend_unnamed", id=state["id"])
+    runs = gateway.ask(commands.resend_unnamed, id=state["id"])
     unused: dict[tuple[str, str], list[UnnamedRun]] = {}  # by queue and source
     for run in runs:
         if not any(_may_fill(run, queue, gap) for queue, gap in covered):  # a copy counts for one gap only
@@ -313,7 +327,7 @@ def _next_state(gateway: Gateway, id: int) -> Resend:
     while True:
         time.sleep(_POLL_S)
         try:
-            state: Resend = gateway.ask("resend_progress", id=id)
+            state = gateway.ask(commands.resend_progress, id=id)
         except NoBrokerError as error:
             if time.monotonic() > deadline:
                 raise RefusedError(f"the resend continues if the broker starts within a day: {error}") from None
@@ -348,7 +362,7 @@ def _is_filter(source: str) -> bool:
 def _fill(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
     """Have the broker close the gaps for which it has queued enough copies, once those are acknowledged."""
     copies: dict[str, dict[str, int]] = {queue: {} for queue in state["queues"]}
-    for queue, source, count in gateway.ask("resend_copies", id=state["id"]) if gaps else ():
+    for queue, source, count in gateway.ask(commands.resend_copies, id=state["id"]) if gaps else ():
         copies.setdefault(queue, {})[source] = count
     for queue, left in copies.items():
         filled: list[Entry] = []

@@ -1,10 +1,11 @@
 """MQTT sessions."""
 
-from typing import Annotated, Any, TypedDict, cast
+from typing import Annotated, Any, TypedDict
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.destinations import output_id
 from gateway.common.base.name_patterns import matches
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.table import SettingsError, load
 from gateway.common.status.sessions import AbandonedRow, SessionRow
@@ -20,19 +21,19 @@ class Pruned(TypedDict):
 @operation("GET", "/sessions", READ_ONLY, control="sessions")
 def list_(gateway: Gateway) -> list[SessionRow]:
     """List the sessions and shared subscription groups."""
-    return cast(list[SessionRow], gateway.ask("sessions"))
+    return gateway.ask(commands.sessions)
 
 
 @operation("GET", "/session", READ_ONLY, control="session")
 def show(gateway: Gateway, client_id: str) -> SessionRow:
     """Return one session with its subscriptions."""
-    return cast(SessionRow, gateway.ask("session", client_id=session_named(gateway, client_id)))
+    return gateway.ask(commands.session, client_id=session_named(gateway, client_id))
 
 
 @operation("DELETE", "/session", OPERATOR, control="remove")
 def remove(gateway: Gateway, client_id: str) -> Any:
     """Delete a session with its subscriptions and queue, and disconnect its client."""
-    return gateway.ask("remove", client_id=session_named(gateway, client_id))
+    return gateway.ask(commands.remove, client_id=session_named(gateway, client_id))
 
 
 @operation("POST", "/sessions/prune", OPERATOR, slow=True)
@@ -48,7 +49,7 @@ def prune(
     Those of declared destinations stay. One with queued messages is deleted only with `discard`.
     """
     rows: list[AbandonedRow] = gateway.ask(
-        "abandoned", client_id=pattern, older_than_ms=1000 * offline_s, force=discard, dry_run=dry_run
+        commands.abandoned, client_id=pattern, older_than_ms=1000 * offline_s, force=discard, dry_run=dry_run
     )
     return {
         "removed": [row for row in rows if discard or not row["queued"]],
@@ -59,7 +60,7 @@ def prune(
 @operation("POST", "/session/owner", OPERATOR, control="reassign")
 def reassign(gateway: Gateway, client_id: str, user: str) -> Any:
     """Give a session and its queue to another user, or to none."""
-    return gateway.ask("reassign", client_id=session_named(gateway, client_id), user=user)
+    return gateway.ask(commands.reassign, client_id=session_named(gateway, client_id), user=user)
 
 
 @operation("POST", "/session/ignore", OPERATOR)
@@ -67,7 +68,7 @@ def ignore(gateway: Gateway, client_id: str, ignored: bool = True) -> bool:
     """Take an undeclared session out of the report's verdict and of health, also for the past; or put it back."""
     from gateway.manage.operations.report import await_commit  # few commands need the report
 
-    await_commit(gateway, gateway.ask("ignore", client_id=session_named(gateway, client_id), ignored=ignored))
+    await_commit(gateway, gateway.ask(commands.ignore, client_id=session_named(gateway, client_id), ignored=ignored))
     return ignored
 
 
@@ -111,7 +112,7 @@ def session_named(gateway: Gateway, name: str) -> str:
 
 def _session_of_source(gateway: Gateway, name: str) -> str:
     try:
-        gateway.ask("session", client_id=name)
+        gateway.ask(commands.session, client_id=name)
     except NoBrokerError:
         return name
     except RefusedError:

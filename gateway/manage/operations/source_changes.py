@@ -1,12 +1,13 @@
 """Rename and retire a source, with all that belongs to it."""
 
 import time
-from typing import Final
+from typing import Final, TypedDict
 
 from gateway.broker.services.report.coverage import index_of
 from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import invalid, message
 from gateway.common.settings.file import read
@@ -45,13 +46,13 @@ def rename(gateway: Gateway, name: str, to: str) -> dict[str, str]:
     if find_source((other for other in everyone if other is not source and other["kind"] in ADDED), to):
         raise UsageError(message("name_taken", "{name}: source already exists", about="to", name=to))
     if source["login"]:
-        gateway.ask("alarms")  # fails before any change if the broker is not running
+        gateway.ask(commands.alarms)  # fails before any change if the broker is not running
     if source["declaration"]:
         path = gateway.settings_file
         text = with_keys(path, read(path), "source", lambda row: row.get("name") == source["declaration"], {"name": to})
         save_or_warn(gateway, text)
     if source["login"]:
-        await_commit(gateway, gateway.ask("source_rename", user=source["login"], name=to))
+        await_commit(gateway, gateway.ask(commands.source_rename, user=source["login"], name=to))
     elif not source["declaration"]:
         sources.add.function(gateway, to, silence="never", **sources.subject_of(source))
     return {"name": to, "former": source["name"]}
@@ -66,7 +67,7 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     everyone = read_overview(gateway)["sources"]
     source = require_source(everyone, name)
     request = _request(source, everyone)
-    removals: Removals = gateway.ask("source_retire", dry_run=True, **request)
+    removals = gateway.ask(commands.source_retire, dry_run=True, **request)
     _require_drained(source, removals)
     login = source["login"] if source["kind"] == DEVICE else None
     issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
@@ -79,7 +80,7 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
         if login:
             _remove_login(gateway, login, source["has_account"], valid > 0)
         deadline = time.monotonic() + DRAIN_S
-        while (removals := gateway.ask("source_retire", **request))["waiting"] and time.monotonic() < deadline:
+        while (removals := gateway.ask(commands.source_retire, **request))["waiting"] and time.monotonic() < deadline:
             time.sleep(0.5)
         _require_drained(source, removals)
     return {
@@ -107,7 +108,15 @@ def retired_parts(retired: Retired) -> list[str]:
     return [f"{part}: {value}" for part, value in parts.items() if value]
 
 
-def _request(source: SourceSummary, everyone: list[SourceSummary]) -> dict[str, object]:
+class _Request(TypedDict):
+    name: str
+    user: str
+    clients: list[str]
+    topics: list[str]
+    shared: list[str]
+
+
+def _request(source: SourceSummary, everyone: list[SourceSummary]) -> _Request:
     """The broker knows the topics of a device itself, which may be too many for a request."""
     index = index_of(source["topics"])
     # A login with several nodes keeps none of them from being retired, and a wider declaration no topic.

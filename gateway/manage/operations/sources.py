@@ -13,6 +13,7 @@ from gateway.broker.services.report.state import NEVER, stored_destinations
 from gateway.broker.services.report.traffic_summary import Seen, machine_of, members, seen_in
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.problems.catalogue import SOURCE_SILENT, SOURCE_UNCOLLECTED
@@ -29,7 +30,6 @@ from gateway.common.settings.groups.source import (
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.table import Settings
-from gateway.common.status.health import HealthFacts
 from gateway.common.status.sources import SourceDetails, SourceOverview, SourceSummary
 from gateway.common.system.clock import read_clocks
 from gateway.manage.destination_names import kind_and_name, label_of
@@ -84,7 +84,7 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
     rules, seen, states = gateway.settings.source, {}, {}
     with contextlib.suppress(NoBrokerError):
         seen = seen_in(traffic_rows(gateway), read_clocks().wall_ms - 24 * HOUR_MS, NEVER, suggest)
-        facts: HealthFacts = gateway.ask("health")
+        facts = gateway.ask(commands.health)
         states = {rule.name: "ok" for rule in rules}
         for alarm, state in _STATES.items():
             states |= {row["subject"]: state for row in facts["alarms"] if row["alarm"] == alarm}
@@ -148,7 +148,7 @@ def ignore(gateway: Gateway, name: str) -> list[str]:
     logins = [source["login"]] if source["login"] else [MACHINE_PREFIX + own for own in other_machines(source)]
     if not logins:
         raise UsageError(f"{name}: this source is expected; remove it instead")
-    return [topic for login in logins for topic in gateway.ask("source_ignore", user=login)]
+    return [topic for login in logins for topic in gateway.ask(commands.source_ignore, user=login)]
 
 
 def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:

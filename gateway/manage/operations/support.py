@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 
 from gateway import __version__
 from gateway.common.auth.tokens import ADMIN, OPERATOR
+from gateway.common.control import commands
 from gateway.common.errors import UsageError
 from gateway.common.installation import audit_log as audit
 from gateway.common.installation import pair, privileged
@@ -59,7 +60,7 @@ def logs(
     if _has_journal() or unit != "gateway" or boot:
         return privileged.logs(unit, lines=lines, since_ms=since_ms, boot=boot, after=after)
     number = int(after) if after.isascii() and after.isdigit() and len(after) < 19 else 0
-    entries = [_entry(row) for row in gateway.ask("report", log_after=number)["log"]]
+    entries = [_entry(row) for row in gateway.ask(commands.report, log_after=number)["log"]]
     return [entry for entry in entries if entry["time_ms"] >= (since_ms or 0)][0 if after else -lines :]
 
 
@@ -102,7 +103,7 @@ def _has_journal() -> bool:
     return privileged.available() and not is_container()
 
 
-def _entry(row: list[Any]) -> LogEntry:
+def _entry(row: tuple[int, int, str, str]) -> LogEntry:
     line = Line(*row)
     return {
         "time_ms": line.at_ms,

@@ -4,10 +4,11 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Sequence
-from typing import Any, NotRequired, TypedDict, cast
+from typing import Any, NotRequired, TypedDict
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.destinations import queues_of_uplink, replay_id, uplink_id
+from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.messages import message
@@ -63,7 +64,7 @@ class AddressTest(TypedDict):
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
 def list_(gateway: Gateway) -> list[ListedUplink]:
     """List the running broker's uplinks with state, address, backlog and rate."""
-    return cast(list[ListedUplink], gateway.ask("uplinks"))
+    return gateway.ask(commands.uplinks)
 
 
 @operation("POST", "/uplinks", OPERATOR)
@@ -111,7 +112,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         state = "applies at the next start"
     elif saved["fault"]:
         state, has_failed = f"the running broker could not apply it: {saved['fault']}", True
-    elif any(row["name"] == name and row["state"] != "orphaned" for row in gateway.ask("uplinks")):
+    elif any(row["name"] == name and row["state"] != "orphaned" for row in gateway.ask(commands.uplinks)):
         state = "applied"
     else:
         state, has_failed = "the running broker reads other settings", True
@@ -227,7 +228,7 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedUplink:
 @operation("POST", "/uplinks/rename", OPERATOR)
 def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     """Rename an uplink with its queue, or move an orphaned backlog to the end of the queue of the uplink `to`."""
-    rows = {row["name"]: row for row in gateway.ask("uplinks")}
+    rows = {row["name"]: row for row in gateway.ask(commands.uplinks)}
     if orphan := _orphan(gateway, name):
         return {"name": to, "from": name, "moved": _move(gateway, orphan, to)}
     old = uplink_named(gateway.settings.uplink, name)
@@ -241,7 +242,7 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     path = gateway.settings_file
     text = with_keys(path, read(path), "uplink", lambda row: row.get("name") == name, keys)
     save(gateway, text, dry_run=True)
-    gateway.ask("uplink_rename", name=name, to=to)
+    gateway.ask(commands.uplink_rename, name=name, to=to)
     if fault := save(gateway, text)["fault"]:
         raise RefusedError(f"{path}: saved, but the running broker could not apply it: {fault}")
     if orphan := _orphan(gateway, name):
@@ -258,9 +259,9 @@ def _move(gateway: Gateway, orphan: ListedUplink, to: str) -> int:
     uplink_named(gateway.settings.uplink, to)
     if orphan["orphaned_history"]:
         raise RefusedError(f"Sparkplug history cannot be merged into another uplink: {orphan['error']}")
-    gateway.ask("uplink_move", name=name, to=to)
+    gateway.ask(commands.uplink_move, name=name, to=to)
     client_id = uplink_id(name)
-    moved = finish_edit(gateway, client_id, gateway.ask("queue_edit", client_id=client_id))
+    moved = finish_edit(gateway, client_id, gateway.ask(commands.queue_edit, client_id=client_id))
     if left := _orphan(gateway, name):
         raise RefusedError(f"{moved} messages were moved, but {left['error']}")
     _remove_sessions(gateway, name)
@@ -284,19 +285,19 @@ def _orphan(gateway: Gateway, name: str) -> ListedUplink | None:
 def _remove_sessions(gateway: Gateway, name: str) -> None:
     for client_id in queues_of_uplink(name):
         with contextlib.suppress(RefusedError):  # it has none
-            gateway.ask("remove", client_id=client_id)
+            gateway.ask(commands.remove, client_id=client_id)
 
 
 @operation("POST", "/uplinks/pause", OPERATOR, control="uplink_pause")
 def pause(gateway: Gateway, name: str) -> Any:
     """Disconnect an uplink until it is resumed. Outgoing messages are queued."""
-    return gateway.ask("uplink_pause", name=name)
+    return gateway.ask(commands.uplink_pause, name=name)
 
 
 @operation("POST", "/uplinks/resume", OPERATOR, control="uplink_resume")
 def resume(gateway: Gateway, name: str) -> Any:
     """Reconnect a paused uplink."""
-    return gateway.ask("uplink_resume", name=name)
+    return gateway.ask(commands.uplink_resume, name=name)
 
 
 @operation("POST", "/uplinks/test", OPERATOR, audited=False, slow=True)
@@ -323,7 +324,7 @@ def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
 def _backlog(gateway: Gateway, client_id: str) -> int | None:
     """Count a session's queued and inflight messages; None if the broker is not running."""
     try:
-        row = gateway.ask("session", client_id=client_id)
+        row = gateway.ask(commands.session, client_id=client_id)
     except NoBrokerError:
         return None
     except RefusedError:

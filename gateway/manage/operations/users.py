@@ -9,6 +9,7 @@ from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban
 from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.base.acl import ANONYMOUS, OPERATOR, ROLES
 from gateway.common.base.name_patterns import matches
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import invalid
 from gateway.common.problems.problem import argument
@@ -180,7 +181,7 @@ def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = 
         banned = _ban(_login_of(gateway, name), client_id, address)
     lifted = any(row["client_id"] == client_id for row in _flapping(gateway))
     if lifted:
-        gateway.ask("unban", client_id=client_id)
+        gateway.ask(commands.unban, client_id=client_id)
     if banned in access.bans or not lifted:
         with access.change():
             if banned not in access.bans:
@@ -250,7 +251,7 @@ def _keep_an_admin(gateway: Gateway, access: Access, leaving: str) -> None:
 def _persistent_sessions(gateway: Gateway, user: str) -> list[str] | None:
     """List the client ids of a user's persistent sessions; None if the broker is not running."""
     try:
-        rows = gateway.ask("sessions")
+        rows = gateway.ask(commands.sessions)
     except NoBrokerError:
         return None
     return sorted(row["client_id"] for row in rows if row["persistent"] and row.get("user") == user)
@@ -258,7 +259,7 @@ def _persistent_sessions(gateway: Gateway, user: str) -> list[str] | None:
 
 def _flapping(gateway: Gateway) -> list[FlappingBan]:
     try:
-        return list(gateway.ask("bans")["flapping"])
+        return list(gateway.ask(commands.bans)["flapping"])
     except NoBrokerError:
         return []
 

@@ -36,8 +36,9 @@ class Broker:
         note = resent_note(copy_of, T0) if copy_of else b""
         self.queue.put_nowait(Publish(lines, b"t", 0, 0, self.sent[-1], 1, False, False, note))
 
-    async def ask(self, cmd, name, **request):
-        request = json.loads(json.dumps(request))
+    async def ask(self, call):
+        request = json.loads(json.dumps(call))
+        del request["cmd"], request["name"]
         self.last_run["expected"] |= request.get("expected", {})
         self.writing, self.assurance = request.get("writing", self.writing), request.get("assurance", self.assurance)
         self.saves += request.get("must_save", 0)

@@ -30,6 +30,7 @@ from gateway.broker.services.alarms.values import ValueWatch
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.report.retired_topics import RetiredTopics
 from gateway.common.base.destinations import output_name
+from gateway.common.control import commands
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.settings.table import Settings
@@ -160,11 +161,11 @@ class Alarms(Service):
                 raise CommandError("the sources are not recorded: forebay status shows why")
             self._finish_check()
             return source_commands.answer(name, request, self.context, self._added, self._problems())
-        if name == "health":
+        if name == commands.health:
             return asyncio.create_task(self._health())
-        if name == "alarms":
+        if name == commands.alarms:
             return self.status()
-        if name == "surveyed":
+        if name == commands.surveyed:
             self._take_survey(request)
         else:
             self._tell([News(Key("test", ""), "test", "this is a test notice")])

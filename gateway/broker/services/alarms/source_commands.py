@@ -14,6 +14,7 @@ from gateway.broker.services.base import Context, Request
 from gateway.broker.services.report.coverage import index_of
 from gateway.broker.services.report.known_sources import SOURCE_PREFIX, machine_in
 from gateway.broker.services.report.sources import node_of
+from gateway.common.control import commands
 from gateway.common.status.alarms import AlarmRow
 from gateway.common.status.sources import Removals
 
@@ -23,14 +24,14 @@ LIVE_MS: Final = 10_000  # a queue that is younger holds only live traffic
 def answer(name: str, request: Request, context: Context, added: AddedSources, alarms: list[AlarmRow]) -> Any:
     for _ in added.listen():
         pass
-    if name == "source_facts":
+    if name == commands.source_facts:
         return _facts(context, added, alarms)
     if context.turn.router.port(OutcomePort).store_fails():
         raise CommandError("the disk cannot be written: forebay status shows why")
     login = _text(request, "user")
-    if name == "source_ignore":
+    if name == commands.source_ignore:
         return added.ignore(login)
-    if name == "source_rename":
+    if name == commands.source_rename:
         added.rename(login, _text(request, "name"))
         return context.recorder and context.recorder.commit()
     return _retire(context, added, login, request)

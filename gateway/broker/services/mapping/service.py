@@ -8,6 +8,7 @@ from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.mapping.reader import STREAM, Reader
+from gateway.common.control import commands
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import DISCONNECTED
 from gateway.common.status.sparkplug import MappingStatus
@@ -62,9 +63,9 @@ class Mappings(Service):
         return self._reader.view() if self._reader is not None and self._port.exists(STREAM) else None
 
     def command(self, name: str, request: Request) -> bool | int:
-        if name == "forget_metrics":
+        if name == commands.forget_metrics:
             return self._forget_metrics(request)
-        return self._real_node(str(request.get("node")), reclaim=name == "reclaim_node")
+        return self._real_node(str(request.get("node")), reclaim=name == commands.reclaim_node)
 
     def _forget_metrics(self, request: Request) -> int:
         age_ms = request.get("older_than_ms")

@@ -4,9 +4,8 @@ A loss is appended as a small row, in the commit that drops its messages. A peri
 """
 
 import base64
-from collections.abc import Iterator
 from itertools import chain
-from typing import Final, TypedDict, final
+from typing import Final, final
 
 from gateway.broker.core.model.outcomes import (
     AT_RISK_MAX,
@@ -21,6 +20,7 @@ from gateway.broker.services.report.state import (
     Queued,
     state_rows,
 )
+from gateway.common.control.results import LiveRecords
 
 KEEP_MS: Final = 400 * 24 * HOUR_MS
 QUOTA_SHARE: Final = 64  # the records take one part in so many of the quota,
@@ -28,12 +28,6 @@ BYTES_MAX: Final = 4_194_304  # but no more than this
 APPENDED_MAX: Final = 64  # rows between two folds
 PENDING_MAX: Final = 20_000  # keys that wait for a failing disk, before they lose detail
 QUEUES_MAX: Final = 200  # that the state describes one by one
-
-
-class LiveRecords(TypedDict):
-    now: int
-    rows: Iterator[list[str]]  # the key and the base64 data of each
-    queues: Iterator[Queued]
 
 
 @final

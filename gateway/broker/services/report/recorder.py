@@ -20,7 +20,7 @@ from gateway.broker.services.report import awaited, misdated, sources, stops
 from gateway.broker.services.report.clock_steps import ClockSteps
 from gateway.broker.services.report.closures import IGNORED_MAX, Closure, Entry
 from gateway.broker.services.report.ledger import Ledger
-from gateway.broker.services.report.ledger_writer import LedgerWriter, LiveRecords
+from gateway.broker.services.report.ledger_writer import LedgerWriter
 from gateway.broker.services.report.lost_rows import LostRows
 from gateway.broker.services.report.outcome_reader import OutcomeReader
 from gateway.broker.services.report.queues import QueueReader
@@ -35,6 +35,7 @@ from gateway.broker.services.report.state import (
 )
 from gateway.broker.services.report.witness import Witness
 from gateway.common.base.store_batch import FROM_BACKUP
+from gateway.common.control.results import LiveRecords
 from gateway.common.status.report import (
     CONNECTION,
     CRASH,

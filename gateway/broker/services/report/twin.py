@@ -14,7 +14,6 @@ from gateway.broker.services.report import summary
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.closures import Closure, entry_of
 from gateway.broker.services.report.ledger import Ledger
-from gateway.broker.services.report.ledger_writer import LiveRecords
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap, Records
 from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.state import NEVER, Previous, state_rows, stored_destinations, stored_state
@@ -22,6 +21,7 @@ from gateway.broker.services.report.summary import Query, Stored
 from gateway.broker.services.report.witness import read_witness
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.control.results import LiveRecords
 from gateway.common.status.report import GATEWAY_DOWN, NO_RECORDS, RESTORE
 
 PERIODS_MAX: Final = 20  # beyond it, the first two become one

@@ -23,6 +23,7 @@ from gateway.common.base.destinations import (
     queues_of_uplink,
     replay_id,
 )
+from gateway.common.control import commands
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings
 from gateway.common.status.resend import Resend, UnnamedRun
@@ -105,24 +106,24 @@ class Resends(Service):
 
     def command(self, name: str, request: Request) -> object:
         destination, since, until = (str(request.get(key, "")) for key in ("destination", "since", "until"))
-        if name == "resend_check":
+        if name == commands.resend_check:
             return self._risks(destination, self._period(since, until)[0])
-        if name == "resend":
+        if name == commands.resend:
             started = self._start(destination, since, until, request)
             corrected = started["queues"] if request.get("correct_times") else []
             self.context.turn.router.port(ArrivalPort).correct_copies_for(corrected)
             return started
-        if name == "rescue_expect":
+        if name == commands.rescue_expect:
             self._expect_rescue(since)
             return None
-        if name == "rescue":
+        if name == commands.rescue:
             return self._start_rescue(str(request.get("folder", "")), since)
-        if name == "resend_copies":
+        if name == commands.resend_copies:
             copies = self._job.copies if self._job and self._job.state["id"] == request.get("id") else {}
             return ([*key, count] for key, count in copies.items())
-        if name == "resend_unnamed":
+        if name == commands.resend_unnamed:
             return self._unnamed_runs(request.get("id"))
-        if name == "resend_progress" and "id" not in request:  # of the resend that is running
+        if name == commands.resend_progress and "id" not in request:  # of the resend that is running
             return next((state for state in self._states if not state["done"]), None)
         for state in self._states:
             if state["id"] == request.get("id"):

@@ -11,6 +11,7 @@ from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.broker.services.uplink.site import Site
 from gateway.broker.services.uplink.supervisor import Supervisor
+from gateway.common.control import commands
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.uplinks import OrphanSession, UplinkStatus, without_client
@@ -95,14 +96,14 @@ class Uplinks(Service):
 
     def command(self, name: str, request: Request) -> Any:
         uplink, to = request.get("name"), str(request.get("to"))
-        if name == "uplink_rename":  # its state is carried over if the next settings have the new name
+        if name == commands.uplink_rename:  # its state is carried over if the next settings have the new name
             self._renaming = (self._named(uplink).row.name, to)
-        elif name == "uplink_move":
+        elif name == commands.uplink_move:
             if refusal := self._turn.router.port(UplinkPort).move(str(uplink), to, self._turn.now()):
                 raise CommandError(refusal)
             self._turn.touch()
         else:
-            return self._pause(self._named(uplink), name == "uplink_pause")
+            return self._pause(self._named(uplink), name == commands.uplink_pause)
         return None
 
     def _pause(self, supervisor: Supervisor, paused: bool) -> "asyncio.Future[UplinkStatus]":

@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from gateway.broker.net.control import CommandError
+from gateway.common.control import commands
 from gateway.manage.source_directory import NO_FACTS
 from gateway.web import page_state
 from gateway.web.page_state import LOOKED_AT_MAX, VIEWS
@@ -72,7 +73,7 @@ async def test_large_broker_responses_are_shared_between_pages(tmp_path: Path) -
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         for _ in range(5):
-            await rig.site.ask("sparkplug_nodes")
+            await rig.site.ask(commands.sparkplug_nodes.call())
         assert len([one for one in rig.asked if one["cmd"] == "sparkplug_nodes"]) == 1
 
 
@@ -138,9 +139,9 @@ async def test_doctor_page_shows_the_doubts_about_live_sources(tmp_path: Path) -
 async def test_cached_answer_is_for_its_arguments_and_ends_in_time(tmp_path, virtual_clock):
     site = Rig(tmp_path).site
     site.control = AsyncMock(ask=AsyncMock(side_effect=range(9)))
-    assert [await site.ask("session", client_id=name) for name in "aba"] == [0, 1, 0]
+    assert [await site.ask(commands.session.call(client_id=name)) for name in "aba"] == [0, 1, 0]
     await asyncio.sleep(1)
-    assert await site.ask("session", client_id="a") == 2
+    assert await site.ask(commands.session.call(client_id="a")) == 2
 
 
 async def test_view_is_shared_only_within_a_subject_role_and_zone_until_a_form_is_sent(tmp_path, monkeypatch):
@@ -164,7 +165,7 @@ async def test_a_larger_plant_renews_its_health_and_sources_less_often(tmp_path,
         for second in range(20):
             monkeypatch.setattr(page_state, "time", SimpleNamespace(monotonic=lambda second=second: second))
             await rig.site.health()
-            await rig.site.ask("source_facts")
-            await rig.site.ask("sparkplug_online")
+            await rig.site.ask(commands.source_facts.call())
+            await rig.site.ask(commands.sparkplug_online.call())
         asked = [request["cmd"] for request in rig.asked]
         assert [asked.count(name) for name in ("health", "source_facts", "sparkplug_online")] == [renewals] * 2 + [20]

@@ -62,7 +62,7 @@ async def test_the_brokers_limits_apply_and_a_value_beyond_them_is_a_gap(monkeyp
     mqtt.publish.assert_called_once_with(
         "inputs/plc", b'{"metrics":[{"name":"a","value":1,"timestamp":5,"quality":192,"unit":"K","repeat":true}]}'
     )
-    control.ask.assert_called_once_with(cmd="input", name="plc", missed=["input_gap", 7, 7])
+    control.ask.assert_called_once_with({"cmd": "input", "name": "plc", "missed": ("input_gap", 7, 7)})
     assert (link.values, link.latest) == (1, {"a": small})
     await link.keep_alive()
     mqtt.keep_alive.assert_called_once_with(10)
@@ -91,7 +91,7 @@ async def test_a_tags_own_topic_gets_the_arrival_time_while_the_clock_is_unset(m
     times = []
     for _ in range(2):
         await link.publish([Sample("a", 1, polled, GOOD, "")])
-        (value,) = read("plant/a", control.ask.call_args.kwargs["tag_values"]["a"].encode(), arrived).values
+        (value,) = read("plant/a", control.ask.call_args.args[0]["tag_values"]["a"].encode(), arrived).values
         times.append(value.time)
         await asyncio.sleep(1)
     assert times == [arrived, polled]

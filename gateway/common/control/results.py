@@ -1,0 +1,119 @@
+"""The records that only control commands use. The broker writes an ``Iterable`` in steps, as a list."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, NotRequired, TypedDict
+
+from gateway.common.status.alarms import WebhookStatus
+from gateway.common.status.outputs import Assurance, OutputStatus
+from gateway.common.status.pair import PairStatus
+from gateway.common.status.probe_event import ProbeEvent
+from gateway.common.status.process import CertificateRow, SettingsFault
+from gateway.common.status.sessions import RefusedLogin, SenderRow, SessionRow
+from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, NodeIdentity, NodeRow, ReplayRow
+from gateway.common.status.store import StoreStatus
+from gateway.common.status.uplinks import UplinkStatus
+
+
+class SettingsSources(TypedDict):
+    folder: str
+    config: str | None
+    sets: list[str]
+    options: list[tuple[str, object]]
+
+
+class SessionsByRole(TypedDict):
+    senders: Iterable[SenderRow]
+    receivers: Iterable[SessionRow]
+    refused: Iterable[RefusedLogin]
+
+
+class TrafficRows(TypedDict):
+    rows: Iterable[list[str]]  # the key and the base64 data of each
+
+
+class OpenedProbe(TypedDict):
+    client_id: str
+    peer: str
+    now: int
+
+
+class ProbeEvents(TypedDict):
+    now: int
+    connected: bool
+    missed: int
+    events: list[ProbeEvent]
+
+
+class LiveRecords(TrafficRows):
+    now: int
+    queues: Iterable[Sequence[Any]]  # the fields of each ``report.state.Queued``
+
+
+class SampledMessage(TypedDict):
+    payload: str  # base64
+    arrived: int
+    synchronised: bool
+
+
+class ValueSample(SampledMessage):
+    topic: str
+    options: str  # TOML
+    others: NotRequired[list[SampledMessage]]
+
+
+class OutputPosition(TypedDict):
+    offset: int
+    utc: int
+    is_repairing: bool
+
+
+class Expectation(TypedDict, total=False):
+    """What an output's ``LossWatch`` tells the broker."""
+
+    expected: dict[str, Any]
+    assurance: Assurance
+    is_compared: bool
+    must_save: bool
+    lost_from: tuple[int, int]  # a log offset and a time
+    back_at: int  # the UTC time to which a database has gone back
+    is_certain: bool
+
+
+class DoctorFacts(TypedDict, total=False):
+    """A broker of an earlier release sends fewer fields. ``broker/server/snapshot.py`` reads the untyped tables."""
+
+    gateway: dict[str, Any]
+    collector_options: dict[str, Any]
+    timestamped: list[str]
+    clients: Iterable[dict[str, Any]]
+    keepers: Iterable[dict[str, Any]]
+    flows: Iterable[dict[str, Any]]
+    flows_left_out: int
+    revoked: Iterable[dict[str, str]]
+    unreadable: Iterable[dict[str, Any]]
+    refused_logins: Iterable[RefusedLogin]
+    ignored: Iterable[str]
+    nodes: Iterable[NodeRow | NodeIdentity]
+    host_id: str
+    store: StoreStatus
+    certificates: list[CertificateRow]
+    settings_faults: list[SettingsFault]
+    pair: PairStatus | None
+    uplinks: Sequence[UplinkStatus]
+    outputs: Sequence[OutputStatus]
+    replays: Sequence[ReplayRow]
+    webhook: WebhookStatus | None
+    decoded: DecodedStatus | None
+    mapping: MappingStatus | None
+    engine: object
+    profiles: str
+    input_memory: str
+    sampled_topics_at_limit: int
+    ties_guessed_topic: str
+    doubts: object  # added outside the broker
+    # The rows that lack a better default
+    unpaced_uplinks: dict[str, bool]
+    retaining_uplinks: list[str]
+    earlier_s7_inputs: list[str]
+    uncompressed_outputs: list[str]
+    unpartitioned_outputs: list[str]
