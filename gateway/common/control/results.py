@@ -110,7 +110,9 @@ class DoctorFacts(TypedDict, total=False):
     input_memory: str
     sampled_topics_at_limit: int
     ties_guessed_topic: str
-    doubts: object  # added outside the broker
+    # Added outside the broker
+    doubts: object
+    publishers_locked: bool | None
     # The rows that lack a better default
     unpaced_uplinks: dict[str, bool]
     retaining_uplinks: list[str]
