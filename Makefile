@@ -149,7 +149,7 @@ build/release/.installed: requirements/release.txt
 	@build/release/bin/pip --quiet --disable-pip-version-check install --require-hashes --no-deps --no-compile -r $< >&2
 	@touch $@
 
-.venv/.peers: .venv/.dev requirements/debian.txt $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
+.venv/.peers: .venv/.dev tools/debian-packages.txt $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
 	@tools/setup peers
 
 .venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/build_hook.py
