@@ -87,24 +87,8 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     uplink = uplink | new_defaults(uplink, is_open)
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
-    if not is_open and "queue_qos0" not in uplink:
-        gateway.warn(
-            message(
-                "update_unconfirmed",
-                settings_gate.UNCONFIRMED + ", so {name} queues no QoS 0 yet",
-                advice="; afterwards run: forebay uplink set {name} --queue-qos0",
-                name=name,
-            )
-        )
-    if "catch_up" in new_defaults(uplink):
-        gateway.warn(
-            message(
-                "update_unconfirmed",
-                settings_gate.UNCONFIRMED + ", so {name} catches up at full speed for now",
-                advice="; afterwards run: forebay uplink set {name} --catch-up paced --set max_inflight=auto",
-                name=name,
-            )
-        )
+    if not is_open:
+        _warn_of_missing_defaults(gateway, uplink)
     if problem := rule_problem(new):
         gateway.warn(f"{name}: {problem}")
     has_failed = False
@@ -118,6 +102,22 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         state, has_failed = "the running broker reads other settings", True
     is_paced = uplink.get("catch_up") == PACED
     return {"name": name, "file": str(path), "state": state, "has_failed": has_failed, "is_paced": is_paced}
+
+
+def _warn_of_missing_defaults(gateway: Gateway, uplink: dict[str, Any]) -> None:
+    """Name the command that adds what a new uplink cannot have before an update is confirmed."""
+    options = [] if "queue_qos0" in uplink else ["--queue-qos0"]
+    options += [f"--set {key}={value}" for key, value in new_defaults(uplink).items()]
+    if options:
+        gateway.warn(
+            message(
+                "update_unconfirmed",
+                settings_gate.UNCONFIRMED + ", so {name} lacks the usual queueing of QoS 0, pace or window for now",
+                advice="; afterwards run: forebay uplink set {name} {flags}",
+                name=uplink["name"],
+                flags=" ".join(options),
+            )
+        )
 
 
 @operation("GET", "/uplinks/show", READ_ONLY)

@@ -13,7 +13,7 @@ from tests.property.uplinks.run import RECOVERY_S, Run, in_memory
 from tests.property.uplinks.scenario import Scenario
 from tests.support.core.memory import UTC_OFFSET_MS
 
-QUEUE_MAX, SUBSCRIBER_RATE = 1000, 250
+QUEUE_MAX, SUBSCRIBER_RATE = 1000, 125  # so slow that even the narrow window of the model broker could flood it
 WAIT_S = SUBSCRIBER_WAIT_MS / 1000
 
 
@@ -29,7 +29,7 @@ class Outage(Run):
         route.faults.append(fault)
         if fault == "down":
             route.cut()
-        await self._publish(rng.choice((5, 250, 1600)))
+        await self._publish(rng.choice((5, 250, 2500)))
         await asyncio.sleep(10)
         route.cut()
         if late_s:
