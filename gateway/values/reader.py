@@ -10,6 +10,7 @@ from gateway.common.base.stamp import TEXT_BYTES
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.values import decoded, delimited, series
 from gateway.values.flat import read_flat
+from gateway.values.json_fields import TOO_DEEP
 from gateway.values.json_text import parsed
 from gateway.values.model import (
     CHARS_PER_WORK,
@@ -24,7 +25,7 @@ from gateway.values.model import (
     joined,
 )
 from gateway.values.scalars import apply_options, number_in, value_of
-from gateway.values.structure import TOO_DEEP, Walker
+from gateway.values.structure import Walker
 from gateway.values.times import Clock
 
 # Begins the payload of a poll whose timestamps may be wrong. An empty object is no value, also for earlier releases.

@@ -6,12 +6,12 @@ from typing import Final, final
 from gateway.common.base.value_options import Options
 from gateway.manage.value_review.fields import TIME_WORDS, Leaf, Parsed, is_suggested
 from gateway.values import roles
+from gateway.values.json_fields import is_radio_counter
 from gateway.values.model import Result
 from gateway.values.roles import TIME, words_of
 from gateway.values.scalars import (
     is_number,
 )
-from gateway.values.structure import is_radio_counter
 from gateway.values.times import DATE_ORDERS, Clock
 
 DISAGREEMENT_MS: Final = 3_600_000

@@ -17,12 +17,12 @@ from gateway.manage.value_review.fields import (
 )
 from gateway.manage.value_review.transient import looks_generated
 from gateway.values import roles
+from gateway.values.meanings import HEADERS
 from gateway.values.model import Result
 from gateway.values.roles import ID, NAME, VALUE
 from gateway.values.scalars import (
     is_number,
 )
-from gateway.values.structure import HEADERS
 
 _NAME_WORDS: Final = frozenset("name tag id key label point code param parameter address addr obis oid ref".split())
 _SLOT_WORDS: Final = frozenset("id port slot index idx no nr number channel ch pin phase axis zone".split())
