@@ -73,7 +73,7 @@ class LimitForecast:
                 lasts_ms = max(most - backlog_bytes(session), 0) * (now - oldest.at) // entered
                 yield {"lasts_s": lasts_ms // 1000, "setting": "max_bytes", "destination": session.client_id}
             if session.limits.max_age_ms:
-                lasts_ms = max(session.limits.max_age_ms - self._port.oldest_ms(session, now), 0)
+                lasts_ms = max(session.limits.max_age_ms - self._port.queues.oldest_ms(session, now), 0)
                 yield {"lasts_s": lasts_ms // 1000, "setting": "max_age", "destination": session.client_id}
             most, ttl_ms = self._port.device_limits(session)
             if most:
@@ -84,5 +84,5 @@ class LimitForecast:
                     "destination": session.client_id,
                 }
             if ttl_ms:
-                lasts_ms = max(ttl_ms - self._port.oldest_ms(session, now), 0)
+                lasts_ms = max(ttl_ms - self._port.queues.oldest_ms(session, now), 0)
                 yield {"lasts_s": lasts_ms // 1000, "setting": f"{DEVICE_QUEUE}.ttl", "destination": session.client_id}

@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.broker.services.report.state import Destination
-from gateway.broker.services.report.summary import PADDING_MS
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found

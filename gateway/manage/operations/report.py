@@ -12,8 +12,9 @@ from gateway.broker.services.outputs.record import ROW_PREFIX, unpack_record
 from gateway.broker.services.report import summary
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.closures import Entry
+from gateway.broker.services.report.query import NO_END, Declared, Query, Stored, UnknownDestinationError
 from gateway.broker.services.report.state import Previous, Queued
-from gateway.broker.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
+from gateway.broker.services.report.summary import summarize
 from gateway.broker.services.report.traffic_summary import with_sources
 from gateway.broker.services.report.witness import last_written, read_witness
 from gateway.broker.store.db.connection import DATABASE, StoreError

@@ -9,10 +9,10 @@ from gateway.broker.core.model.outcomes import LATE_MS, LOST
 from gateway.broker.services.report import summary
 from gateway.broker.services.report.closures import Entry, entry_of
 from gateway.broker.services.report.known_sources import stored_sources
+from gateway.broker.services.report.query import Stored
 from gateway.broker.services.report.records import Gap
 from gateway.broker.services.report.sources import ANY, concerns, node_of
 from gateway.broker.services.report.state import stored_destinations
-from gateway.broker.services.report.summary import Stored
 from gateway.broker.services.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR

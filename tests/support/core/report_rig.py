@@ -7,9 +7,10 @@ from collections.abc import Iterator
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.services.report.query import Query, Stored
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.state import Previous, Queued
-from gateway.broker.services.report.summary import Query, Stored, summarize
+from gateway.broker.services.report.summary import summarize
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING
 from gateway.common.base.store_batch import FROM_BACKUP
 from tests.support.core.core_rig import broker, connect

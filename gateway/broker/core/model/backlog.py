@@ -232,6 +232,10 @@ class Backlog:
             return self.loaded_deliveries.head().message.offset
         return end if self.is_fully_loaded else self.loaded_offset + 1
 
+    def may_have_messages_before(self, end: i64, next_offset: i64) -> bool:
+        """The offsets in unreadable rows are unknown, so those rows count too."""
+        return len(self.gaps) > 0 or (self.count > 0 and self.first_pending_offset(next_offset) < end)
+
     def first_pending_offset(self, end: i64) -> i64:
         """Return the first unsettled offset, or ``end``."""
         low: i64 = end if self.is_fully_loaded else self.loaded_offset + 1

@@ -116,6 +116,10 @@ class Remote:
         self.refused: bool = False  # the CONNACK was a refusal
         self._remote_topics: dict[bytes, bytes] = {}
 
+    def is_handing_over_filters(self) -> bool:
+        """Tell whether this connection takes over the subscriptions of the connection that it replaces."""
+        return self.connack_awaiting_handover is not None and len(self.login.ends_filters) > 0
+
     def remote_topic(self, topic: bytes) -> bytes:
         """Map a local topic to the remote topic; b"" if no rule covers it or the remote broker would reject it."""
         known = self._remote_topics.get(topic)

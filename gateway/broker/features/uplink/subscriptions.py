@@ -42,9 +42,7 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
 
 def subscribe_rules(core: Core, connection: Connection, session: Session, remote: Remote, heartbeat: bool) -> None:
     """Subscribe to the filters of the "in" rules and, with ``heartbeat``, to the heartbeat topic."""
-    was_subscribed = remote.session_present or (
-        connection.connected and remote.connack_awaiting_handover is not None and bool(remote.login.ends_filters)
-    )
+    was_subscribed = remote.session_present or (connection.connected and remote.is_handing_over_filters())
     # A visit only collects what the remote session has queued.
     filters = (
         []

@@ -90,7 +90,7 @@ class Sampler:
         self._unvisited = self._unvisited or port.sids()
         visited, self._unvisited = self._unvisited[:VISITS_MAX], self._unvisited[VISITS_MAX:]
         for sid in visited:
-            if port.is_empty(sid):
+            if port.queues.is_empty(sid):
                 continue
             session = port.session(sid)
             is_declared = session is not None and self._router.port(SourcePort).is_declared(session)

@@ -22,13 +22,13 @@ def note_declared(ledger: Ledger, now: int) -> None:
     lacking = [
         pattern for pattern in ledger.port.declared_collectors() if not any(matches(name, pattern) for name in known)
     ]
-    state.awaited = {pattern: min(state.awaited.get(pattern, now), now) for pattern in lacking}
+    state.await_collectors(lacking, now)
 
 
 def note_first_session(ledger: Ledger, destination: Destination, sid: int) -> None:
     """Record a gap if messages for the collector have arrived while it was awaited."""
     for pattern in [pattern for pattern in ledger.state.awaited if matches(destination.name, pattern)]:
-        since, until = ledger.state.awaited.pop(pattern), destination.start
+        since, until = ledger.state.stop_awaiting(pattern), destination.start
         topics = ledger.port.declared_topics(sid)
         if until - since > DECLARING_MS and _has_traffic(ledger, topics, since, until):
             ledger.pending.add((destination.id, sources.common(topics), NO_SESSION, UNCERTAIN), since, until)

@@ -11,8 +11,6 @@ from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.records import Records, Step
 from gateway.broker.services.report.state import (
     SAVE_MS,
-    ClockError,
-    add_downtime,
 )
 
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
@@ -54,45 +52,20 @@ class ClockSteps:
         ledger.archive.step(step)
         ledger.destinations.step(step)
         ledger.traffic.step(step)
-        state.lapses = [(source, cause, step.time(at)) for source, cause, at in state.lapses]
-        # A downtime has ended by this clock, but may have begun by that of an earlier boot.
-        state.downtimes = [
-            (first + step.ms if same_clock else first, last + step.ms, same_clock)
-            for first, last, same_clock in state.downtimes
-        ]
-        state.stops = [
-            stop._replace(
-                ended=stop.ended + step.ms if stop.same_clock else stop.ended, started=step.time(stop.started)
-            )
-            for stop in state.stops
-        ]
-        # The rows stay where they are, so their error changes by as much as their period moves.
-        state.clock_errors = [
-            ClockError(step.time(first), step.time(last), ms - (step.time(last) - last), after_ms, span_ms)
-            for first, last, ms, after_ms, span_ms in state.clock_errors
-        ]
+        state.step(step, self._port.offset_ms())
         ledger.marks.step(step)
-        state.offline = {source: (cause, step.time(at)) for source, (cause, at) in state.offline.items()}
         outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
         # The arrival times of messages that were queued long after they arrived: cover the old and the new ones.
         outcomes.backdated = {
             sid: (min(first, first + step.ms), max(last, last + step.ms))
             for sid, (first, last) in outcomes.backdated.items()
         }
-        state.unsynchronised, state.offset_ms = step.first + step.ms, self._port.offset_ms()
-        state.began = min(state.began, state.unsynchronised)
 
     def follow_synchronisation(self) -> None:
         """Note since when the clock is unsynchronised, or that it no longer is."""
         state = self._state
         if self._port.clock_state() != PROVISIONAL:  # it is synchronised, so no step will follow
-            state.unsynchronised, state.offset_ms, state.earlier = None, 0, 0
-            self.settle_downtimes(0)
+            state.note_synchronised()
+            state.settle_downtimes(self._ledger.pending, keep=0)
         elif state.unsynchronised is None:
-            state.unsynchronised, state.offset_ms = self._ledger.utc() - _MARGIN_MS, self._port.offset_ms()
-
-    def settle_downtimes(self, keep: int) -> None:
-        """Turn all but the last ``keep`` downtimes into records, whose ends a step no longer moves separately."""
-        while len(self._state.downtimes) > keep:
-            first, last, _ = self._state.downtimes.pop(0)
-            add_downtime(self._ledger.pending, first, last)
+            state.note_unsynchronised(self._ledger.utc() - _MARGIN_MS, self._port.offset_ms())

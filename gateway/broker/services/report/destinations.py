@@ -132,9 +132,7 @@ class Destinations:
             self._readers.add(sid)
         destination = destination or self._begin(sid, found.name, now, found.declared)
         destination.name, destination.user, destination.declared = found.name, found.user, found.declared
-        # ``qos`` is 0 until a subscription is seen, so a new destination starts as local.
-        destination.local = (destination.local or not destination.qos) and sid not in self._readers
-        destination.qos = max(destination.qos, found.qos + 1)
+        destination.note_subscription(found.qos, reads_engine=sid in self._readers)
         if destination.is_ignored(self._ignored):
             self._port.state.ignored.add(sid)
         else:

@@ -89,11 +89,11 @@ class LedgerWriter:
             recent.update(records)
         rows = [*archive.rows, row_of(archive.next_number, recent, ledger.now())]
         ledger.state.cut_off = self._outcomes.cut_off
-        paused = Queued(ALL, False, True, self._port.paused(ledger.now()), [])
+        paused = Queued(ALL, False, True, self._port.queues.paused(ledger.now()), [])
         stored = {row.key: row.pack() for row in rows} | ledger.destinations.rows() | state_rows(ledger.state)
         ledger.closures.settle(self._queues.has_delivered)
         stored |= ledger.closures.rows() | ledger.marks.row()
-        queues = self._queues.describe(list(ledger.destinations.by_sid), False, self._port.delayed(ledger.now()))
+        queues = self._queues.describe(list(ledger.destinations.by_sid), False, self._port.queues.delayed(ledger.now()))
         return {
             "now": collected_at,
             "rows": ([key, base64.b64encode(data).decode()] for key, data in stored.items()),
@@ -119,10 +119,10 @@ class LedgerWriter:
         self._written_drops = state.drops = pending.drops
         state.rows = [(row.number, row.first, row.last) for row in archive.rows]
         state.next_row, state.next_destination = archive.next_number, destinations.next_id
-        for sid in [sid for sid in self._outcomes.backdated if self._port.is_empty(sid)]:
+        for sid in [sid for sid in self._outcomes.backdated if self._port.queues.is_empty(sid)]:
             del self._outcomes.backdated[sid]
-        sids, others = self._port.busiest(QUEUES_MAX, now)
-        delayed = self._port.delayed(now)
+        sids, others = self._port.queues.busiest(QUEUES_MAX, now)
+        delayed = self._port.queues.delayed(now)
         sids += sorted(delayed.keys() - sids)[:QUEUES_MAX]
         state.queues = [queue for queue in self._queues.describe(sids, True, delayed) if queue.waiting or queue.handled]
         if others:

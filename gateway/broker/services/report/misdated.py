@@ -1,7 +1,5 @@
 """Record the values that were delivered with the time of a wrong clock, once a step has shown its error."""
 
-from typing import Final
-
 from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
 from gateway.broker.core.model.unset_clock import ERROR_MIN_MS
 from gateway.broker.services.report import sources
@@ -10,8 +8,6 @@ from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.records import ALL, Step
 from gateway.broker.services.report.state import ClockError, Destination
 from gateway.common.status.report import MISDATED
-
-ERRORS_MAX: Final = 32  # older gaps no longer give their error
 
 
 def record_deliveries(ledger: Ledger) -> None:
@@ -49,17 +45,9 @@ def record_restored(ledger: Ledger, destination: Destination, backup_at: int) ->
         repeated = ClockError(
             at, at, error.ms, restored_after_ms=at - error.last, restored_span_ms=error.last - error.first
         )
-        state.clock_errors = [*state.clock_errors, repeated]
+        state.add_clock_error(repeated)
         for gap in undone[error]:
             ledger.pending.add((gap.id, gap.source, MISDATED, UNCERTAIN), at, at)
-    state.clock_errors = _latest(state.clock_errors)
-
-
-def _latest(errors: list[ClockError]) -> list[ClockError]:
-    """The repeats have a limit of their own, since the next restore needs the originals again."""
-    repeats = [error for error in errors if error.restored_after_ms]
-    originals = [error for error in errors if not error.restored_after_ms]
-    return repeats[-ERRORS_MAX:] + originals[-ERRORS_MAX:]
 
 
 def _at_arrival(error: ClockError, gap: Entry) -> ClockError:
@@ -88,8 +76,4 @@ def _is_delivered_unread(ledger: Ledger, topic: str) -> bool:
 
 def _record(ledger: Ledger, id: int, source: str, error: ClockError) -> None:
     ledger.pending.add((id, source, MISDATED, UNCERTAIN), error.first, error.last)
-    errors = ledger.state.clock_errors
-    if errors and (errors[-1].ms, errors[-1].restored_after_ms) == (error.ms, error.restored_after_ms):
-        same = errors.pop()  # the same step, for another destination
-        error = error._replace(first=min(same.first, error.first), last=max(same.last, error.last))
-    ledger.state.clock_errors = _latest([*errors, error])
+    ledger.state.merge_clock_error(error)

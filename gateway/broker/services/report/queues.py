@@ -42,7 +42,9 @@ class QueueReader:
                 handled_to, unsent = 0, None
             else:
                 handled_to, unsent = outcomes.read_to.get(sid, 0), None
-            connected, backlog, waiting, handled = self._port.queue(sid, handled_to, ends_only, self._ledger.now())
+            connected, backlog, waiting, handled = self._port.queues.queue(
+                sid, handled_to, ends_only, self._ledger.now()
+            )
             if ends_only and waiting:
                 first, last, count = waiting[-1]
                 if not first and self._port.reads_engine(
@@ -82,7 +84,7 @@ class QueueReader:
         if (replay := self._replay_of(destination.name)) is not None:
             handled_to, unsent = replay.unsent()
             return replay.available() and (handled_to >= end - 1 or unsent == 0)
-        return destination.kind != SPARKPLUG_HOST and self._port.has_delivered(destination.sid, end)
+        return destination.kind != SPARKPLUG_HOST and self._port.queues.has_delivered(destination.sid, end)
 
     def _sids_of(self, kind: str) -> list[int]:
         return [sid for sid, destination in self._destinations.by_sid.items() if destination.kind == kind]

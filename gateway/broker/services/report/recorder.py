@@ -162,24 +162,24 @@ class Recorder:
 
     def node_event(self, event: Event) -> None:
         """Open or close the interruption of a Sparkplug node."""
-        source, offline = sources.of_node(event.node.key), self._ledger.state.offline
+        source, state = sources.of_node(event.node.key), self._ledger.state
         if event.kind in (DIED, LEFT):
             lost = event.kind == LEFT and not event.is_clean_disconnect
-            offline.setdefault(source, (CONNECTION if lost else OFFLINE, event.last_heard_utc or event.at))
+            state.note_offline(source, CONNECTION if lost else OFFLINE, event.last_heard_utc or event.at)
         elif event.kind in (BORN, FORGOTTEN):
             self.node_back(event.node.key, event.at or self._ledger.utc())
 
     def node_back(self, node: str, at: int) -> None:
         """End the interruption of a Sparkplug node, if it has one."""
-        source, offline = sources.of_node(node), self._ledger.state.offline
-        if source in offline:
-            cause, since = offline.pop(source)
+        source = sources.of_node(node)
+        if (interruption := self._ledger.state.end_offline(source)) is not None:
+            cause, since = interruption
             self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, at)
             self._ledger.store_soon()  # with the node's birth, so that a crash cannot hide it
 
     def node_away(self, node: str, since: int) -> None:
         """Note a node that was connected when the previous run ended, or has left a connection without a birth."""
-        self._ledger.state.offline.setdefault(sources.of_node(node), (CONNECTION, self._clock.missed.time(since)))
+        self._ledger.state.note_offline(sources.of_node(node), CONNECTION, self._clock.missed.time(since))
 
     def nodes_cut_off(self, nodes: Iterable[str]) -> None:
         """Note the nodes without a buffer that a planned stop is about to cut off, whatever their QoS."""
@@ -197,13 +197,12 @@ class Recorder:
                 lapses[source, cause] = since
             elif cause != INPUT_OFFLINE:  # the input has recorded what is really missing
                 self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, self._ledger.utc())
-        self._ledger.state.lapses = [(*key, since) for key, since in lapses.items()]
+        self._ledger.state.set_lapses(lapses)
 
     def set_inputs(self, lapses: Mapping[tuple[str, str], int], resuming: list[str]) -> None:
         """Set the lapses of all inputs. After a restart, each of the ``resuming`` topics begins with one."""
         self.set_lapses(lapses, _OF_INPUTS)
-        if resuming != self._ledger.state.resuming:
-            self._ledger.state.resuming = resuming
+        if self._ledger.state.set_resuming(resuming):
             self.save()
 
     def sequence_gap(self, node: str, first: int, last: int, missing: int) -> None:
@@ -253,7 +252,7 @@ class Recorder:
     def source_retired(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
         """Drop the open interruptions of a machine that will not return."""
         state, outcomes = self._ledger.state, self._port.state
-        state.offline = {source: since for source, since in state.offline.items() if not is_its_topic(source)}
+        state.forget_offline(is_its_topic)
         for client_id, (topics, _since) in list(outcomes.cut_off.items()):
             if client_id in client_ids or all(map(is_its_topic, topics)):
                 del outcomes.cut_off[client_id]

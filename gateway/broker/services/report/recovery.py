@@ -13,12 +13,10 @@ from gateway.broker.services.report.state import (
     DOWNTIME,
     SAVE_MS,
     Previous,
-    Stop,
     since_last_run,
 )
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status.report import (
-    INPUT_OFFLINE,
     RESTORE,
 )
 
@@ -50,27 +48,23 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
             witness = witness._replace(alive=step.time(witness.alive), saved=step.time(witness.saved))
     ledger.marks.resume(witness, alive)
     recorded_to = min(alive, utc)
-    offline = {topic for topic, cause, _ in state.lapses if cause == INPUT_OFFLINE}
-    state.lapses += [(topic, INPUT_OFFLINE, recorded_to) for topic in state.resuming if topic not in offline]
-    clock.settle_downtimes(DOWNTIMES_MAX if same_boot else 0)
+    state.note_inputs_stopped(recorded_to)
+    state.settle_downtimes(ledger.pending, DOWNTIMES_MAX if same_boot else 0)
     stops.settle(state, ledger.pending, stops.STOPS_MAX - 1 if same_boot else 0)
-    cut_off, state.stopped_sources = state.stopped_sources, []
+    cut_off = state.take_stopped_sources()
     if not is_new:
         previous = _compared_with_era(ledger, previous._replace(witness=witness), era, utc < alive)
         missed = since_last_run(found, mark, stored_archive, previous, alive, utc)
         # The downtime is kept out of the records while a step of the clock may yet move its ends.
         if down := missed.intervals.pop(DOWNTIME, None):
             ended = down[0].first if down[0].first < utc else down[-1].last  # the clock may have gone back
-            state.downtimes.append((ended, utc, same_boot and state.unsynchronised is not None))
-            if cut_off:
-                state.stops.append(Stop(*state.downtimes[-1], dict.fromkeys(cut_off, 0)))
+            state.note_downtime(ended, utc, same_boot, cut_off)
         ledger.pending.update(missed)
         _follow_stale_start(ledger, previous, alive, same_boot)
     if previous.meta.get(FROM_BACKUP):
-        state.restored_at = max(utc, alive)
+        state.note_restore(max(utc, alive))
     if not same_boot:
-        state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
-        state.began = state.began or recorded_to
+        state.begin_era(era, previous.alive or 0, recorded_to)
     # Since when a session that the records do not know may have existed; 0 = since before the records.
     if is_new and previous.alive is None:
         unknown_since = utc
@@ -90,11 +84,11 @@ def _follow_stale_start(ledger: Ledger, previous: Previous, alive: int, same_boo
     """Prolong the gap of a stale store if the machine was restarted before its clock could show that gap's end."""
     state = ledger.state
     if state.unsynchronised is None or alive - state.stale_since > STALE_CLOCK_MS:
-        state.stale_since = 0
+        state.end_stale_gap()
     if state.stale_since and not same_boot:
         ledger.pending.add((ALL, ANY, RESTORE, UNCERTAIN), state.stale_since, ledger.utc())
     if previous.witness is not None and previous.witness.is_stale:
-        state.stale_since = state.stale_since or alive
+        state.begin_stale_gap(alive)
 
 
 def _compared_with_era(ledger: Ledger, previous: Previous, era: str, clock_is_behind: bool) -> Previous:

@@ -9,13 +9,13 @@ A "clock stamp" is the time that the store saves once a minute. The last one tel
 import dataclasses
 import json
 import zlib
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from gateway.broker.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN, ArrivalRange
 from gateway.broker.services.report.archive import PREFIX, Row, stored_rows
-from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Records
+from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Records, Step
 from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.witness import MARK_MS, Mark, Witness
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
@@ -25,7 +25,7 @@ from gateway.common.base.destinations import (
 )
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status import drop_reasons
-from gateway.common.status.report import CLOCK, CRASH, GATEWAY_DOWN, NO_RECORDS, RESTORE
+from gateway.common.status.report import CLOCK, CRASH, GATEWAY_DOWN, INPUT_OFFLINE, NO_RECORDS, RESTORE
 from gateway.common.system.clock import KEY_WALL_MS
 
 STATE_KEY: Final = PREFIX + "state"
@@ -39,6 +39,8 @@ CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_rea
 
 RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
+ERRORS_MAX: Final = 32  # older gaps no longer give their error
+PERIODS_MAX: Final = 20  # beyond it, the first two become one
 DOWNTIME: Final = (INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN)
 
 
@@ -86,7 +88,16 @@ class Destination:
 
     def is_ignored(self, ignored: Container[str]) -> bool:
         """Tell whether it is left out of the verdict: it was promised nothing, or an operator has said so."""
-        return not self.declared and (self.qos == 1 or self.name in ignored)
+        return not self.declared and (self.has_only_qos0 or self.name in ignored)
+
+    def note_subscription(self, highest_qos: int, reads_engine: bool) -> None:
+        """``highest_qos`` is -1 while it has no subscription. A new destination starts as local."""
+        self.local = (self.local or not self.qos) and not reads_engine
+        self.qos = max(self.qos, highest_qos + 1)
+
+    @property
+    def has_only_qos0(self) -> bool:
+        return self.qos == 1
 
     @property
     def key(self) -> str:
@@ -133,10 +144,18 @@ class Stop(NamedTuple):
     same_clock: bool  # ``ended`` is by the same unsynchronised clock as ``started``
     sources: dict[str, int]  # how many ms after the start each has sent again; 0 = it has not
 
+    def prolong(self, source: str, away_ms: int) -> None:
+        if source in self.sources:
+            self.sources[source] = max(self.sources[source], away_ms)
+
 
 @dataclass
 class State:
-    """Times are in UTC ms, and destinations are given by their ids."""
+    """Times are in UTC ms, and destinations are given by their ids.
+
+    The fields up to ``backdated``, and ``cut_off``, are copies that ``LedgerWriter`` takes for each save. All others
+    change only through the methods here.
+    """
 
     rows: list[tuple[int, int, int]] = field(default_factory=list)  # the number, first and last time of each
     next_row: int = 1
@@ -168,6 +187,149 @@ class State:
     stale_since: int = 0  # where the gap of a stale store begins, while an unset clock may hide its end
     unrescued: tuple[int, int] | None = None  # the time of a twin (see ``twin``) whose rescue has not succeeded
     elsewhere: list[tuple[int, int]] = field(default_factory=list)  # the times of twins, whose messages the log lacks
+
+    # Sources and collectors that are away
+
+    def note_offline(self, source: str, cause: str, since: int) -> None:
+        """Open a node's interruption, unless it has one."""
+        self.offline.setdefault(source, (cause, since))
+
+    def end_offline(self, source: str) -> tuple[str, int] | None:
+        """Return the cause and the start of a node's interruption, if it had one."""
+        return self.offline.pop(source, None)
+
+    def forget_offline(self, is_retired: Callable[[str], bool]) -> None:
+        self.offline = {source: since for source, since in self.offline.items() if not is_retired(source)}
+
+    def set_lapses(self, lapses: Mapping[tuple[str, str], int]) -> None:
+        self.lapses = [(source, cause, since) for (source, cause), since in lapses.items()]
+
+    def set_resuming(self, topics: list[str]) -> bool:
+        """Return whether they have changed."""
+        has_changed = topics != self.resuming
+        self.resuming = topics
+        return has_changed
+
+    def note_inputs_stopped(self, since: int) -> None:
+        """The inputs that account for their own downtime count as offline until they have done so."""
+        offline = {topic for topic, cause, _ in self.lapses if cause == INPUT_OFFLINE}
+        self.lapses += [(topic, INPUT_OFFLINE, since) for topic in self.resuming if topic not in offline]
+
+    def await_collectors(self, patterns: Iterable[str], now: int) -> None:
+        self.awaited = {pattern: min(self.awaited.get(pattern, now), now) for pattern in patterns}
+
+    def stop_awaiting(self, pattern: str) -> int:
+        """Return since when the collector was awaited."""
+        return self.awaited.pop(pattern)
+
+    # Stops and starts
+
+    def note_stopped_sources(self, sources: Iterable[str]) -> None:
+        self.stopped_sources = list(sources)
+
+    def take_stopped_sources(self) -> list[str]:
+        sources, self.stopped_sources = self.stopped_sources, []
+        return sources
+
+    def note_downtime(self, ended: int, started: int, same_boot: bool, cut_off: list[str]) -> None:
+        same_clock = same_boot and self.unsynchronised is not None
+        self.downtimes.append((ended, started, same_clock))
+        if cut_off:
+            self.add_stop(ended, started, same_clock, cut_off)
+
+    def settle_downtimes(self, records: Records, keep: int) -> None:
+        """Turn all but the last ``keep`` downtimes into records, whose ends a step no longer moves separately."""
+        while len(self.downtimes) > keep:
+            first, last, _ = self.downtimes.pop(0)
+            add_downtime(records, first, last)
+
+    def add_stop(self, ended: int, started: int, same_clock: bool, cut_off: list[str]) -> None:
+        self.stops.append(Stop(ended, started, same_clock, dict.fromkeys(cut_off, 0)))
+
+    def take_stops(self, keep: int) -> list[Stop]:
+        """Remove all but the last ``keep`` stops."""
+        return [self.stops.pop(0) for _ in range(len(self.stops) - keep)]
+
+    def begin_era(self, era: str, last_stamp: int, recorded_to: int) -> None:
+        """The machine has booted, or has another database file."""
+        self.era = era
+        self.unsynchronised = None
+        self.earlier = max(last_stamp, self.earlier)
+        self.began = self.began or recorded_to
+
+    # Restores and twins
+
+    def note_restore(self, at: int) -> None:
+        self.restored_at = at
+
+    def begin_stale_gap(self, since: int) -> None:
+        self.stale_since = self.stale_since or since
+
+    def end_stale_gap(self) -> None:
+        self.stale_since = 0
+
+    def begin_rescue(self, first: int, last: int) -> None:
+        self.unrescued = (first, last)
+
+    def end_rescue(self) -> None:
+        self.unrescued = None
+
+    def note_twin(self, first: int, last: int) -> None:
+        """Beyond PERIODS_MAX, the two oldest periods become one."""
+        periods = sorted({(first, last), *((begin, end) for begin, end in self.elsewhere)})
+        if len(periods) > PERIODS_MAX:
+            (begin, end), (_, next_end) = periods[:2]
+            periods[:2] = [(begin, max(end, next_end))]
+        self.elsewhere = periods
+
+    # The clock
+
+    def note_synchronised(self) -> None:
+        self.unsynchronised, self.offset_ms, self.earlier = None, 0, 0
+
+    def note_unsynchronised(self, since: int, offset_ms: int) -> None:
+        self.unsynchronised, self.offset_ms = since, offset_ms
+
+    def step(self, step: Step, offset_ms: int) -> None:
+        """Move the times that the stepped clock has given. ``offset_ms`` is the clock's new offset."""
+        self.lapses = [(source, cause, step.time(at)) for source, cause, at in self.lapses]
+        # A downtime has ended by this clock, but may have begun by that of an earlier boot.
+        self.downtimes = [
+            (first + step.ms if same_clock else first, last + step.ms, same_clock)
+            for first, last, same_clock in self.downtimes
+        ]
+        self.stops = [
+            stop._replace(
+                ended=stop.ended + step.ms if stop.same_clock else stop.ended, started=step.time(stop.started)
+            )
+            for stop in self.stops
+        ]
+        # The rows stay where they are, so their error changes by as much as their period moves.
+        self.clock_errors = [
+            ClockError(step.time(first), step.time(last), ms - (step.time(last) - last), after_ms, span_ms)
+            for first, last, ms, after_ms, span_ms in self.clock_errors
+        ]
+        self.offline = {source: (cause, step.time(at)) for source, (cause, at) in self.offline.items()}
+        self.unsynchronised, self.offset_ms = step.first + step.ms, offset_ms
+        self.began = min(self.began, self.unsynchronised)
+
+    def add_clock_error(self, error: ClockError) -> None:
+        self.clock_errors = _latest([*self.clock_errors, error])
+
+    def merge_clock_error(self, error: ClockError) -> None:
+        """Add an error, or widen the last one if that is the same step, for another destination."""
+        errors = self.clock_errors
+        if errors and (errors[-1].ms, errors[-1].restored_after_ms) == (error.ms, error.restored_after_ms):
+            same = errors.pop()
+            error = error._replace(first=min(same.first, error.first), last=max(same.last, error.last))
+        self.add_clock_error(error)
+
+
+def _latest(errors: list[ClockError]) -> list[ClockError]:
+    """The repeats have a limit of their own, since the next restore needs the originals again."""
+    repeats = [error for error in errors if error.restored_after_ms]
+    originals = [error for error in errors if not error.restored_after_ms]
+    return repeats[-ERRORS_MAX:] + originals[-ERRORS_MAX:]
 
 
 def add_downtime(records: Records, ended: int, started: int) -> None:

@@ -31,8 +31,8 @@ def add_gaps(records: Records, stop: Stop) -> None:
 
 def settle(state: State, records: Records, keep: int) -> None:
     """Turn all but the last ``keep`` stops into records."""
-    while len(state.stops) > keep:
-        add_gaps(records, state.stops.pop(0))
+    for stop in state.take_stops(keep):
+        add_gaps(records, stop)
 
 
 @final
@@ -65,9 +65,9 @@ class StopWatch:
             for source in self._away:  # it is still waiting to reconnect
                 self._extend(source, now)
             cut_off |= self._away
-        self._state.stopped_sources = [
+        self._state.note_stopped_sources(
             source for source in _limited(cut_off) if any(sources.concerns(source, filter) for filter in collected)
-        ]
+        )
 
     def _note_returns(self) -> None:
         for tally in self._traffic.tallies.values():
@@ -79,9 +79,7 @@ class StopWatch:
                     self._extend(source, tally.began)
 
     def _extend(self, source: str, until: int) -> None:
-        away_ms = self._state.stops[-1].sources
-        if source in away_ms:
-            away_ms[source] = max(away_ms[source], until - self._started)
+        self._state.stops[-1].prolong(source, until - self._started)
 
     def _note_history(self, utc: int) -> None:
         recent = [stop for stop in self._state.stops if utc - stop.started <= HISTORY_MS]

@@ -14,17 +14,16 @@ from gateway.broker.services.report import summary
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.closures import Closure, entry_of
 from gateway.broker.services.report.ledger import Ledger
+from gateway.broker.services.report.query import Query, Stored
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap, Records
 from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.state import NEVER, Previous, state_rows, stored_destinations, stored_state
-from gateway.broker.services.report.summary import Query, Stored
 from gateway.broker.services.report.witness import read_witness
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.control.results import LiveRecords
 from gateway.common.status.report import GATEWAY_DOWN, NO_RECORDS, RESTORE
 
-PERIODS_MAX: Final = 20  # beyond it, the first two become one
 AUTHOR: Final = "the gateway"
 
 
@@ -126,16 +125,11 @@ class RescueRecords:
             earlier_first, earlier_last = state.unrescued
             if earlier_first < first:  # the folders have been equal since, so that twin was given up
                 self._ledger.pending.add((ALL, ANY, NO_RECORDS, UNCERTAIN), earlier_first, earlier_last)
-        state.unrescued = (first, last)
+        state.begin_rescue(first, last)
 
     def note_time(self, first: int, last: int) -> None:
         """Remember that this folder's log lacks the twin's messages."""
-        state = self._ledger.state
-        periods = sorted({(first, last), *((begin, end) for begin, end in state.elsewhere)})
-        if len(periods) > PERIODS_MAX:
-            (begin, end), (_, next_end) = periods[:2]
-            periods[:2] = [(begin, max(end, next_end))]
-        state.elsewhere = periods
+        self._ledger.state.note_twin(first, last)
 
     def finish(self, findings: Findings, last: int, queues_with_copies: set[str]) -> None:
         ledger = self._ledger
@@ -148,6 +142,6 @@ class RescueRecords:
                 ledger.closures.add(closure)
             else:
                 ledger.closures.add_finished(closure)
-        ledger.state.unrescued = None
+        ledger.state.end_rescue()
         if findings.explained:
-            ledger.state.stale_since = 0
+            ledger.state.end_stale_gap()

@@ -25,9 +25,9 @@ from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
 from gateway.broker.services.report import sources
+from gateway.broker.services.report.query import Stored
 from gateway.broker.services.report.records import ALL, BY_MONTH, DETAILS, Records
 from gateway.broker.services.report.state import Destination, stored_destinations
-from gateway.broker.services.report.summary import Stored
 from gateway.broker.services.report.twin import RescueRecords, compare, read_own, read_twin
 from gateway.broker.services.resend.history_source import messages_of, require_other_folder
 from gateway.broker.services.resend.job import Job

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.services.report.query import Query, Stored
 from gateway.broker.services.report.records import Gap
 from gateway.broker.services.report.state import Destination, pack
-from gateway.broker.services.report.summary import Query, Stored
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import audit_log

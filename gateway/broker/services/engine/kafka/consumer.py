@@ -76,6 +76,13 @@ class ApplicationState:
         self.singled_out = False  # another topic has taken a write since the refusals began
         self.retry_s = 0.0  # loop time of the next attempt to write
 
+    def start_at(self, offset: int) -> None:
+        """Let a new session skip the records before this offset, which Kafka has yet to be told."""
+        self.committed, self.fresh, self.unsaved = offset, False, True
+
+    def note_saved(self, offset: int) -> None:
+        self.committed, self.unsaved = offset, False
+
     def start(self, saved: int | None, first: int, end: int) -> int:
         """Return the offset to read from, given the group's and the topic's offsets. Count records deleted before they
         were read.
@@ -245,8 +252,8 @@ class KafkaCursor:
                 raise EngineDown(f"group {group}: {str(e) or 'no answer'}") from e
             if self._epoch != self._place.epoch:
                 return
-            self._committed = self._place.committed = end
-            self._place.unsaved = False
+            self._committed = end
+            self._place.note_saved(end)
             self._place.committed_s = asyncio.get_running_loop().time()
             if self._given.end == end:
                 self._given.end = -1

@@ -147,7 +147,7 @@ async def synchronize(options: KafkaOptions, place: ApplicationState) -> None:
             end = (await consumer.end_offsets([partition]))[partition]
             place.lane.end = max(place.lane.end, end)
             if place.fresh:
-                place.committed, place.fresh, place.unsaved = end, False, True
+                place.start_at(end)
             saved = await consumer.committed(partition)
             if place.opened != opened:
                 return
@@ -157,7 +157,7 @@ async def synchronize(options: KafkaOptions, place: ApplicationState) -> None:
                 await consumer.commit({partition: at})
                 place.committed_s = now
             if place.opened == opened:
-                place.committed, place.unsaved = at, False
+                place.note_saved(at)
     except (KafkaError, TimeoutError) as e:
         raise fault(e, f"topic {partition.topic}") from e
     finally:

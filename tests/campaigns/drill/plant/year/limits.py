@@ -68,7 +68,7 @@ UNCOUNTED: Final = {
     "broker.services.report.archive.MERGED_ENTRIES_MAX": 100,
     "broker.services.report.destinations.FORMER_MAX": 2,
     "broker.services.report.ledger_writer.KEEP_MS": 35 * DAY_MS,
-    "broker.services.report.misdated.ERRORS_MAX": 2,
+    "broker.services.report.state.ERRORS_MAX": 2,
     "broker.services.resend.service.RESULTS_MAX": 3,
     "broker.store.committer._SPAN_ROWS": 16,
     "common.installation.audit_log.DELETED_MAX": 3,

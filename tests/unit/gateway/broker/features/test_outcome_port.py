@@ -9,7 +9,8 @@ from gateway.broker.core.model.outcomes import LATE_MS
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.model.unset_clock import Misdated
 from gateway.broker.features.conversion.ties import note_remote
-from gateway.broker.features.outcome_port import LIVE_MS, REVOKED, OutcomePort, Queue, permitted, restriction
+from gateway.broker.features.outcome_port import REVOKED, OutcomePort, permitted, restriction
+from gateway.broker.features.queue_ages import LIVE_MS, Queue
 from gateway.broker.features.stream_port import StreamPort
 from gateway.common.base.acl import READ, Permissions, Rule
 from gateway.common.base.limits import ClientRule, Collector
@@ -41,7 +42,7 @@ def test_connected_application_has_a_backlog_until_it_has_read_and_acknowledged_
         b.advance(after_ms)
         if caught_up:
             port.caught_up("app-1", b.now)
-        return b.router.port(OutcomePort).queue(session_of(b, "app-1").sid, 0, False, b.now).backlog
+        return b.router.port(OutcomePort).queues.queue(session_of(b, "app-1").sid, 0, False, b.now).backlog
 
     assert backlog(1, False)  # nothing was read yet
     assert not backlog(1, True)
@@ -69,7 +70,7 @@ def with_priorities():
 def test_delayed_messages_of_any_priority_wait_for_their_session(topic):
     b, sid = with_priorities()
     fill(b, f"$delayed/600/{topic}", 3)
-    ((first, last, count),) = b.router.port(OutcomePort).delayed(b.now)[sid]
+    ((first, last, count),) = b.router.port(OutcomePort).queues.delayed(b.now)[sid]
     assert first <= b.now + b.utc_offset_ms <= last
     assert count == 3
 
@@ -82,11 +83,11 @@ def test_queued_message_of_any_priority_waits_for_its_session(topic, ends_only):
     offset, arrived = port.next_offset(), b.now + b.utc_offset_ms
     fill(b, topic, 1)
     b.advance(5000)
-    ((first, last, count),) = port.queue(sid, 0, ends_only, b.now).waiting
+    ((first, last, count),) = port.queues.queue(sid, 0, ends_only, b.now).waiting
     assert first <= arrived <= last
-    assert (count, port.is_empty(sid), port.busiest(1, b.now)) == (1, False, ([sid], []))
-    assert (port.has_delivered(sid, offset), port.has_delivered(sid, offset + 1)) == (True, False)
-    assert port.oldest_ms(port.session(sid), b.now) == 5000
+    assert (count, port.queues.is_empty(sid), port.queues.busiest(1, b.now)) == (1, False, ([sid], []))
+    assert (port.queues.has_delivered(sid, offset), port.queues.has_delivered(sid, offset + 1)) == (True, False)
+    assert port.queues.oldest_ms(port.session(sid), b.now) == 5000
 
 
 def test_queues_beyond_the_limit_are_covered_by_one_range():
@@ -94,7 +95,7 @@ def test_queues_beyond_the_limit_are_covered_by_one_range():
     arrived = b.now + b.utc_offset_ms
     fill(b, "plain", 1)
     b.advance(60_000)
-    sids, ((first, last, _),) = b.router.port(OutcomePort).busiest(0, b.now)
+    sids, ((first, last, _),) = b.router.port(OutcomePort).queues.busiest(0, b.now)
     assert sids == []
     assert first <= arrived <= last
 
@@ -104,8 +105,8 @@ def test_unacknowledged_message_becomes_a_backlog():
     connect(b, "historian", receive_maximum=10).subscribe("#", qos=1)
     fill(b, "plain", 1)
     sid = session_of(b, "historian").sid
-    assert not b.router.port(OutcomePort).queue(sid, 0, False, b.now + LIVE_MS).backlog
-    assert b.router.port(OutcomePort).queue(sid, 0, False, b.now + LIVE_MS + 1).backlog
+    assert not b.router.port(OutcomePort).queues.queue(sid, 0, False, b.now + LIVE_MS).backlog
+    assert b.router.port(OutcomePort).queues.queue(sid, 0, False, b.now + LIVE_MS + 1).backlog
 
 
 @pytest.mark.parametrize(
@@ -120,9 +121,9 @@ def test_time_until_a_backlog_depends_on_the_receiver(window, flags, live_ms):
     session.backlog.count = 1
     session.backlog.inflight.add(Delivery(dated_message(arrived_at=START), 1, False, None, session.backlog))
     port = OutcomePort(core)
-    assert [port.queue(1, 0, False, START + ms).backlog for ms in (live_ms, live_ms + 1)] == [False, True]
+    assert [port.queues.queue(1, 0, False, START + ms).backlog for ms in (live_ms, live_ms + 1)] == [False, True]
     session.connection = None
-    assert port.queue(1, 0, False, START) == Queue(False, True, [(START_UTC - LATE_MS, START_UTC, 1)], [])
+    assert port.queues.queue(1, 0, False, START) == Queue(False, True, [(START_UTC - LATE_MS, START_UTC, 1)], [])
 
 
 def test_stream_waits_only_for_the_segments_that_it_has_not_handled():
@@ -132,16 +133,16 @@ def test_stream_waits_only_for_the_segments_that_it_has_not_handled():
         stored_segment(core, id, queue)
     core.outcomes.read_to[1] = 19
     first, second = [(START_UTC + ms - LATE_MS, START_UTC + ms + 500, 10) for ms in (1000, 2000)]
-    assert port.queue(1, 19, True, START + 4500) == Queue(False, False, [second], [first])
-    assert port.queue(1, 28, False, START + 4501) == Queue(False, True, [second], [first])
+    assert port.queues.queue(1, 19, True, START + 4500) == Queue(False, False, [second], [first])
+    assert port.queues.queue(1, 28, False, START + 4501) == Queue(False, True, [second], [first])
 
 
 def test_unreadable_messages_wait_since_an_unknown_time():
     core = bare_core()
     persistent_session(core).backlog.gaps[1] = Gap(0, 9, set(), 4)
     port = OutcomePort(core)
-    assert port.queue(1, 0, False, START) == Queue(False, True, [(0, START_UTC, 4)], [])
-    assert (port.has_delivered(1, 1), port.busiest(5, START)) == (False, ([1], []))
+    assert port.queues.queue(1, 0, False, START) == Queue(False, True, [(0, START_UTC, 4)], [])
+    assert (port.queues.has_delivered(1, 1), port.queues.busiest(5, START)) == (False, ([1], []))
 
 
 def test_shared_group_is_a_destination_between_declared_and_other_sessions():
@@ -151,12 +152,16 @@ def test_shared_group_is_a_destination_between_declared_and_other_sessions():
     b.router.port(StreamPort).open("host", ["t"], 0, 0, b.now)
     fill(b, "t", 1)
     port, group = b.router.port(OutcomePort), core_of(b).groups["$share/g/t"].sid
-    assert [port.subscriber(sid).name for sid in port.busiest(9, b.now)[0]] == [
+    assert [port.subscriber(sid).name for sid in port.queues.busiest(9, b.now)[0]] == [
         "$sparkplug/host",
         "$share/g/t",
         "laptop",
     ]
-    assert (group in port.sids(), port.is_empty(group), port.has_delivered(group, 2)) == (True, False, False)
+    assert (group in port.sids(), port.queues.is_empty(group), port.queues.has_delivered(group, 2)) == (
+        True,
+        False,
+        False,
+    )
     assert (port.subscriber(group).filters, port.subscriber(session_of(b, "member").sid).filters) == ({"t": ""}, {})
     session_of(b, "member").permissions = Permissions("", "", [])
     assert port.subscriber(group).filters == {"t": REVOKED}
@@ -166,7 +171,10 @@ def test_paused_messages_wait_since_the_oldest_was_read():
     core = bare_core()
     for read_at in (START + 500, START):
         core.pause(Connection(None, "", 100, START), WAIT_FOR_ROOM).times.append(read_at)
-    assert [OutcomePort(core).paused(START + ms) for ms in (2000, 2001)] == [[], [(START_UTC, START_UTC + 2001, 0)]]
+    assert [OutcomePort(core).queues.paused(START + ms) for ms in (2000, 2001)] == [
+        [],
+        [(START_UTC, START_UTC + 2001, 0)],
+    ]
 
 
 def test_dated_delayed_messages_wait_in_their_minute():
@@ -174,7 +182,9 @@ def test_dated_delayed_messages_wait_in_their_minute():
     offline(b, "s", "t")
     jump(b, 61_000)
     fill(b, "$delayed/600/t", 2)
-    assert list(b.router.port(OutcomePort).delayed(b.now).values()) == [[(START_UTC + 60_000, START_UTC + 119_999, 2)]]
+    assert list(b.router.port(OutcomePort).queues.delayed(b.now).values()) == [
+        [(START_UTC + 60_000, START_UTC + 119_999, 2)]
+    ]
 
 
 @pytest.mark.parametrize(("count", "ttl_s"), [(7, 0), (0, 9)])
@@ -239,10 +249,10 @@ def test_sessions_and_groups_that_are_in_memory_or_gone_are_no_destinations():
     connect(b, "tool", expiry=0).subscribe("$share/g/t", qos=1)
     fill(b, "t", 1)
     port = b.router.port(OutcomePort)
-    assert port.busiest(5, b.now) == ([], [])
+    assert port.queues.busiest(5, b.now) == ([], [])
     for sid in (session_of(b, "tool").sid, core_of(b).groups["$share/g/t"].sid, 99):
-        assert (port.subscriber(sid), port.is_empty(sid), port.gets_values(sid)) == (None, True, False)
-        assert (port.queue(sid, 0, False, b.now), port.declared_topics(sid)) == ((False, False, [], []), [])
+        assert (port.subscriber(sid), port.queues.is_empty(sid), port.gets_values(sid)) == (None, True, False)
+        assert (port.queues.queue(sid, 0, False, b.now), port.declared_topics(sid)) == ((False, False, [], []), [])
 
 
 def test_primary_host_is_not_expected_to_queue_its_declared_topics():
@@ -263,7 +273,7 @@ def test_backlog_is_not_hidden_by_an_empty_queue_of_another_priority():
     fill(b, "high", 1)
     collect(b, "historian")
     fill(b, "plain", 1)
-    assert b.router.port(OutcomePort).queue(sid, 0, False, b.now).backlog
+    assert b.router.port(OutcomePort).queues.queue(sid, 0, False, b.now).backlog
 
 
 def test_application_that_is_behind_its_window_or_offline_waits_since_an_unknown_time():
@@ -273,15 +283,15 @@ def test_application_that_is_behind_its_window_or_offline_waits_since_an_unknown
     port_of(b).caught_up("app-1", b.now)
     bring(b, 1, 2)
     sid = session_of(b, "app-1").sid
-    assert b.router.port(OutcomePort).queue(sid, 0, False, b.now) == (True, True, [(0, START_UTC, 2)], [])
+    assert b.router.port(OutcomePort).queues.queue(sid, 0, False, b.now) == (True, True, [(0, START_UTC, 2)], [])
     app.drop()
-    assert b.router.port(OutcomePort).queue(sid, 0, False, b.now) == (False, True, [(0, START_UTC, 0)], [])
+    assert b.router.port(OutcomePort).queues.queue(sid, 0, False, b.now) == (False, True, [(0, START_UTC, 0)], [])
 
 
 def test_application_with_only_shared_subscriptions_does_not_wait_for_the_engine():
     b = with_engine()
     application(b, filter="$share/g/plant/#")
-    assert not b.router.port(OutcomePort).queue(session_of(b, "app-1").sid, 0, False, b.now).backlog
+    assert not b.router.port(OutcomePort).queues.queue(session_of(b, "app-1").sid, 0, False, b.now).backlog
 
 
 def test_connected_queue_that_cannot_be_read_is_a_backlog():
@@ -291,7 +301,7 @@ def test_connected_queue_that_cannot_be_read_is_a_backlog():
     break_reads(b).update(b.store.segments)
     connect(b, "s")
     assert_fields(
-        b.router.port(OutcomePort).queue(session_of(b, "s").sid, 0, False, b.now), connected=True, backlog=True
+        b.router.port(OutcomePort).queues.queue(session_of(b, "s").sid, 0, False, b.now), connected=True, backlog=True
     )
 
 
@@ -299,7 +309,7 @@ def test_segment_without_a_time_waits_since_an_unknown_time():
     core = bare_core()
     stored_segment(core, 1, persistent_session(core).backlog, last_commit_at=0)
     for ends_only in (False, True):
-        assert OutcomePort(core).queue(1, 0, ends_only, START).waiting == [(0, START_UTC, 10)]
+        assert OutcomePort(core).queues.queue(1, 0, ends_only, START).waiting == [(0, START_UTC, 10)]
 
 
 def test_denied_sparkplug_source_restricts_the_decoded_topics():

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from gateway.broker.services.report.summary import Stored
+from gateway.broker.services.report.query import Stored
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import report
 from tests.unit.gateway.manage.prepared import REMOTE, prepared

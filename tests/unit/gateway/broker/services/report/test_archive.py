@@ -8,9 +8,10 @@ from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, LOST, UNCERTA
 from gateway.broker.services.report import archive as module
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.archive import Archive, row_of, stored_rows
+from gateway.broker.services.report.query import Query, Stored
 from gateway.broker.services.report.records import Records
 from gateway.broker.services.report.state import Destination, State, pack, state_rows
-from gateway.broker.services.report.summary import Query, Stored, summarize
+from gateway.broker.services.report.summary import summarize
 from gateway.common.util.times import parse_time
 from tests.support.core.report_rig import YEAR_2026_MS, ReportRig
 

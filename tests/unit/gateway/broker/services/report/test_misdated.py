@@ -8,9 +8,10 @@ import pytest
 from gateway.broker.core.model.unset_clock import WAIT_MS
 from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.services.report.closures import Entry
-from gateway.broker.services.report.misdated import ERRORS_MAX, record_deliveries
-from gateway.broker.services.report.state import ClockError, Destination, State
-from gateway.broker.services.report.summary import Query, to_acknowledge
+from gateway.broker.services.report.misdated import record_deliveries
+from gateway.broker.services.report.query import Query
+from gateway.broker.services.report.state import ERRORS_MAX, ClockError, Destination, State
+from gateway.broker.services.report.summary import to_acknowledge
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, REQUEST, Stamp
 from gateway.common.base.value_options import DEFAULTS

@@ -14,7 +14,7 @@ def reader_of(name, replay=None, **fields):
     destination, ledger = Destination(1, name, 5, sid=7, **fields), Mock()
     ledger.destinations.by_id, ledger.destinations.by_sid = {1: destination}, {7: destination}
     ledger.port.state = SimpleNamespace(read_to={7: 0}, backdated={7: (2, 3)})
-    ledger.port.queue = lambda *_: (True, True, [(10, 20, 4), (30, 40, 5)], [])
+    ledger.port.queues.queue = lambda *_: (True, True, [(10, 20, 4), (30, 40, 5)], [])
     return QueueReader(ledger, lambda _: replay)
 
 

@@ -10,8 +10,8 @@ from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.nodes.bridge import Bridge
+from gateway.broker.services.report.query import Declared, UnknownDestinationError
 from gateway.broker.services.report.state import SAVE_MS
-from gateway.broker.services.report.summary import Declared, UnknownDestinationError
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import ClientRule, Collector
 from gateway.common.base.stamp import REQUEST

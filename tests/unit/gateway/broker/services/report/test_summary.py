@@ -7,18 +7,10 @@ import pytest
 from gateway.broker.core.model.outcomes import CONFIRMED, DEAD, LOST, REQUEUED, UNCERTAIN, UNCONFIRMED
 from gateway.broker.services.report.archive import row_of
 from gateway.broker.services.report.closures import Closure, Closures, Entry
+from gateway.broker.services.report.query import Declared, Query, Stored
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.broker.services.report.state import RESTART_MS, Destination, Queued, State, pack, state_rows
-from gateway.broker.services.report.summary import (
-    Declared,
-    Query,
-    Stored,
-    open_gaps,
-    restore_gaps,
-    summarize,
-    to_acknowledge,
-    to_fill,
-)
+from gateway.broker.services.report.summary import open_gaps, restore_gaps, summarize, to_acknowledge, to_fill
 from gateway.broker.services.report.witness import MARK_KEY
 from gateway.common.base.destinations import STREAM_PREFIX, UPLINK_PREFIX, replay_id
 
