@@ -167,7 +167,7 @@ def _limit_memory() -> None:
 
 
 def main() -> None:
-    if _MEMORY_STATUS.exists():
+    if sys.platform == "linux" and _MEMORY_STATUS.exists():
         _limit_memory()
     try:
         json.dump(_Reader(sys.stdin.buffer.read()).sheets(), sys.stdout)

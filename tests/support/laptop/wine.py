@@ -1,6 +1,7 @@
 """A real Python for Windows under Wine, which runs this checkout's command. It is downloaded at its first use.
 
 By hand: ``python -m tests.support.laptop.wine ARGUMENTS`` runs ``forebay ARGUMENTS``.
+Wine 8 cannot give Python a Linux file as its output, so write ``| cat > FILE`` in place of ``> FILE``.
 """
 
 import os
