@@ -94,7 +94,7 @@ class HostPort:
         """
         node = self._core.nodes.by_key.get(key)
         if node is not None:
-            node.outdated = outdated
+            node.note_births_at_host(outdated)
 
     def commands_dropped(self) -> int:
         return self._core.nodes.host_commands_dropped

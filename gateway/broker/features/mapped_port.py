@@ -37,9 +37,7 @@ class MappedNodePort:
         """Mark a node as mapped from its stored row, unless the last birth is of another session."""
         node = self._core.nodes.by_key.get(key)
         if node is not None and data == b"%d" % int(node.bd_seq):
-            node.mapped = True
-            node.born = False
-            node.birth_timestamp = node.previous_timestamp = -1
+            node.restore_as_mapped()
         else:
             self._core.open_commit.put_state_row(MAPPED_KEY + key, None)
             self._core.commit_lazily(now)
@@ -54,7 +52,7 @@ class MappedNodePort:
             if source is None or self.is_real_node(source.node.key):
                 return None
             node = source.node
-            node.mapped = True
+            node.claim_for_mapping()
         return int(node.bd_seq)
 
     def reclaim_node(self, key: str, now: int) -> bool:
@@ -64,8 +62,7 @@ class MappedNodePort:
         unborn = node.unborn_connection
         if node.connection is not None or (unborn is not None and not unborn.closed):
             return False
-        node.mapped = True
-        node.born = False
+        node.claim_for_mapping()
         core.open_commit.put_state_row(MAPPED_KEY + key, b"%d" % int(node.bd_seq))
         core.commit_by(now)
         return True
@@ -74,8 +71,7 @@ class MappedNodePort:
         """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""
         core = self._core
         node = core.nodes.by_key[key]
-        node.bd_seq = bd_seq
-        node.will = will
+        node.set_mapped_will(bd_seq, will)
         core.open_commit.put_state_row(MAPPED_KEY + key, b"%d" % bd_seq)
         core.commit_lazily(now)
 

@@ -101,7 +101,7 @@ def _note_history(core: Core, route: Route, source: Source, classification: i64,
     """Tell the report and the node's observer that a node sends data from its own buffer."""
     if (source.kind == NDATA or source.kind == DDATA) and _is_from_buffer(core, source, classification, dup, now):
         route.tally.has_history = True
-        source.node.backlog_messages += 1
+        source.node.count_backlog_message()
 
 
 def _is_from_buffer(core: Core, source: Source, classification: i64, dup: bool, now: i64) -> bool:

@@ -1,6 +1,7 @@
 """The state of Sparkplug edge nodes, derived from their messages: topics, births and sequence numbers.
 
-``core.sparkplug`` updates it for each message, and queues an ``Event`` for the node service when something happens.
+``core.sparkplug`` decides what each message means, and tells the ``Node``, whose fields change only through its
+methods. It also queues an ``Event`` for the node service when something happens.
 Only the births and the start of an unfinished late sequence are stored with it. Cached routes refer to a ``Source``, so
 removing one must invalidate them.
 
@@ -15,9 +16,9 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.node_clients import NodeClients
-from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS
+from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS, BUFFERED_MS, DEVICE_BIRTH_MS
 from gateway.common.base.carried_decisions import digest_of
-from gateway.common.base.ingest_properties import UNKNOWN, UNSURE
+from gateway.common.base.ingest_properties import CURRENT, UNKNOWN, UNSEEN, UNSURE
 from sparkplug.scan import Scan
 from sparkplug.topic import Topic, TopicError
 from sparkplug.topic import parse as parse_topic
@@ -36,6 +37,7 @@ NCMD: Final = 6
 DCMD: Final = 7
 
 TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD", "DCMD")
+SEQ_COUNT: Final = 256  # Sparkplug's seq and bdSeq count modulo this
 ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
 SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
@@ -232,6 +234,264 @@ class Node:
     def reset_duplicates(self) -> None:
         """Reset duplicate detection."""
         self.hashes = None
+
+    # Births and deaths
+
+    def remember_clock(self) -> None:
+        """Keep how far its clock had come on the connection that has ended."""
+        self.previous_timestamp = max(self.newest_timestamp, self.birth_timestamp)
+        if self.in_sequence or self.previous_timestamp > self.peak_timestamp:
+            self.peak_timestamp = self.previous_timestamp
+
+    def note_will(self, will_bd_seq: i64, bd_seq: i64) -> None:
+        """Compare a new connection's will with its first birth."""
+        self.will_bd_seq = will_bd_seq
+        self.wills_match = will_bd_seq == bd_seq
+
+    def accept_birth(
+        self,
+        connection: BaseConnection | None,
+        same_connection: bool,
+        dup: bool,
+        bd_seq: i64,
+        seq: i64,
+        timestamp: i64,
+        now: i64,
+    ) -> None:
+        self.connection = connection
+        self.born = True
+        self.born_at = now
+        self.born_dup = dup
+        self.reconnected = not same_connection and self.previous_timestamp > 0
+        self.epoch += 1
+        self.bd_seq = bd_seq
+        self.dead_bd_seq = -1
+        self.birth_timestamp = self.newest_timestamp = timestamp
+        self.dated_at = 0
+        self.skew = timestamp - now
+        self.expected_seq = -1 if seq < 0 else (seq + 1) % SEQ_COUNT
+        self.reported_early_data = self.in_sequence = self.rebirth_requested = self.advances_seq = False
+
+    def restore_birth(self, scan: Scan, arrived_at: i64, now: i64) -> None:
+        """Take the NBIRTH that was current at the last stop."""
+        self.born = True
+        self.bd_seq = scan.bd_seq
+        self.birth_timestamp = self.previous_timestamp = scan.timestamp
+        self.born_at = now
+        self.skew = scan.timestamp - arrived_at
+        self.wills_match = True
+
+    def forget_birth(self) -> None:
+        self.born = False
+        self.in_sequence = True
+
+    def note_death(self, bd_seq: i64) -> None:
+        self.born = False
+        self.dead_bd_seq = bd_seq
+
+    def note_disconnect(self) -> None:
+        self.connection = None
+
+    def note_rebirth_request(self) -> None:
+        self.rebirth_requested = True
+
+    def note_births_at_host(self, outdated: bool) -> None:
+        self.outdated = outdated
+
+    # Data before its births
+
+    def note_data_without_birth(self, connection: BaseConnection | None, scan: Scan, now: i64, utc_offset: i64) -> bool:
+        """Return True only for the first such message since the last birth."""
+        self.unborn_heard_utc = now + utc_offset
+        if not self.reported_early_data or self.unborn_connection is not connection:
+            self.unborn_connection = connection
+            self.early_at = self.buffer_heard_utc = self.unborn_heard_utc
+            self.awaits_first_births = False
+            self.first_births_until = 0
+        skew = self.skew if self.birth_timestamp > 0 else utc_offset
+        if scan.historical or 0 < scan.timestamp < now + skew - BUFFERED_MS:
+            self.buffer_heard_utc = self.unborn_heard_utc
+        is_first = not self.reported_early_data
+        self.reported_early_data = True
+        return is_first
+
+    def note_peak(self, timestamp: i64) -> None:
+        self.peak_timestamp = max(self.peak_timestamp, timestamp)
+
+    def await_first_births(self) -> None:
+        self.awaits_first_births = True
+
+    def note_need_of_birth(self, has_aliases: bool) -> None:
+        self.needs_birth = has_aliases
+
+    def end_buffer(self, connection: BaseConnection | None, utc_ms: i64) -> None:
+        """End the data without a birth. First births name all of it only if they are from its connection, in time."""
+        if self.awaits_first_births and self.unborn_connection is connection and not self.is_birth_overdue(utc_ms):
+            self.first_births_until = utc_ms + DEVICE_BIRTH_MS
+        elif self.connection is not connection:
+            self.first_births_until = 0
+        self.unborn_connection = None
+        self.needs_birth = self.awaits_first_births = False
+
+    # The sequence
+
+    def expect_after(self, seq: i64) -> None:
+        self.expected_seq = (seq + 1) % SEQ_COUNT
+
+    def skip_to(self, seq: i64) -> None:
+        self.expected_seq = seq
+
+    def expect_any_seq(self) -> None:
+        self.expected_seq = -1
+        self.missing_seqs = set()
+
+    def continue_sequence(self) -> None:
+        """Note data with the expected number, which also shows that the late sequence is not the live one."""
+        self.advances_seq = self.advances_seq or self.in_sequence
+        if self.advances_seq:
+            self.constant_seq = -1
+        self.in_sequence = True
+        self.in_doubt = self.late_sequence.may_be_live = self.late_sequence.may_have_current_birth = False
+        if self.late_sequence.origin == CURRENT:
+            self.late_sequence.origin = UNSURE
+
+    def resume_after_gap(self) -> None:
+        self.in_sequence = True
+        self.in_doubt = False
+
+    def take_late_for_live(self, seq: i64) -> None:
+        """What looked like a backlog has turned out to be the live sequence."""
+        self.expected_seq = seq
+        self.in_doubt = self.late_sequence.is_arriving = self.late_sequence.may_be_live = False
+        self.late_sequence.expected_seq = -1
+        self.in_sequence = True
+        self.previous_timestamp = self.peak_timestamp = -1
+
+    def begin_backlog(self) -> None:
+        self.late_sequence.is_arriving = True
+        self.in_sequence = False
+
+    def count_backlog_message(self) -> None:
+        self.backlog_messages += 1
+
+    def note_late(self, offset: i64, origin: i64) -> None:
+        """Remember up to which offset messages need earlier births, or the next birth."""
+        if origin != CURRENT:
+            self.last_late_offset = offset
+        if origin == UNSEEN:
+            self.last_unseen_offset = offset
+
+    def restore_unseen(self, last_offset: i64) -> None:
+        """Any stored message may still need the next birth."""
+        self.late_sequence.is_unseen_stored = True
+        self.last_unseen_offset = last_offset
+
+    def begin_doubt(self) -> None:
+        self.in_doubt = True
+
+    def end_doubt(self) -> None:
+        self.in_doubt = False
+
+    def note_constant_seq(self, seq: i64) -> None:
+        self.constant_seq = seq
+
+    def open_gap(self, seq: i64, last_offset: i64) -> int:
+        """Count the numbers before ``seq`` as missing, except those that its other connections have used."""
+        if not self.missing_seqs:
+            self.gap_offset = last_offset
+        missing = 0
+        skipped_seq = self.expected_seq
+        while skipped_seq != seq:
+            left_out: int = skipped_seq
+            if left_out in self.clients.side_seqs:
+                self.clients.side_seqs.remove(left_out)
+            else:
+                self.missing_seqs.add(left_out)
+                missing += 1
+            skipped_seq = (skipped_seq + 1) % SEQ_COUNT
+        return missing
+
+    def fill_gap(self, seq: int) -> None:
+        self.missing_seqs.remove(seq)
+
+    def close_gap(self) -> None:
+        self.missing_seqs = set()
+
+    def stop_awaiting_gap(self) -> None:
+        if self.clients.side_connections:  # their next use of these numbers would pass as filling this gap
+            self.missing_seqs.clear()
+
+    def is_duplicate(self, connection: BaseConnection | None, source: "Source", content_hash: int, seq: i64) -> bool:
+        """Detect a duplicate by topic, sequence number and payload, which includes its timestamp.
+
+        Sequence numbers wrap around, so a message with the expected number is not a duplicate.
+        """
+        hashes = self.hashes
+        if hashes is None:
+            hashes = [0] * SEQ_COUNT
+            self.hashes = hashes
+            self.hash_epochs = [-1] * SEQ_COUNT
+        payload_hash = content_hash ^ source.salt
+        index: int = seq
+        epoch: int = self.epoch
+        in_order = seq == self.expected_seq and self.hash_epochs[index] == epoch
+        if hashes[index] == payload_hash and self.hash_epochs[index] >= 0 and not in_order:
+            if self.connection is not connection or self.hash_epochs[index] != epoch:
+                source.resent += 1
+            return True
+        hashes[index] = payload_hash
+        self.hash_epochs[index] = epoch + 1 if source.kind == NBIRTH else epoch
+        return False
+
+    # Its clock
+
+    def follow_clock(self, timestamp: i64, now: i64) -> None:
+        """Take the timestamp of a live message, even if the clock has moved backwards."""
+        self.skew = timestamp - now if timestamp < self.newest_timestamp else max(self.skew, timestamp - now)
+        self.newest_timestamp = timestamp
+        self.dated_at = now
+        self.birth_timestamp = min(self.birth_timestamp, timestamp)
+
+    def note_heard(self, utc_ms: i64) -> None:
+        self.last_heard_utc = utc_ms
+
+    # A node for which the gateway publishes
+
+    def claim_for_mapping(self) -> None:
+        self.mapped = True
+        self.born = False
+
+    def restore_as_mapped(self) -> None:
+        self.claim_for_mapping()
+        self.birth_timestamp = self.previous_timestamp = -1
+
+    def set_mapped_will(self, bd_seq: i64, will: bytes) -> None:
+        self.bd_seq = bd_seq
+        self.will = will
+
+    def accept_mapped_birth(self, connection: BaseConnection | None) -> None:
+        self.connection = connection
+        self.born = self.in_sequence = True
+        self.rebirth_requested = False
+        self.expected_seq = 0
+
+    def note_mapped_death(self) -> None:
+        self.born = False
+        self.connection = None
+        self.expected_seq = -1
+
+    def yield_to_client(self) -> None:
+        self.mapped = self.born = False
+
+    # Its page
+
+    def open_tap(self) -> Tap:
+        if self.tap is None:
+            self.tap = Tap()
+        return self.tap
+
+    def close_tap(self) -> None:
+        self.tap = None
 
 
 @final

@@ -36,7 +36,7 @@ from gateway.broker.core.routing.fanout import deliver_own
 from gateway.broker.core.routing.history_intake import note_own_birth
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.order import is_resuming
-from gateway.common.base.ingest_properties import CURRENT, UNSEEN
+from gateway.common.base.ingest_properties import CURRENT, EARLIER, UNSEEN
 from gateway.common.base.topics import overlap
 from gateway.common.status.drop_reasons import RETAINED_FULL
 from sparkplug.aware import certificate
@@ -265,8 +265,7 @@ def forget_node(core: Core, node: Node, now: i64) -> None:
         while source.late_births:
             _delete_late_birth(core, source, now)
     core.nodes.superseded = [source for source in core.nodes.superseded if source.node is not node]
-    node.born = False
-    node.in_sequence = True
+    node.forget_birth()
     store_backlog(core, node, now)
 
 
@@ -398,7 +397,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         _load_birth(core, key, data, late, now)
     for source in core.nodes.with_late_births:
         source.late_births.sort(key=birth_offset)
-        source.node.last_late_offset = core.log.next_offset - 1
+        source.node.note_late(core.log.next_offset - 1, EARLIER)
     load_backlogs(core, backlogs, now)
     for source in core.nodes.sources.values():
         births = source.births
@@ -413,13 +412,8 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         scan = core.nodes.scan
         if source.kind == NBIRTH and scan.read(payload, names=True):
             node = source.node
-            node.born = True
-            node.bd_seq = scan.bd_seq
-            node.birth_timestamp = node.previous_timestamp = scan.timestamp
-            node.born_at = now
-            node.skew = scan.timestamp - births[-1].ingested_utc + core.arrivals.offset_ms
-            node.wills_match = True
-            node.last_late_offset = core.log.next_offset - 1
+            node.restore_birth(scan, births[-1].ingested_utc - core.arrivals.offset_ms, now)
+            node.note_late(core.log.next_offset - 1, EARLIER)
             node.late_sequence.since_offset = (
                 core.log.next_offset - 1 if node.late_sequence.stored_offset < 0 else node.late_sequence.stored_offset
             )
@@ -437,8 +431,7 @@ def _load_unseen(core: Core, key: str, data: bytes, now: i64) -> None:
         core.commit_lazily(now)
     else:
         source.node.late_sequence.origin = UNSEEN
-        source.node.late_sequence.is_unseen_stored = True
-        source.node.last_unseen_offset = core.log.next_offset - 1
+        source.node.restore_unseen(core.log.next_offset - 1)
 
 
 def _load_birth(core: Core, key: str, data: bytes, late: bool, now: i64) -> None:
@@ -480,9 +473,7 @@ def forget_births(core: Core, now: i64) -> None:
         forget_source(core, source, now)
     delete_late_births(core, core.log.next_offset, 0, now)
     for node in core.nodes.by_key.values():
-        node.born = False
-        node.expected_seq = -1
-        node.missing_seqs.clear()
-        node.in_sequence = True
+        node.forget_birth()
+        node.expect_any_seq()
         store_backlog(core, node, now)
     core.nodes.superseded = []

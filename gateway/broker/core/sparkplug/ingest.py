@@ -39,7 +39,6 @@ from gateway.broker.core.sparkplug.births import store_backlog, store_birth
 from gateway.broker.core.sparkplug.order import (
     LATE,
     LIVE,
-    SEQ_COUNT,
     emit,
     end_sequence,
     on_death,
@@ -130,7 +129,7 @@ def classify(
         qos
         and scan.seq >= 0
         and scan.timestamp > 0
-        and is_duplicate(node, connection, source, hash(payload) ^ first_offset, scan.seq)
+        and node.is_duplicate(connection, source, hash(payload) ^ first_offset, scan.seq)
     ):
         source.repeated += 1
         return REPEATED
@@ -141,13 +140,13 @@ def classify(
         if core.nodes.origin == EARLIER and (kind == NDATA or kind == DDATA):
             core.converter.check_late_data(source, payload)
         if node.connection is None and not node.needs_birth and (kind == NDATA or kind == DDATA):
-            node.needs_birth = core.converter.needs_birth(source, payload)
+            node.note_need_of_birth(core.converter.needs_birth(source, payload))
     if node.late_sequence.stored_offset >= 0 or not node.in_sequence:
         store_backlog(core, node, now)
     if classification == LATE:
         source.late += 1
     else:
-        node.last_heard_utc = now + core.arrivals.offset_ms
+        node.note_heard(now + core.arrivals.offset_ms)
         tap = node.tap
         if tap is not None:
             tap.note(source.kind, source.device, payload)
@@ -211,7 +210,7 @@ def end_mapped_node(core: Core, node: Node, now: i64) -> None:
     if node.born and len(node.will):
         topic = f"spBv1.0/{node.group}/NDEATH/{node.edge}"
         publish_mapped(core, None, topic, node.will, now + core.arrivals.offset_ms, 0, now)
-    node.mapped = node.born = False
+    node.yield_to_client()
     core.open_commit.put_state_row(MAPPED_KEY + node.key, None)
     core.commit_lazily(now)
     core.alarms.append(
@@ -220,34 +219,11 @@ def end_mapped_node(core: Core, node: Node, now: i64) -> None:
     )
 
 
-def is_duplicate(node: Node, connection: Connection | None, source: Source, content_hash: int, seq: i64) -> bool:
-    """Detect a duplicate by topic, sequence number and payload, which includes its timestamp.
-
-    Sequence numbers wrap around, so a message with the expected number is not a duplicate.
-    """
-    hashes = node.hashes
-    if hashes is None:
-        hashes = [0] * SEQ_COUNT
-        node.hashes = hashes
-        node.hash_epochs = [-1] * SEQ_COUNT
-    payload_hash = content_hash ^ source.salt
-    index: int = seq
-    epoch: int = node.epoch
-    in_order = seq == node.expected_seq and node.hash_epochs[index] == epoch
-    if hashes[index] == payload_hash and node.hash_epochs[index] >= 0 and not in_order:
-        if node.connection is not connection or node.hash_epochs[index] != epoch:
-            source.resent += 1
-        return True
-    hashes[index] = payload_hash
-    node.hash_epochs[index] = epoch + 1 if source.kind == NBIRTH else epoch
-    return False
-
-
 def connection_ended(core: Core, connection: Connection, clean: bool, now: i64) -> None:
     """Detach the connection's nodes, which now need a new birth."""
     for node in connection.nodes:
         emit(core, LEFT, node, None, now).is_clean_disconnect = clean
-        node.connection = None
+        node.note_disconnect()
         end_sequence(core, node, now)
     connection.nodes = []
 

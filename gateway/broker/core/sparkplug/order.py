@@ -34,22 +34,20 @@ from gateway.broker.core.model.sparkplug_nodes import (
     NBIRTH,
     NDEATH,
     OLD_BIRTH,
+    SEQ_COUNT,
     STALE_DEATH,
     Event,
     Node,
     Source,
 )
-from gateway.common.base.birth_limits import DEVICE_BIRTH_MS
 from gateway.common.base.ingest_properties import CURRENT, EARLIER, UNSEEN, UNSURE
 
 LIVE: Final = 0
 LATE: Final = 1
 
-SEQ_COUNT: Final = 256  # Sparkplug's seq and bdSeq count modulo this
 JITTER_MS: Final = 1000  # tolerated variation between a node's clock and the arrival of its live messages
 STEP_MS: Final = 5000  # a clock that went back by less explains nothing by itself
 PACE_MS: Final = 5000  # messages that keep pace with real time for this long are no backlog
-BUFFERED_MS: Final = 5000  # data that is older by the node's clock comes from its buffer
 RESUME_MS: Final = 60_000  # a backlog begins within this time after a birth
 
 
@@ -69,10 +67,7 @@ def classify_late(core: Core, node: Node, origin: i64, since: i64) -> i64:
     """Leave the origin of the present message in ``core.nodes`` for the caller, and return LATE."""
     core.nodes.origin = origin
     core.nodes.origin_offset = since
-    if origin != CURRENT:
-        node.last_late_offset = core.log.next_offset
-    if origin == UNSEEN:
-        node.last_unseen_offset = core.log.next_offset
+    node.note_late(core.log.next_offset, origin)
     return LATE
 
 
@@ -103,9 +98,8 @@ def end_sequence(core: Core, node: Node, now: i64) -> None:
     if node.expected_seq >= 0:
         late_sequence.resume_seq = node.expected_seq
     late_sequence.is_arriving = late_sequence.may_be_live = late_sequence.may_have_current_birth = False
-    node.in_doubt = False
-    node.expected_seq = -1
-    node.missing_seqs = set()
+    node.end_doubt()
+    node.expect_any_seq()
 
 
 def on_death(core: Core, source: Source, client_id: str, dup: bool, now: i64) -> i64:
@@ -120,8 +114,7 @@ def on_death(core: Core, source: Source, client_id: str, dup: bool, now: i64) ->
         return LATE
     if node.born:
         emit(core, DIED, node, source, now)
-    node.born = False
-    node.dead_bd_seq = bd_seq
+    node.note_death(bd_seq)
     end_sequence(core, node, now)
     return LIVE
 
@@ -158,38 +151,14 @@ def on_birth(core: Core, connection: Connection | None, source: Source, qos: i64
         node.late_sequence.origin = UNSURE
     if connection is not None and not same_connection:
         move_to_connection(node, connection)
-        node.will_bd_seq = will_bd_seq
-        node.wills_match = will_bd_seq == bd_seq
-    end_buffer(core, connection, node, now)
-    node.connection = connection
-    node.born = True
-    node.born_at = now
-    node.born_dup = dup
-    node.reconnected = not same_connection and node.previous_timestamp > 0
-    node.epoch += 1
-    node.bd_seq = bd_seq
-    node.dead_bd_seq = -1
-    node.birth_timestamp = node.newest_timestamp = timestamp
-    node.dated_at = 0
-    node.skew = timestamp - now
-    node.expected_seq = -1 if seq < 0 else (seq + 1) % SEQ_COUNT
-    node.reported_early_data = node.in_sequence = node.rebirth_requested = node.advances_seq = False
+        node.note_will(will_bd_seq, bd_seq)
+    node.end_buffer(connection, now + core.arrivals.offset_ms)
+    node.accept_birth(connection, same_connection, dup, bd_seq, seq, timestamp, now)
     source.rebirth = scan.rebirth
     event = emit(core, BORN, node, source, now)
     event.bd_seq = bd_seq
     event.repeats_dead_bd_seq = repeats_dead_bd_seq
     return LIVE
-
-
-def end_buffer(core: Core, connection: Connection | None, node: Node, now: i64) -> None:
-    """End the data without a birth. First births name all of it only if they are from the same connection, in time."""
-    utc_ms: i64 = now + core.arrivals.offset_ms
-    if node.awaits_first_births and node.unborn_connection is connection and not node.is_birth_overdue(utc_ms):
-        node.first_births_until = utc_ms + DEVICE_BIRTH_MS
-    elif node.connection is not connection:
-        node.first_births_until = 0
-    node.unborn_connection = None
-    node.needs_birth = node.awaits_first_births = False
 
 
 def move_to_connection(node: Node, connection: Connection) -> None:
@@ -198,9 +167,7 @@ def move_to_connection(node: Node, connection: Connection) -> None:
     if old_connection is not None and node in old_connection.nodes:
         old_connection.nodes.remove(node)
     connection.nodes.append(node)
-    node.previous_timestamp = max(node.newest_timestamp, node.birth_timestamp)
-    if node.in_sequence or node.previous_timestamp > node.peak_timestamp:
-        node.peak_timestamp = node.previous_timestamp
+    node.remember_clock()
 
 
 def on_mapped(core: Core, connection: Connection | None, source: Source, payload: bytes, now: i64) -> None:
@@ -209,18 +176,14 @@ def on_mapped(core: Core, connection: Connection | None, source: Source, payload
     if source.kind == NDEATH:
         emit(core, DIED, node, source, now)
         emit(core, LEFT, node, None, now).is_clean_disconnect = True
-        node.born = False
-        node.connection = None
-        node.expected_seq = -1
+        node.note_mapped_death()
         return
     if source.kind == NBIRTH:
-        node.connection = connection
-        node.born = node.in_sequence = source.rebirth = True
-        node.rebirth_requested = False
-        node.expected_seq = 0
+        node.accept_mapped_birth(connection)
+        source.rebirth = True
         emit(core, BORN, node, source, now).bd_seq = node.bd_seq
-    node.expected_seq = (node.expected_seq + 1) % SEQ_COUNT
-    node.last_heard_utc = now + core.arrivals.offset_ms
+    node.expect_after(node.expected_seq)
+    node.note_heard(now + core.arrivals.offset_ms)
     tap = node.tap
     if tap is not None:
         tap.note(source.kind, source.device, payload)
@@ -255,7 +218,7 @@ def on_old_birth(core: Core, source: Source, seq: i64, timestamp: i64, may_be_cu
 def report_doubt(core: Core, source: Source, now: i64) -> None:
     """Report, once, that live and late messages cannot be told apart until the next birth."""
     if not source.node.in_doubt:
-        source.node.in_doubt = True
+        source.node.begin_doubt()
         emit(core, DOUBT, source.node, source, now)
 
 
@@ -268,7 +231,7 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
     timestamp, seq = scan.timestamp, scan.seq
     if not node.born or node.connection is None:
         await_birth(core, connection, source, now)
-        node.peak_timestamp = max(node.peak_timestamp, timestamp)
+        node.note_peak(timestamp)
         late_sequence = node.late_sequence
         known = late_sequence.expected_seq >= 0 or late_sequence.resume_seq >= 0
         broken = known and seq >= 0 and seq != late_sequence.expected_seq and seq != late_sequence.resume_seq
@@ -276,7 +239,7 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
             late_sequence.origin = UNSEEN  # this queue loses nothing but what the node publishes at QoS 0: its births
         verdict = on_backlog(core, source, now)
         if qos and source.kind != DBIRTH and not node.has_birth(source.device) and not has_late_birth(source):
-            node.awaits_first_births = True
+            node.await_first_births()
             core.nodes.origin = UNSEEN
         return verdict
     if dup and not node.born_dup:  # it was first sent on an earlier connection
@@ -288,7 +251,7 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
         if qos and 0 < timestamp < node.birth_timestamp and fits_backlog(node, timestamp, now):
             return on_backlog(core, source, now)
         if seq >= 0:
-            node.expected_seq = (seq + 1) % SEQ_COUNT
+            node.expect_after(seq)
         return in_order(node, scan.historical, timestamp, now)
     if seq == node.late_sequence.expected_seq and continues_backlog(core, connection, source, qos, now):
         return on_backlog(core, source, now)
@@ -313,18 +276,7 @@ def expects_zero(node: Node, dup: bool) -> bool:
 def await_birth(core: Core, connection: Connection | None, source: Source, now: i64) -> None:
     """Record that a connection sends data without a birth, and report it once until the next birth."""
     node = source.node
-    node.unborn_heard_utc = now + core.arrivals.offset_ms
-    if not node.reported_early_data or node.unborn_connection is not connection:
-        node.unborn_connection = connection
-        node.early_at = node.buffer_heard_utc = node.unborn_heard_utc
-        node.awaits_first_births = False
-        node.first_births_until = 0
-    scan = core.nodes.scan
-    skew = node.skew if node.birth_timestamp > 0 else core.arrivals.offset_ms
-    if scan.historical or 0 < scan.timestamp < now + skew - BUFFERED_MS:
-        node.buffer_heard_utc = node.unborn_heard_utc
-    if not node.reported_early_data:
-        node.reported_early_data = True
+    if node.note_data_without_birth(connection, core.nodes.scan, now, core.arrivals.offset_ms):
         emit(core, EARLY, node, source, now)
 
 
@@ -363,11 +315,7 @@ def continues_backlog(core: Core, connection: Connection | None, source: Source,
     if late_sequence.may_be_live:
         if (predates_birth or ahead) and not keeps_pace:
             return True
-        node.expected_seq = seq
-        node.in_doubt = late_sequence.is_arriving = late_sequence.may_be_live = False
-        late_sequence.expected_seq = -1
-        node.in_sequence = True
-        node.previous_timestamp = node.peak_timestamp = -1
+        node.take_late_for_live(seq)
         emit(core, DOUBT, node, source, now).live_was_taken_for_late = True
         return False
     if keeps_pace:
@@ -409,15 +357,9 @@ def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
         return on_backlog(core, source, now)
     if both_expect_seq:
         late_sequence.expected_seq = -1
-    node.expected_seq = (seq + 1) % SEQ_COUNT
+    node.expect_after(seq)
     if source.kind != DBIRTH:
-        node.advances_seq = node.advances_seq or node.in_sequence
-        if node.advances_seq:
-            node.constant_seq = -1
-        node.in_sequence = True
-        node.in_doubt = late_sequence.may_be_live = late_sequence.may_have_current_birth = False
-        if late_sequence.origin == CURRENT:
-            late_sequence.origin = UNSURE
+        node.continue_sequence()
     return in_order(node, scan.historical, timestamp, now)
 
 
@@ -456,10 +398,7 @@ def in_order(node: Node, historical: bool, timestamp: i64, now: i64) -> i64:
     if historical:
         return LATE
     if timestamp > 0:
-        node.skew = timestamp - now if timestamp < node.newest_timestamp else max(node.skew, timestamp - now)
-        node.newest_timestamp = timestamp
-        node.dated_at = now
-        node.birth_timestamp = min(node.birth_timestamp, timestamp)
+        node.follow_clock(timestamp, now)
     return LIVE
 
 
@@ -472,7 +411,7 @@ def on_unexpected(core: Core, source: Source, qos: i64, now: i64) -> i64:
     behind = steps_between(expected, seq) >= SEQ_COUNT // 2 and 0 < timestamp < node.newest_timestamp
     received_seq: int = seq
     if received_seq in node.missing_seqs and (behind or scan.historical) and not predates_birth:
-        node.missing_seqs.remove(received_seq)
+        node.fill_gap(received_seq)
         if not node.missing_seqs:
             emit(core, FILLED, node, source, now)
         if source.kind == DBIRTH:
@@ -490,28 +429,16 @@ def on_unexpected(core: Core, source: Source, qos: i64, now: i64) -> i64:
         on_repeated_seq(core, source, seq, now)
     elif seq != node.constant_seq:
         open_gap(core, source, seq, now)
-    node.expected_seq = (seq + 1) % SEQ_COUNT
+    node.expect_after(seq)
     if source.kind != DBIRTH or (seq + 1) % SEQ_COUNT != expected:
-        node.in_sequence = True
-        node.in_doubt = False
+        node.resume_after_gap()
     return in_order(node, historical=False, timestamp=timestamp, now=now)
 
 
 def open_gap(core: Core, source: Source, seq: i64, now: i64) -> None:
-    """Report the numbers before ``seq`` as missing, except those that the node's other connections have used."""
+    """Report the numbers that were left out before ``seq``."""
     node = source.node
-    if not node.missing_seqs:
-        node.gap_offset = core.log.next_offset - 1
-    missing = 0
-    skipped_seq = node.expected_seq
-    while skipped_seq != seq:
-        left_out: int = skipped_seq
-        if left_out in node.clients.side_seqs:
-            node.clients.side_seqs.remove(left_out)
-        else:
-            node.missing_seqs.add(left_out)
-            missing += 1
-        skipped_seq = (skipped_seq + 1) % SEQ_COUNT
+    missing = node.open_gap(seq, core.log.next_offset - 1)
     if missing:
         emit(core, GAP, node, source, now).missing_messages = missing
 
@@ -523,9 +450,9 @@ def on_repeated_seq(core: Core, source: Source, seq: i64, now: i64) -> None:
     node = source.node
     if node.advances_seq or source.kind == DBIRTH:
         return
-    node.constant_seq = seq
+    node.note_constant_seq(seq)
     if node.missing_seqs:
-        node.missing_seqs = set()
+        node.close_gap()
         emit(core, FILLED, node, source, now)
 
 
@@ -560,6 +487,5 @@ def follow_backlog(core: Core, node: Node, seq: i64, timestamp: i64) -> i64:
         late_sequence.resume_seq = -1
     late_sequence.expected_seq = -1 if seq < 0 else (seq + 1) % SEQ_COUNT
     late_sequence.last_timestamp = timestamp
-    late_sequence.is_arriving = True
-    node.in_sequence = False
+    node.begin_backlog()
     return classify_late(core, node, late_sequence.origin, late_sequence.since_offset)

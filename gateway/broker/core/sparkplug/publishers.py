@@ -13,11 +13,10 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection
-from gateway.broker.core.model.sparkplug_nodes import DBIRTH, FILLED, Node, Source
+from gateway.broker.core.model.sparkplug_nodes import DBIRTH, FILLED, SEQ_COUNT, Node, Source
 from gateway.broker.core.sparkplug.order import (
     LATE,
     LIVE,
-    SEQ_COUNT,
     await_birth,
     classify_late,
     emit,
@@ -132,7 +131,7 @@ def _note_side_seq(core: Core, source: Source, now: i64) -> None:
     node = source.node
     seq: int = core.nodes.scan.seq
     if seq in node.missing_seqs:
-        node.missing_seqs.remove(seq)
+        node.fill_gap(seq)
         if not node.missing_seqs:
             emit(core, FILLED, node, source, now)
     elif seq >= 0:
@@ -149,7 +148,7 @@ def _skip_side_seqs(node: Node, seq: i64) -> None:
         skipped.add(skipped_seq)
         skipped_seq = (skipped_seq + 1) % SEQ_COUNT
     if skipped_seq == received_seq:
-        node.expected_seq = seq
+        node.skip_to(seq)
         node.clients.side_seqs = side_seqs - skipped
 
 

@@ -4,7 +4,7 @@ import base64
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, cast, final
 
-from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
+from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
@@ -66,7 +66,7 @@ class Bridge:
     def _clock_stepped(self, step: Step) -> None:
         """Move the times at which open loss windows begin, so that they end by the same clock."""
         for node in self._port.nodes():
-            node.last_heard_utc = node.last_heard_utc and step.time(node.last_heard_utc)
+            node.note_heard(node.last_heard_utc and step.time(node.last_heard_utc))
         for seen in self.observer.nodes.values():
             if seen.away is not None:
                 seen.away = seen.away._replace(since=step.time(seen.away.since))
@@ -102,7 +102,7 @@ class Bridge:
         self._rebirths.tick(now)
         self._birthless.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
-            self._looked_at.pop(key)[0].tap = None
+            self._looked_at.pop(key)[0].close_tap()
         self.upgrades.tick(now)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
@@ -191,13 +191,12 @@ class Bridge:
         """
         node = self._known(key)
         self._looked_at[key] = node, now + LOOKING_MS
-        if node.tap is None:
-            node.tap = Tap()
-        messages = node.tap.after(after) if after else None
+        tap = node.open_tap()
+        messages = tap.after(after) if after else None
         fresh = messages is None
         if messages is None:
-            node.tap.clear()
-            node.tap.number += 1  # so that the next request does not count as a first one
+            tap.clear()
+            tap.number += 1  # so that the next request does not count as a first one
             births = [
                 other_source
                 for other_source in node.sources
@@ -207,7 +206,7 @@ class Bridge:
             messages = [(source.kind, source.device, source.births[-1].payload) for source in births]
         return {
             "fresh": fresh,
-            "number": node.tap.number,
+            "number": tap.number,
             "said": [[TYPES[kind], device, base64.b64encode(data).decode()] for kind, device, data in messages],
         }
 

@@ -134,8 +134,7 @@ class RebirthScheduler:
             return None
         left = len(hole.node.missing_seqs)
         self._observer.hole(hole.node, hole.from_ms, hole.to_ms, min(hole.missing, left) if left else hole.missing)
-        if hole.node.clients.side_connections:  # their next use of these numbers would pass as filling this gap
-            hole.node.missing_seqs.clear()
+        hole.node.stop_awaiting_gap()
         return hole.node
 
     def move_gaps(self, moved: Callable[[int], int]) -> None:
@@ -204,7 +203,7 @@ class RebirthScheduler:
         metric = Metric(REBIRTH, None, self._port.utc_ms(now), DataType.Boolean, True)
         payload = encode(Payload(self._port.utc_ms(now), [metric]), with_datatypes=False)
         self._port.publish(_command_topic(node), payload, 0, False, now)
-        node.rebirth_requested = True
+        node.note_rebirth_request()
         self._answering[key] = now
         self._observer.asked(key)
         return True

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, final
 from gateway.broker.store.admin import backup
 from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.control import commands
 from gateway.common.errors import RefusedError
 from gateway.manage.operations.queues import requeue
 from tests.campaigns.drill.plant import oracle
@@ -137,7 +138,7 @@ class Campaign:
                     self._phase()
                 self.facts.phase += 1
                 self._recover()
-                history = site.ask(lambda: site.manage.ask("history"))
+                history = site.ask(lambda: site.manage.ask(commands.history))
                 self.seen[f"history {history['state']}, limited by: {history['limited_by']}"] += 1
             finally:
                 log = site.gateway.log()

@@ -11,6 +11,7 @@ from unittest import mock
 
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.migrations import create
+from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway
@@ -199,7 +200,7 @@ class Site:
 
     def reload(self) -> None:
         self.write_settings()
-        self.ask(lambda: self.manage.ask("reload"))
+        self.ask(lambda: self.manage.ask(commands.reload))
 
     def start(self) -> None:
         self.write_settings()
@@ -323,7 +324,7 @@ class Site:
         receivers = {one.inbox.destination for one in (self.historian, self.host) if one.name not in denied}
         if self.clock.synchronised or receivers & self._reachable():
             return False
-        return self.ask(lambda: self.manage.ask("status"))["mapping"].get("awaits_clock", False)
+        return self.ask(lambda: self.manage.ask(commands.status))["mapping"].get("awaits_clock", False)
 
     def settle(self) -> None:
         """Wait until every receiver that can has emptied its queue."""
@@ -360,7 +361,7 @@ class Site:
         names, held = {MAPPING} | ({self.host.inbox.destination} & self._reachable()), []
 
         def released() -> bool:
-            rows = self.ask(lambda: self.manage.ask("sessions"))
+            rows = self.ask(lambda: self.manage.ask(commands.sessions))
             held[:] = [row["client_id"] for row in rows if row["client_id"] in names and row["queue_messages"]]
             if not held or (held == [MAPPING] and self._mapping_awaits_clock()):
                 return True

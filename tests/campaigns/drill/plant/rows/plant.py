@@ -23,6 +23,7 @@ import tomlkit
 
 from gateway.cli.main import main
 from gateway.common.auth.tokens import READ_ONLY
+from gateway.common.control.declaration import Command
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway
@@ -204,7 +205,7 @@ class Plant(contextlib.ExitStack):
         return self._manage[1]
 
     def ask(self, command: str, **arguments: Any) -> Any:
-        return self.manage.ask(command, **arguments)
+        return self.manage.ask(Command(command), **arguments)
 
     def health(self) -> dict[str, Any]:
         """Asking also tells the broker what a survey would find."""
