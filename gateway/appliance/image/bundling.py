@@ -1,7 +1,9 @@
 """Pack the slot files of a build into a signed update bundle for one board."""
 
 import os
+import shlex
 import shutil
+import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -63,5 +65,25 @@ def pack(content: Path, bundle: Path, signing: Signing) -> None:
         raise BuildError("rauc: not found: run apt-get install rauc")
     bundle.unlink(missing_ok=True)
     keys = [f"--cert={signing.certificate}", f"--key={signing.key}"]
-    plain = "--mksquashfs-args=-noI -noD -noF -noX"
-    run(["rauc", *keys, "bundle", plain, content, bundle], environment(0))
+    # Every updater expects the folder "boot", but the RAUC of Debian 13 refuses to pack a folder. So RAUC gets only
+    # the files at the top, and the mksquashfs that it runs adds the folders.
+    with tempfile.TemporaryDirectory(dir=content.absolute().parent) as work:
+        top, definitions = Path(work, "top"), Path(work, "folders")
+        top.mkdir()
+        lines = []
+        for path in sorted(content.rglob("*")):
+            if path.parent == content and path.is_file():
+                os.link(path, top / path.name)
+            else:
+                lines.append(_pseudo_file(path, content))
+        definitions.write_text("".join(lines))
+        options = shlex.join(["-noI", "-noD", "-noF", "-noX", "-exit-on-error", "-pf", str(definitions)])
+        run(["rauc", *keys, "bundle", f"--mksquashfs-args={options}", top, bundle], environment(0))
+
+
+def _pseudo_file(path: Path, content: Path) -> str:
+    """Return the line with which mksquashfs adds a file or an empty folder."""
+    name = path.relative_to(content)
+    if path.is_dir():
+        return f'"{name}" d 755 0 0\n'
+    return f'"{name}" f 644 0 0 cat {shlex.quote(str(path.absolute()))}\n'

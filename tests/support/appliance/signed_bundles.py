@@ -3,7 +3,6 @@
 import datetime
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from gateway.appliance.image.bundling import pack
+from gateway.appliance.image.signing import Signing
 from gateway.appliance.updates.bundle import build_field
 from gateway.appliance.updates.update_history import Version
 from tests.support.appliance.machine_root import kernel
@@ -59,7 +60,6 @@ def bundle(path: Path, keys: Path, version: Version, compatible: str = "forebay-
         f"[update]\ncompatible={compatible}\nversion={version.version}\nbuild={build_field(version)}\n"
         "[bundle]\nformat=verity\n[image.root]\nfilename=root.squashfs\n"
     )
-    words: list[str | Path] = ["rauc", f"--cert={keys}/signer.crt", f"--key={keys}/signer.key", "bundle", content, path]
-    subprocess.run(words, check=True, capture_output=True)
+    pack(content, path, Signing(keys))
     shutil.rmtree(content)
     return path

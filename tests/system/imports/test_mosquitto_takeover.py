@@ -1,6 +1,7 @@
 """A real mosquitto is stopped, imported and replaced on the same port. Unchanged clients get all their messages."""
 
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -114,10 +115,10 @@ def test_imported_sessions_resume_with_the_acl_of_their_own_listener(tmp_path: P
             for topic in topics[local]:
                 plc.publish_done(topic)
 
-    with OriginalMosquitto(tmp_path, office, beside_env()) as original:
+    with OriginalMosquitto(tmp_path, office, beside_env()) as original, ExitStack() as readers:
+        # With these settings, mosquitto 2.0.21 queues nothing for an offline client. So they stay, and read nothing.
         for port in topics:
-            with connect(port, 0) as reader:
-                reader.subscribe("#", qos=1)
+            readers.enter_context(connect(port, 0)).subscribe("#", qos=1)
         publish()
         assert original.sigterm() == 0
     gateway = ImportedGateway(tmp_path, local, False)

@@ -1,4 +1,5 @@
 import json
+import os
 import subprocess
 from pathlib import Path
 
@@ -55,6 +56,18 @@ def test_update_bundle_is_built_for_a_raspberry_pi(tmp_path: Path) -> None:
     ]
     assert "os_prefix=@/" in (boot / "config.txt").read_text()
     assert "forebay.slot=@" in (boot / "cmdline.txt").read_text()
+
+
+@needs_rauc
+def test_nested_boot_files_are_packed_unchanged(tmp_path: Path) -> None:
+    plan, keys, folder = read_plan(IMAGES, "rpi"), create_signing(tmp_path / "keys"), built(tmp_path / "built")
+    files = {"vmlinuz": os.urandom(1_000_001), "overlays/a b.dtbo": os.urandom(1 << 17), "overlays/README": b""}
+    (folder / "slot/overlays").mkdir()
+    for name, data in files.items():
+        (folder / "slot" / name).write_bytes(data)
+    made = make_bundle(plan, folder, VERSION, keys, tmp_path / "Ann's images")
+    boot = content(made, keys.folder, tmp_path / "content") / "boot"
+    assert {name: (boot / name).read_bytes() for name in files} == files
 
 
 def test_bundling_without_a_build_fails(tmp_path: Path) -> None:
