@@ -25,7 +25,7 @@ def test_uplink_scenarios_pass_in_memory(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), 31, 590, 910])  # 31 needs the pace; the last two kill at QoS 2
 def test_backlog_reaches_a_slow_or_late_subscriber(seed: int) -> None:
     outage_in_memory(seed)
 

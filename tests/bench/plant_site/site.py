@@ -79,7 +79,8 @@ class Site(ConfiguredGateway):
         login = f"--user {USER} --password-file password"
         (self.folder / "password").write_text(PASSWORD)
         self._declare(f"output add influxdb {OUTPUT} {self.database.url()} --database plant {login} {topics}")
-        self._declare(f"uplink add central mqtt://127.0.0.1:{self.central.port} --out 'spBv1.0/#' --out 'inputs/#'")
+        unpaced = "--out 'spBv1.0/#' --out 'inputs/#' --set max_rate=unlimited"  # the gateway's own speed is measured
+        self._declare(f"uplink add central mqtt://127.0.0.1:{self.central.port} {unpaced}")
         printed = self._declare(f"collector add telegraf historian --values {topics}")
         self.collector = Collector(self._tls_port, tomllib.loads(printed)["inputs"]["mqtt_consumer"][0])
         self.queues = {"output": OUTPUT_ID, "collector": self.collector.client_id, "uplink": UPLINK_PREFIX + "central"}

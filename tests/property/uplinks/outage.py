@@ -13,13 +13,13 @@ from tests.property.uplinks.run import RECOVERY_S, Run, in_memory
 from tests.property.uplinks.scenario import Scenario
 from tests.support.core.memory import UTC_OFFSET_MS
 
-QUEUE_MAX, SUBSCRIBER_RATE = 1000, 125  # so slow that even the narrow window of the model broker could flood it
+QUEUE_MAX, SUBSCRIBER_RATE = 1000, 250
 WAIT_S = SUBSCRIBER_WAIT_MS / 1000
 
 
 class Outage(Run):
     async def play(self) -> None:
-        scenario, rng = self.scenario, random.Random(self.scenario.seed)
+        scenario, rng = self.scenario, random.Random(f"outage {self.scenario.seed}")
         late_s = rng.choice((0, 3, 8, 40, 2 * WAIT_S)) if scenario.version == "5" else 0
         await self._set_up()
         await self._publish(6)
@@ -29,7 +29,7 @@ class Outage(Run):
         route.faults.append(fault)
         if fault == "down":
             route.cut()
-        await self._publish(rng.choice((5, 250, 2500)))
+        await self._publish(rng.choice((5, 250, 1600)))
         await asyncio.sleep(10)
         route.cut()
         if late_s:

@@ -36,7 +36,7 @@ def connected(core: Core, session: Session, uplink: Uplink, remote: Remote, now:
     remote.progress.leads_to_gateway = remote.is_gateway
     remote.progress.pace.connected(len(session.inflight), now)
     _note_eviction(core, session, remote)
-    subscriber_wait.connected(core, uplink, remote, now)
+    subscriber_wait.connected(core, session, uplink, remote, now)
 
 
 def is_window_full(core: Core, session: Session, remote: Remote, message: Message) -> bool:

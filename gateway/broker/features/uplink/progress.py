@@ -92,4 +92,5 @@ class Progress:
         self.pace = Pace()
         self.expiries = Expiries()
         self.audiences = Audiences()
+        self.unheard_before_start: dict[int, int] = {}  # by packet id: the offsets of such QoS 2 messages
         self.wait: Wait | None = None  # set while an audience is awaited

@@ -35,14 +35,20 @@ from gateway.common.status.report import NO_SUBSCRIBER
 from gateway.mqtt.packets import V5
 
 META_KEY: Final = "uplink.audiences"  # older versions ignore this row
+UNHEARD_KEY: Final = "uplink.unheard"  # and this one
 RETRY_MS: Final = 2000
 HELD_MAX: Final = 200  # then the whole queue waits for the next round
 HELD_BYTES_MAX: Final = 1_048_576
 
 
-def connected(core: Core, uplink: Uplink, remote: Remote, now: i64) -> None:
+def connected(core: Core, session: Session, uplink: Uplink, remote: Remote, now: i64) -> None:
     """Await the subscribers that the rules had. A wait that an earlier connection has begun gets no new time."""
     progress = remote.progress
+    for packet_id, offset in progress.unheard_before_start.items():
+        delivery = session.inflight.by_id.get(packet_id)
+        if delivery is not None and int(delivery.message.offset) == offset:
+            delivery.is_unheard = True
+    progress.unheard_before_start = {}
     if remote.login.visits:
         return
     # MQTT 3.1.1 has no reason codes, and another Forebay keeps its sessions on disk.
@@ -130,6 +136,8 @@ def note_answer(core: Core, session: Session, progress: Progress, delivery: Deli
     if audience is None:
         return
     wait = progress.wait
+    if delivery.qos == 2 and wait is not None and wait.left_ms:
+        _save_unheard(core)
     if not delivery.is_unheard:
         if audience.is_awaited or audience.first_missed:
             _returned(core, session, progress, audience)
@@ -231,8 +239,23 @@ def save(core: Core, now: i64) -> None:
     core.commit_lazily(now)
 
 
+def _save_unheard(core: Core) -> None:
+    """Store which open QoS 2 handshakes were unheard, in the commit before their PUBREL. A PUBCOMP does not say it."""
+    rows = [
+        [sid, int(delivery.packet_id), int(delivery.message.offset)]
+        for sid in uplinks_of(core).configured
+        for delivery in core.by_sid[sid].inflight.by_id.values()
+        if delivery.qos == 2 and delivery.is_unheard
+    ]
+    core.open_commit.put_meta(UNHEARD_KEY, json.dumps(rows, separators=(",", ":")))
+
+
 def load(core: Core, meta: dict[str, int | str]) -> None:
     try:
+        for sid, packet_id, offset in json.loads(str(meta.get(UNHEARD_KEY, "[]"))):
+            owner = core.by_sid.get(int(sid))
+            if owner is not None:
+                uplinks_of(core).progress_of(owner).unheard_before_start[int(packet_id)] = int(offset)
         for row in json.loads(str(meta.get(META_KEY, "[]"))):
             sid, filter, heard, unheard, was_last_heard = row[:5]
             audience = Audience(str(filter))
