@@ -89,7 +89,7 @@ def _must_move(core: Core, session: Session, backlog: Backlog, message: Message,
         return False
     if queue is not None and queue.backlog.count > 0:
         return True
-    waited_ms: i64 = now + core.arrivals.offset_ms - message.ingested_utc
+    waited_ms: i64 = core.utc_at(now) - message.ingested_utc
     return waited_ms < 0 or waited_ms >= IN_PLACE_MS
 
 

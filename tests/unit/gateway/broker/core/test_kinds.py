@@ -41,7 +41,6 @@ FEATURE_USERS = {
     "log/shared_commits.py": "shares no commits while an engine is on",
     "routing/history_intake.py": "keeps the topics of expected sources",
     "timers.py": "ends the wait for the clock",
-    "outbound/birth_queue.py": "measures from its arrival how long Sparkplug data has waited for a birth",
     "client/policy.py": "a client can be the primary host or read from an engine",
     "dead_letters.py": "dates its copies, and reports requeued ones",
     "inbound/delayed.py": "dates a delayed message",
