@@ -283,6 +283,7 @@ class ClientWebSocket(WebSocket):
     ) -> None:
         super().__init__(inner, ConnectionType.CLIENT, handshake_s)
         self.opened: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
+        self.refused_with = 0  # the HTTP status, if the server refuses the handshake
         self._request = Request(
             host=host,
             target=path,
@@ -305,6 +306,7 @@ class ClientWebSocket(WebSocket):
                 assert self._stream is not None
                 self.opened.set_result(self._stream)
         elif isinstance(event, RejectConnection):
+            self.refused_with = event.status_code
             self._fail(f"the server answers with HTTP status {event.status_code}", None)
 
     def _failed(self, why: str) -> None:

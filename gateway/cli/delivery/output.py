@@ -170,7 +170,7 @@ def show(
     rows: list[tuple[str, object]] = [("state", _state(found))]
     if status := found["status"]:
         if status["state"] == FAILING and status["error"]:
-            rows.append(("next step", remedy_for(status["error"])))
+            rows.append(("next step", remedy_for(status.get("error_code"))))
         if stored_at := status.get("stored_at"):
             rows.append(("last value", time_of(stored_at)))
         rows.append(("queued", f"{found['queued']} messages"))
@@ -202,7 +202,7 @@ def try_output(
     if cli.printed_json(found):
         raise typer.Exit(bool(found["error"]))
     if found["error"]:
-        raise RefusedError(f"{name}: {found['error']}")
+        raise RefusedError(f"{name}: {found['error']}; next: {remedy_for(found.get('error_code'))}")
     _print_success(name, found)
 
 
@@ -260,5 +260,6 @@ def _report(cli: Invocation, done: str, changed: outputs.ChangedOutput) -> None:
     test = cli.call(outputs.try_, name)
     if error := test["error"]:
         print_error(f"{name}: messages are queued until this is solved: {error}")
+        print_error(f"{name}: next: {remedy_for(test.get('error_code'))}")
     else:
         _print_success(name, test)

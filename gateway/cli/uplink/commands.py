@@ -65,6 +65,8 @@ def check_uplink(
             typer.echo(f"  {step['step']:<10} ok      {shown(step['result'])}")
         if not result["works"]:
             typer.echo(f"  {result['failed']:<10} FAILED  {shown(result['error'] or '')}")
+        if next_step := result.get("next_step"):
+            typer.echo(f"  next: {shown(next_step)}")
     if not all(result["works"] for result in results):
         raise typer.Exit(1)
 

@@ -1,72 +1,70 @@
-"""Choose the next step from the words with which a server, or the system, has refused a connection or a write."""
+"""The next step for each cause of a destination's failure, and for a client that the gateway refuses."""
 
-import re
 from typing import Final
 
 from gateway.common.problems.problem import argument
+from gateway.common.status import failures
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED, WRONG_PASSWORD
 
-UNTRUSTED: Final = (
-    "add the certificate of the server's CA in this destination's form (the button Change on its page opens it), and "
-    "check that the address has the server's name"
-)
-WRONG_LOGIN: Final = (
-    "enter the right user and password, or token, in this destination's form (the button Change on its page opens it)"
-)
-LACKS_RIGHT: Final = "ask the server's administrator to let this login write"
-HOST_NOT_ALLOWED: Final = "ask the server's administrator to allow the gateway's address in its pg_hba.conf"
-DISK_FULL: Final = "make room on the server's disk"
-AT_LIMIT: Final = "make room on the server's disk, or raise its limits"
-NO_DATABASE: Final = "create the database, or correct its name"
-RESTORING: Final = "wait until the restore has ended"
-UNREACHABLE: Final = "start the server, or check its address and the network"
-REJECTS: Final = "check the login's rights on that broker, and this destination's topic prefix, QoS and preset"
-OTHER_VERSION: Final = (
-    "choose the broker's MQTT version, usually 3.1.1, in this destination's form (the button Change on its page opens "
-    "it)"
-)
-UNKNOWN: Final = "check the server, its network and the login"
+_IN_FORM: Final = "in this destination's form (the button Change on its page opens it)"
+_ASK: Final = "ask the server's administrator to"
 
-_BY_WORDS: Final = (  # the first match counts
-    (OTHER_VERSION, r"unsupported protocol version \(0x84\)"),
-    (UNTRUSTED, r"certificate verify failed|certificate_verify_failed|(server|root|issuer|signed) certificate"),
-    (UNTRUSTED, r"certificate is not valid for"),
-    (DISK_FULL, r"no space left|disk full|disk quota|could not extend file"),
-    (LACKS_RIGHT, r"permission|not authorized to|http 403|cannot be created|cannot see the table"),
-    (WRONG_LOGIN, r"password|authoriz(ation|ed)|http 401|authenticat|role \S+ does not exist"),
-    (HOST_NOT_ALLOWED, r"pg_hba"),
-    (NO_DATABASE, r"(database|bucket)\b.*(not found|does not exist)"),
-    (RESTORING, r"restore"),
-    (UNREACHABLE, r"connection refused|timed? ?out|no answer|unreachable|no route|shutting"),
-    (UNREACHABLE, r"resolve|name resolution|name or service"),
-)
+REMEDIES: Final = {
+    failures.UNKNOWN: "check the server, its network and the login",
+    failures.UNREACHABLE: "start the server, or check its address and the network",
+    failures.NO_ANSWER: "check the server's load and the network, or raise this destination's timeout",
+    failures.PROXY_REFUSES: "check the login at the proxy, and that the proxy allows the server's address",
+    failures.TOO_MANY_CONNECTIONS: f"{_ASK} close unused connections, or to raise the limit of connections",
+    failures.OTHER_VERSION: f"choose the broker's MQTT version, usually 3.1.1, {_IN_FORM}",
+    failures.UNTRUSTED: f"add the certificate of the server's CA {_IN_FORM}",
+    failures.CERTIFICATE_EXPIRED: f"{_ASK} renew the expired certificate of the server or its CA; if neither has "
+    "expired, correct the gateway's clock",
+    failures.CERTIFICATE_NOT_YET_VALID: "correct the gateway's clock, or wait until the server's certificate is valid",
+    failures.WRONG_HOST_NAME: "use a host name from the server's certificate in this destination's address, or get "
+    "the server a certificate for the present address",
+    failures.WRONG_LOGIN: f"enter the right user and password, or token, {_IN_FORM}",
+    failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
+    failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
+    failures.LACKS_RIGHT: f"{_ASK} let this login write",
+    failures.NO_DATABASE: "create the database, or correct its name",
+    failures.NO_ORGANISATION: f"enter the token's organisation {_IN_FORM}",
+    failures.RESTORING: "wait until the restore has ended",
+    failures.READ_ONLY: f"{_ASK} make the read-only database writable; if it is a standby, use the primary's address",
+    failures.LOCKED: f"{_ASK} end the transaction that locks the table, or wait until it ends",
+    failures.DISK_FULL: "make room on the server's disk",
+    failures.AT_LIMIT: "make room on the server's disk, or raise its limits",
+    failures.TOO_MANY_COLUMNS: "add the database again with one point for each value (--layout values), which needs "
+    "few columns",
+    failures.REFUSES_VALUES: f"{_ASK} correct the column, rule or limit that refuses the values",
+    failures.REJECTS_MESSAGES: "check the login's rights on that broker, and this destination's topic prefix, QoS "
+    "and preset",
+}
 _FOR_CLIENTS: Final = {
     WRONG_PASSWORD: "correct its password in the MQTT settings of the device or program; if nobody knows the "
     "password, first give its account on the gateway a new one",
     TLS_FAILED: "correct its certificate or its TLS settings",
     NOT_ADMITTED: "correct its client id, login or will, or the gateway's rules",
 }
-_OUTPUT_OPTIONS: Final = {UNTRUSTED: "--tls-ca FILE", WRONG_LOGIN: "--password-file FILE"}
+_OUTPUT_OPTIONS: Final = {
+    failures.UNTRUSTED: "--tls-ca FILE",
+    failures.WRONG_HOST_NAME: "--url URL",
+    failures.WRONG_LOGIN: "--password-file FILE",
+    failures.NO_ORGANISATION: "--org NAME",
+}
 
 
-def remedy_for(cause: str) -> str:
-    return next((remedy for remedy, words in _BY_WORDS if re.search(words, cause.lower())), UNKNOWN)
+def remedy_for(cause: str | None) -> str:
+    """A gateway of another release may give no cause, or a cause that this release does not know."""
+    return REMEDIES.get(cause or failures.UNKNOWN, REMEDIES[failures.UNKNOWN])
 
 
-def command_for_output(remedy: str, name: str) -> str:
+def command_for_output(cause: str, name: str) -> str:
     """Return what follows a remedy in a terminal: the command that does the same as its button, if there is one."""
-    options = _OUTPUT_OPTIONS.get(remedy)
+    options = _OUTPUT_OPTIONS.get(cause)
     if options is None:
         return ""
-    other = " (for a token, use --token-file)" if remedy == WRONG_LOGIN else ""
+    other = " (for a token, use --token-file)" if cause == failures.WRONG_LOGIN else ""
     return f"; in a terminal{other}: forebay output set {options} {argument(name)}"
-
-
-def remedy_for_rejection(cause: str) -> str:
-    """Return the step for a broker that has accepted the login, but not the messages. Its reasons are MQTT's."""
-    if "not authorized" in cause.lower():
-        return LACKS_RIGHT
-    return AT_LIMIT if "quota exceeded" in cause.lower() else REJECTS
 
 
 def remedy_for_client(code: str) -> str:

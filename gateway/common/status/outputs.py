@@ -16,6 +16,7 @@ class Writing(TypedDict):
 
     state: str
     error: str | None
+    error_code: NotRequired[str]  # its cause, from ``failures``
     values: int  # stored since the process started
 
 

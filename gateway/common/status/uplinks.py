@@ -15,6 +15,7 @@ class DeliveryFields(TypedDict):
     session_present: bool | None
     pause_ms: int
     blocked: str | None  # why the queue does not move
+    blocked_code: NotRequired[str | None]  # the cause of ``blocked``, from ``failures``
     rejecting: bool
     suspects: int
     throttled_rate: int | None
@@ -59,6 +60,7 @@ class UplinkStatus(UplinkFields):
     addresses: list[str]
     error: str | None
     last_error: str | None
+    error_code: NotRequired[str | None]  # the cause of ``error``, or else of ``last_error``, from ``failures``
     warnings: list[str]
     takeovers: str | None
     remote_session_expiry_s: int | None

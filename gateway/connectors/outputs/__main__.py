@@ -27,7 +27,7 @@ def _test(job: Job) -> dict[str, str | None]:
         try:
             database.check()
         except UnavailableError as error:
-            return {"error": str(error)}
+            return {"error": str(error), "error_code": error.cause}
         try:
             reason = database.check_reading()
         except UnavailableError as error:

@@ -4,18 +4,20 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.status import failures
 from gateway.common.util.masking import MASK
 
 REASON_CHARS_MAX: Final = 400
 RECEIPT_SLOTS: Final = 256
-LOCKED: Final = "some values wait for a partition that another session has locked"  # as a reason for a refusal
+LOCKED: Final = "some values wait for a partition that another session has locked"
 
 
 class UnavailableError(Exception):
     """The write has failed for a reason other than its values, or its outcome is unknown. It must be repeated."""
 
-    def __init__(self, reason: str, *, retry_after_s: float = 0) -> None:
+    def __init__(self, reason: str, cause: str = failures.UNKNOWN, *, retry_after_s: float = 0) -> None:
         super().__init__(reason)
+        self.cause = cause
         self.retry_after_s = retry_after_s  # the pause that the server asks for
 
 
@@ -37,16 +39,20 @@ class RefusedValuesError(Exception):
     def __init__(
         self,
         reason: str,
+        cause: str = failures.REFUSES_VALUES,
         *,
         count: int = 0,
         is_too_old: bool = False,
         named: Mapping[int, str] | None = None,
+        locked: Collection[int] = (),
         has_stored_others: bool = False,
     ) -> None:
         super().__init__(reason)
+        self.cause = cause
         self.count = count  # of the refused points, if the server tells
         self.is_too_old = is_too_old  # for the database's retention, so that waiting cannot help
         self.named = named or {}  # the reasons for those that the server names, by their index
+        self.locked = locked  # the indexes of the named points that only wait for a lock
         self.has_stored_others = has_stored_others  # than the named ones, for certain
 
 

@@ -14,6 +14,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, final
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
 from gateway.common.status.outputs import CONNECTED, FAILING, STARTING, Writing
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesError
@@ -75,16 +77,17 @@ class Delivery:
         self._held: list[Message] = []
         self._retry_at = 0.0  # of the held messages
         self._accepts_others = False  # the server has stored values since the first of them was refused
-        self._refusal = ""  # the server's reason, while messages are held
+        self._refusal: Failure | None = None  # the server's reason, while messages are held
         self._locked: list[Message] = []
         self._locked_retry_at = 0.0
         self._values = 0
         self._is_checked = False
 
     def progress(self) -> Writing:
-        error = next((writer.error for writer in self._writers if writer.error), self._refusal)
-        state = CONNECTED if self._is_checked else STARTING
-        return {"state": FAILING if error else state, "error": error or None, "values": self._values}
+        failure = next((writer.failure for writer in self._writers if writer.failure), self._refusal)
+        if failure is not None:
+            return {"state": FAILING, "error": failure.text, "error_code": failure.cause, "values": self._values}
+        return {"state": CONNECTED if self._is_checked else STARTING, "error": None, "values": self._values}
 
     async def run(self) -> None:
         """Raises ClientError, in a group, when the connection to the broker ends."""
@@ -127,9 +130,9 @@ class Delivery:
         if self._locked:
             await self._retry_locked(writer)
         if self._held and not self._accepts_others:
-            self._refusal = f"it refuses the values: {self._held[-1].reason}"
+            self._refusal = Failure(f"it refuses the values: {self._held[-1].reason}", failures.REFUSES_VALUES)
         else:
-            self._refusal = LOCKED if self._locked else ""
+            self._refusal = Failure(LOCKED, failures.LOCKED) if self._locked else None
 
     async def _retry_locked(self, writer: Writer) -> None:
         now = asyncio.get_running_loop().time
@@ -209,7 +212,7 @@ class Delivery:
         if is_too_old and message.original and self._watch.is_repairing:
             refused = []  # a repair need not bring back what the retention has deleted
         points = [point for point, _ in refused]
-        if any(str(error) == LOCKED for _, error in refused):
+        if any(error.cause == failures.LOCKED for _, error in refused):
             self._locked.append(message.reduced_to(points, self._watch.losses))
             return
         if refused and not message.is_given_up:

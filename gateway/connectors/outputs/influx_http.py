@@ -13,8 +13,11 @@ import urllib3
 
 from gateway import __version__
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
+from gateway.common.util.connection_errors import cause_of_error, cause_of_http_status
 from gateway.common.util.files import FileVersion, file_version
-from gateway.connectors.outputs.database import TooLargeError, UnreachableError, printable_reason
+from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
 
 CONNECT_S_MAX: Final = 10.0
 ANSWER_BYTES_MAX: Final = 1 << 20
@@ -22,12 +25,22 @@ GZIP_BYTES_MIN: Final = 512
 PIECE_BYTES: Final = 16_384  # the time limit for sending applies to each piece, so a slow link takes any body
 _GZIP: Final = 31  # zlib's wbits
 _SECONDS: Final = re.compile(r"[0-9]{1,9}")
+_TUNNEL_REFUSED: Final = re.compile(r"Tunnel connection failed: 4")  # http.client gives that status only as text
 _FROM_PROXY: Final = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
-_FORWARD_PROXY_REASONS: Final[dict[int, str]] = {  # Tinyproxy uses 401 and 500 where others use 407 and 502
-    HTTPStatus.UNAUTHORIZED: "a proxy refuses the login",
-    HTTPStatus.FORBIDDEN: "a proxy forbids the request",
-    HTTPStatus.INTERNAL_SERVER_ERROR: "a proxy has answered, and cannot reach InfluxDB",
+_OF_FORWARD_PROXY: Final[dict[int, Failure]] = {  # Tinyproxy uses 401 and 500 where others use 407 and 502
+    HTTPStatus.UNAUTHORIZED: Failure("a proxy refuses the login", failures.PROXY_REFUSES),
+    HTTPStatus.FORBIDDEN: Failure("a proxy forbids the request", failures.PROXY_REFUSES),
+    HTTPStatus.INTERNAL_SERVER_ERROR: Failure("a proxy has answered, and cannot reach InfluxDB", failures.UNREACHABLE),
 }
+_BY_SERVERS_WORDS: Final = (  # for causes that share their HTTP status with others
+    (failures.DISK_FULL, rb"no space left|disk quota"),
+    (failures.READ_ONLY, rb"read-only file system"),
+    (failures.LOGIN_DISABLED, rb"(user|token|authorization) is inactive"),
+    (failures.TOO_MANY_CONNECTIONS, rb"request throttled"),
+    (failures.NO_ORGANISATION, rb"organization name .{0,200} not found"),
+    (failures.AT_LIMIT, rb"cache-max-memory-size"),
+    (failures.NO_ANSWER, rb'timeout"'),
+)
 
 
 class Answer(NamedTuple):
@@ -51,6 +64,14 @@ class Answer(NamedTuple):
         except (ValueError, RecursionError):
             return {}
         return document if isinstance(document, dict) else {}
+
+    def cause(self) -> str:
+        if self.is_web_page and self.status in _FROM_PROXY:
+            return failures.UNREACHABLE
+        for cause, words in _BY_SERVERS_WORDS:
+            if re.search(words, self.body, re.IGNORECASE):
+                return cause
+        return cause_of_http_status(self.status)
 
     def message(self) -> str:
         """Return the reason for a failure. InfluxDB 3 adds one for each line."""
@@ -95,10 +116,15 @@ class Http:
         pieces = [body[at : at + PIECE_BYTES] for at in range(0, len(body), PIECE_BYTES)]
         return self._request("POST", path, pieces, headers)
 
+    def error_of(self, answer: Answer) -> UnavailableError:
+        failure = Failure(answer.message(), answer.cause())
+        if self._row.proxy and answer.is_web_page:
+            failure = _OF_FORWARD_PROXY.get(answer.status, failure)
+        reason = printable_reason(f"HTTP {answer.status}: {failure.text}", self._row)
+        return UnavailableError(reason, failure.cause, retry_after_s=answer.retry_after_s)
+
     def reason_of(self, answer: Answer) -> str:
-        if self._row.proxy and answer.is_web_page and answer.status in _FORWARD_PROXY_REASONS:
-            return f"HTTP {answer.status}: {_FORWARD_PROXY_REASONS[answer.status]}"
-        return printable_reason(f"HTTP {answer.status}: {answer.message()}", self._row)
+        return str(self.error_of(answer))
 
     def close(self) -> None:
         if self._pool is not None:
@@ -125,10 +151,11 @@ class Http:
             response.release_conn()
         except urllib3.exceptions.ReadTimeoutError:
             pool.clear()  # a firewall may have forgotten the idle connections too
-            raise TooLargeError(f"no answer within {self._row.timeout / 1000:g} s") from None
+            raise TooLargeError(f"no answer within {self._row.timeout / 1000:g} s", failures.NO_ANSWER) from None
         except (urllib3.exceptions.HTTPError, OSError) as error:
             way = " through the proxy" if self._row.proxy else ""
-            raise UnreachableError(printable_reason(f"connection{way} failed: {_cause_of(error)}", self._row)) from None
+            text, cause = _failure_of(error)
+            raise UnreachableError(printable_reason(f"connection{way} failed: {text}", self._row), cause) from None
         return Answer(response.status, answer, response.headers)
 
 
@@ -167,10 +194,11 @@ def _headers(row: OutputRow) -> dict[str, str]:
     return headers
 
 
-def _cause_of(error: BaseException) -> str:
+def _failure_of(error: BaseException) -> Failure:
     """Return the system's reason, which urllib3 wraps in the descriptions of its objects."""
     while inner := error.__cause__ or next((part for part in error.args if isinstance(part, BaseException)), None):
         error = inner
     if isinstance(error, ssl.SSLCertVerificationError):  # its own text names a line of Python's source
-        return f"certificate verify failed: {error.verify_message}"
-    return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
+        return Failure(f"certificate verify failed: {error.verify_message}", cause_of_error(error))
+    text = (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
+    return Failure(text, failures.PROXY_REFUSES if _TUNNEL_REFUSED.match(text) else cause_of_error(error))

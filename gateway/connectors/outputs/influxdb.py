@@ -13,6 +13,7 @@ from typing import Any, Final, final
 from urllib.parse import urlencode
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.status import failures
 from gateway.connectors.outputs.database import (
     Found,
     Mark,
@@ -113,12 +114,12 @@ class InfluxDb:
             return
         text, reason = answer.message(), self._http.reason_of(answer)
         if answer.status == HTTPStatus.NOT_FOUND and _NO_DATABASE.search(text):
-            raise NoDatabaseError(reason)
+            raise NoDatabaseError(reason, failures.NO_DATABASE)
         if answer.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and count > 1:
-            raise TooLargeError(reason)
+            raise TooLargeError(reason, failures.AT_LIMIT)
         dropped = _DROPPED.search(text)
         if answer.status not in _ABOUT_VALUES and dropped is None:  # InfluxDB 2.0 drops points with the status 500
-            raise UnavailableError(reason, retry_after_s=answer.retry_after_s)
+            raise self._http.error_of(answer)
         # Servers differ in how they count a line break within a text.
         named = self._named_lines(answer, count) if lines.count(b"\n") == count else {}
         is_too_old = all(map(_TOO_OLD.search, named.values() or [text]))
@@ -221,7 +222,7 @@ class InfluxDb:
                 raise _UnreadableError(f"the token may write to {self._row.database}, but not read it")
             return []
         if answer.status in _TEMPORARY:
-            raise UnavailableError(self._http.reason_of(answer), retry_after_s=answer.retry_after_s)
+            raise self._http.error_of(answer)
         if answer.status != HTTPStatus.OK:
             raise _UnreadableError(self._http.reason_of(answer))
         try:

@@ -19,6 +19,7 @@ from gateway.broker.net.control_stream import ControlStream
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.control import commands
 from gateway.common.control.results import Expectation
+from gateway.common.status import failures
 from gateway.common.status.outputs import Assurance, LastRun
 from gateway.common.status.report import PROOF_ACKNOWLEDGED, PROOF_STORED, PROOF_UNVERIFIED
 from gateway.connectors.outputs.database import (
@@ -271,7 +272,8 @@ class LossWatch:
         if self._now() < self._missing_since + RESTORE_WAIT_S:
             raise AwaitsRestoreError(
                 f"{reason}; it waits {RESTORE_WAIT_S:.0f} s for a restore to begin, and then writes the history again. "
-                "For more time, use forebay output pause"
+                "For more time, use forebay output pause",
+                failures.RESTORING,
             )
 
     async def _store_mark(self, database: Database, found: Found, mark: Mark) -> None:

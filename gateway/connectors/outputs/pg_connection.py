@@ -12,14 +12,20 @@ import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.postgresql_url import parse_postgresql_url
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
+from gateway.common.util.connection_errors import cause_of_error
 from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
+from gateway.connectors.outputs.pg_failures import cause_of, certificate_error
 
 CONNECT_S_MAX: Final = 10
 GRACE_S: Final = 2.0  # for the server to report its own timeout, which names the cause
+LOCK_WAIT_SHARE: Final = 0.8  # of the timeout, so that a lock has another SQLSTATE than a slow statement
 # TimescaleDB's limit would refuse the correction of compressed rows. The size of a batch is limit enough.
 _SETTINGS: Final = """\
 SELECT set_config('statement_timeout', %s, true), set_config('jit', 'off', true),
        set_config('timescaledb.max_tuples_decompressed_per_dml_transaction', '0', true),
+       CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', %s, true) END,
        CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"""
 
 Connection = psycopg.Connection[tuple[Any, ...]]
@@ -44,32 +50,44 @@ class Session:
         except psycopg.Error as error:
             self.close()
             if is_overdue.is_set():
-                raise TooLargeError(f"no answer within {timeout_s:g} s") from None
+                raise TooLargeError(f"no answer within {timeout_s:g} s", failures.NO_ANSWER) from None
             if isinstance(error, psycopg.errors.QueryCanceled):
-                raise TooLargeError(self.reason_of(error)) from None
+                raise TooLargeError(self.reason_of(error), cause_of(error)) from None
             if _is_from_server(error):
-                raise UnavailableError(self.reason_of(error)) from None
-            raise UnreachableError(self.reason_of(error)) from None
+                raise UnavailableError(self.reason_of(error), cause_of(error)) from None
+            raise UnreachableError(self.reason_of(error), cause_of(error)) from None
 
     def _connect(self) -> Connection:
         """Try the servers in turn. psycopg would do so too, but report the last one's failure as the cause."""
         options = connection_options(self._row)
-        failures = []
+        refused: list[Failure] = []
+        unanswered: list[Failure] = []
         for host, port in parse_postgresql_url(self._row.url).servers:
             try:
                 return psycopg.connect(host=host, port=port, **options)
             except psycopg.Error as error:
-                failures.append(error)
-        failures.sort(key=_is_from_server, reverse=True)  # since the text is cut off
-        reason = printable_reason("; ".join(map(self.reason_of, failures)), self._row)
-        raise UnavailableError(reason) if _is_from_server(failures[0]) else UnreachableError(reason)
+                failure = self._failure_to_connect(error, host, port, options["connect_timeout"])
+                (refused if _is_from_server(error) else unanswered).append(failure)
+        found = refused + unanswered  # the text is cut off, so what a server has said comes first
+        reason = printable_reason("; ".join(failure.text for failure in found), self._row)
+        # Among several servers, a standby is no fault.
+        cause = next((failure.cause for failure in found if failure.cause != failures.READ_ONLY), failures.READ_ONLY)
+        raise UnavailableError(reason, cause) if refused else UnreachableError(reason, cause)
+
+    def _failure_to_connect(self, error: psycopg.Error, host: str, port: int, timeout_s: float) -> Failure:
+        reason, cause = self.reason_of(error), cause_of(error)
+        if cause == failures.UNTRUSTED and (refusal := certificate_error(host, port, self._row.ca, timeout_s)):
+            return Failure(f"{reason}: {refusal.verify_message}", cause_of_error(refusal))
+        return Failure(reason, cause)
 
     def run(self, *statements: Statement) -> list[tuple[Any, ...]]:
         """Run statements as one transaction, in one round trip. Return the rows of the last."""
         connection = self._connection
         assert connection is not None
         with connection.pipeline():
-            cursor = connection.execute(_SETTINGS, [str(self._row.timeout)])
+            cursor = connection.execute(
+                _SETTINGS, [str(self._row.timeout), str(int(self._row.timeout * LOCK_WAIT_SHARE))]
+            )
             for text, parameters in statements:
                 cursor = connection.execute(text.encode(), parameters)
         return cursor.fetchall() if cursor.description else []

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.status import failures
 from gateway.connectors.outputs import schema
 from gateway.connectors.outputs.database import (
     LOCKED,
@@ -22,7 +23,7 @@ from gateway.connectors.outputs.database import (
 from gateway.connectors.outputs.pg_connection import SHORT_LOCK_WAIT, Session, Statement
 from gateway.connectors.outputs.points import time_of
 from gateway.connectors.outputs.rows import DAY_MS, Rows
-from gateway.connectors.outputs.statements import ABOUT_VALUES, TYPES, Statements
+from gateway.connectors.outputs.statements import ABOUT_VALUES, LOCK_NOT_AVAILABLE, TYPES, Statements
 
 LAYOUT_S: Final = 5.0  # for which a write relies on the layout that was last seen
 PLAIN_ROWS_MIN: Final = 1000  # a batch of so many first tries a plain INSERT, which is much faster
@@ -133,10 +134,11 @@ class PostgreSql:
     def _read_catalogue(self) -> _Catalogue:
         found = _Catalogue(*self._session.run((_CATALOGUE, vars(self._names) | {"table": self._row.table}))[0])
         if found.is_restoring:
-            raise UnavailableError("the database is being restored")
+            raise UnavailableError("the database is being restored", failures.RESTORING)
         if found.is_hidden and not found.has_table:
             raise UnavailableError(
-                f"the user cannot see the table {self._row.table}: check its search_path, and its USAGE of the schema"
+                f"the user cannot see the table {self._row.table}: check its search_path, and its USAGE of the schema",
+                failures.LACKS_RIGHT,
             )
         if found.identity != self._identity:
             self._identity, self._rows_by_month = found.identity, {}
@@ -164,7 +166,8 @@ class PostgreSql:
         except psycopg.errors.InsufficientPrivilege as error:
             raise UnavailableError(
                 f"the table {self._row.table} is missing, and cannot be created: {self._session.reason_of(error)}; "
-                + self._advice()
+                + self._advice(),
+                failures.LACKS_RIGHT,
             ) from None
         self._read_catalogue()
 
@@ -178,7 +181,9 @@ class PostgreSql:
             self._session.run(*self._tags_of(rows), self._write_of(rows, None))
         except psycopg.errors.InvalidColumnReference as error:
             reason = self._session.reason_of(error)
-            raise UnavailableError(f"the table lacks its key, as during a restore: {reason}") from None
+            raise UnavailableError(
+                f"the table lacks its key, as during a restore: {reason}", failures.RESTORING
+            ) from None
 
     def maintain(self) -> str:
         """Create next month's partition in good time, drop the old ones, and upgrade the view of 0.6.0."""
@@ -257,12 +262,18 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
                         raise
             reasons = self._write_one_by_one(Rows([points[index] for index in wanted], self._gateway), receipt)
         named: dict[int, str] = {}
+        locked = []
         for index, reason in zip(wanted, reasons, strict=True):
-            if reason is not None:
-                named[index] = reason if reason == LOCKED else printable_reason(reason, self._row)
+            if reason == LOCK_NOT_AVAILABLE:
+                named[index] = LOCKED
+                locked.append(index)
+            elif reason is not None:
+                named[index] = printable_reason(reason, self._row)
         if named:
             self._one_by_one_until = time.monotonic() + ONE_BY_ONE_S
-            raise RefusedValuesError(next(iter(named.values())) or "refused", named=named, has_stored_others=True)
+            raise RefusedValuesError(
+                next(iter(named.values())) or "refused", named=named, locked=locked, has_stored_others=True
+            )
         if len(wanted) >= PLAIN_ROWS_MIN:
             self._one_by_one_until = 0
 

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.connectors.outputs.database import LOCKED
 from gateway.connectors.outputs.schema import KEY, Names, note_of
 
+LOCK_NOT_AVAILABLE: Final = "55P03"  # this SQLSTATE stands in place of the reason of a row that has met a lock
 TYPES: Final = {
     "ns": "bigint",
     "tag_id": "bigint",
@@ -128,7 +128,7 @@ BEGIN
             cells := convert_from(decode(encoded, 'base64'), 'UTF8')::text[];
             day := cells[1]::bigint / 86400000000000;
             IF day = ANY (locked_days) THEN
-                reasons := array_append(reasons, '{LOCKED}');
+                reasons := array_append(reasons, '{LOCK_NOT_AVAILABLE}');
                 CONTINUE;
             END IF;
             {self.add_tags(given, gateway) if self.is_partitioned else "NULL"};
@@ -136,7 +136,7 @@ BEGIN
             reasons := array_append(reasons, NULL);
         EXCEPTION WHEN lock_not_available THEN
             locked_days := array_append(locked_days, day);
-            reasons := array_append(reasons, '{LOCKED}');
+            reasons := array_append(reasons, '{LOCK_NOT_AVAILABLE}');
         WHEN OTHERS OR assert_failure THEN
             IF left(SQLSTATE, 2) NOT IN {ABOUT_VALUES} THEN
                 RAISE;

@@ -7,9 +7,12 @@ from typing import Final, TypeVar, final
 
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type
 
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
 from gateway.common.util.backoff import backoff, longest_pause_s
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import (
+    LOCKED,
     Database,
     RefusedValuesError,
     TooLargeError,
@@ -34,9 +37,14 @@ class UndecidedError(RefusedValuesError):
     """The search has ended before it could tell whether this point is refused, or only another of its batch."""
 
 
-def _pause_s(state: RetryCallState) -> float:
+def _error_of(state: RetryCallState) -> UnavailableError:
     error = None if state.outcome is None else state.outcome.exception()
     assert isinstance(error, UnavailableError)
+    return error
+
+
+def _pause_s(state: RetryCallState) -> float:
+    error = _error_of(state)
     pause_s = backoff(RETRY_S, RETRY_S_MAX, state.attempt_number - 1)
     if isinstance(error, UnreachableError):
         return min(pause_s, longest_pause_s(state.seconds_since_start or 0))
@@ -46,7 +54,7 @@ def _pause_s(state: RetryCallState) -> float:
 @final
 class Writer:
     def __init__(self, database: Database, watch: LossWatch) -> None:
-        self.error = ""  # why the present request is being repeated
+        self.failure: Failure | None = None  # why the present request is being repeated
         self._database, self._watch = database, watch
         self._search = RefusalSearch()
         self._has_failed = False  # the last write
@@ -65,7 +73,7 @@ class Writer:
         refusals: Refusals = {}
         groups: list[Sequence[int]] = [range(len(points))]  # of indexes; the last one is next
         divisions = 0
-        last_reason = ""
+        last_reason, last_cause = "", failures.REFUSES_VALUES
         while groups and divisions < DIVISIONS_MAX:
             group = groups.pop()
             given = points if isinstance(group, range) and len(group) == len(points) else [points[at] for at in group]
@@ -73,13 +81,13 @@ class Writer:
             if count < len(group):
                 groups.append(group[count:])
             if error is not None:
-                last_reason = str(error)
+                last_reason, last_cause = str(error), error.cause
                 parts = self._narrow_down(points, group[:count], error, refusals)
                 groups += reversed(parts)
                 divisions += bool(parts)
         self._search.remember(points[index] for index, error in refusals.items() if not error.is_too_old)
         for group in groups:
-            refusals |= dict.fromkeys(group, UndecidedError(last_reason))
+            refusals |= dict.fromkeys(group, UndecidedError(last_reason, last_cause))
         if last_reason and len(refusals) < len(points):
             await self._until_answered(self._write_receipt)
         return refusals
@@ -91,6 +99,7 @@ class Writer:
         if error.named or error.has_stored_others:
             errors = {why: RefusedValuesError(why, is_too_old=error.is_too_old) for why in set(error.named.values())}
             refusals |= {group[at]: errors[why] for at, why in error.named.items()}
+            refusals |= dict.fromkeys((group[at] for at in error.locked), RefusedValuesError(LOCKED, failures.LOCKED))
             others = [index for index in group if index not in refusals]
             return [others] if others and not error.has_stored_others else []
         if len(group) in (1, error.count):
@@ -147,9 +156,10 @@ class Writer:
         try:
             return await retrying(attempt)
         finally:
-            self.error = ""
+            self.failure = None
 
     def _note_failure(self, state: RetryCallState) -> None:
         takes_long = (state.seconds_since_start or 0) >= 1 or state.upcoming_sleep >= 1
-        if state.outcome is not None and (state.attempt_number > QUIET_ATTEMPTS or takes_long):
-            self.error = str(state.outcome.exception())
+        if state.attempt_number > QUIET_ATTEMPTS or takes_long:
+            error = _error_of(state)
+            self.failure = Failure(str(error), error.cause)

@@ -8,8 +8,9 @@ from gateway.broker.services.alarms import faults
 from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
-from gateway.common.problems.remedies import remedy_for_client, remedy_for_rejection
+from gateway.common.problems.remedies import remedy_for, remedy_for_client
 from gateway.common.settings.groups.uplink import FULL_SPEED_NEEDS
+from gateway.common.status import failures
 from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus, wait_text
 from gateway.manage import headline
@@ -117,9 +118,8 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
     name, error = uplink["name"], uplink.get("error") or uplink.get("last_error") or "no reason was given"
     blocked = uplink.get("blocked")
     if blocked and uplink.get("rejecting"):
-        yield finding_of(
-            catalogue.UPLINK_REJECTED.found(name, cause=blocked, fix=remedy_for_rejection(blocked)), machine
-        )
+        fix = remedy_for(uplink.get("blocked_code") or failures.REJECTS_MESSAGES)
+        yield finding_of(catalogue.UPLINK_REJECTED.found(name, cause=blocked, fix=fix), machine)
     elif blocked:
         yield Finding(
             "uplink_blocked",

@@ -66,6 +66,7 @@ class RemovedOutput(ChangedOutput):
 
 class OutputTest(TypedDict):
     error: str | None
+    error_code: NotRequired[str]  # its cause, from ``gateway.common.status.failures``
     warning: NotRequired[str]  # it can write, but could not notice lost rows
 
 

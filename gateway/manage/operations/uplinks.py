@@ -12,6 +12,7 @@ from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.messages import message
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.file import planned, read
 from gateway.common.settings.groups.uplink import PACED, UplinkRow, Uplinks, new_defaults, parsed, with_queue_qos0
@@ -19,6 +20,7 @@ from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, limits_retained
+from gateway.common.status import failures
 from gateway.common.status.sparkplug import ReplayRow
 from gateway.common.status.uplinks import ListedUplink
 from gateway.common.util.masking import MASK, mask_urls_in
@@ -59,6 +61,8 @@ class AddressTest(TypedDict):
     steps: list[Step]
     failed: str | None  # the step
     error: str | None
+    error_code: NotRequired[str]  # if the cause is known; from ``gateway.common.status.failures``
+    next_step: NotRequired[str]  # for that cause
 
 
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
@@ -394,5 +398,14 @@ def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: li
     try:
         asyncio.run(trial(row, remote, client_id, report, topics, shared))
     except DialError as error:
-        return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
+        result: AddressTest = {
+            "address": str(remote),
+            "works": False,
+            "steps": steps,
+            "failed": error.step,
+            "error": error.why,
+        }
+        if error.cause != failures.UNKNOWN:
+            result["error_code"], result["next_step"] = error.cause, remedy_for(error.cause)
+        return result
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}

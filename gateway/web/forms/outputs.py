@@ -84,7 +84,7 @@ async def _test(job: Job) -> Content:
 
 def _result_of(test: OutputTest) -> list[Note]:
     if error := test["error"]:
-        return [Note(error, bad=True), Note(f"Next: {remedy_for(error)}.")]
+        return [Note(error, bad=True), Note(f"Next: {remedy_for(test.get('error_code'))}.")]
     notes = [Note("The database accepts writes.")]
     if warning := test.get("warning"):
         notes.append(Note(warning[:1].upper() + warning[1:], bad=True))

@@ -159,6 +159,8 @@ async def _tested(job: Job, trials: list[AddressTest]) -> Content:
         else Note(f"{trial['address']}: {trial['failed']} failed: {trial['error']}", bad=True)
         for trial in trials
     ]
+    next_steps = dict.fromkeys(trial["next_step"] for trial in trials if "next_step" in trial)
+    notes += [Note(f"Next: {step}.") for step in next_steps]
     tables = [
         Table(trial["address"], ("Step", "Result"), [(step["step"], step["result"]) for step in trial["steps"]])
         for trial in trials

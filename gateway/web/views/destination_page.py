@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.common.problems import catalogue, remedies, states
+from gateway.common.problems import catalogue, states
 from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
+from gateway.common.status import failures
 from gateway.common.status.broker import Status
 from gateway.common.status.health import FAILING, Reason
 from gateway.common.status.outputs import OutputStatus
@@ -106,7 +107,7 @@ def _buttons(shown: Shown) -> Iterator[Button]:
     is_paused = states.PAUSED in (state["state"], shown.destination.activity)  # its state may still be "offline"
     pause = "resume" if is_paused else "pause"
     if kind == OUTPUT:
-        lacks_right = any(reason["fields"].get("fix") == remedies.LACKS_RIGHT for reason in state["reasons"])
+        lacks_right = any(reason["fields"].get("error_code") == failures.LACKS_RIGHT for reason in state["reasons"])
         has_upkeep = any(reason["problem"] == catalogue.OUTPUT_UPKEEP.name for reason in state["reasons"])
         if state["product"] == "PostgreSQL" and (lacks_right or has_upkeep):
             yield Button("Get the SQL for the administrator", link("/outputs/sql", name=name))

@@ -12,9 +12,10 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 import trustme
 
-from gateway.common.problems import remedies
+from gateway.common.problems.remedies import REMEDIES
 from gateway.common.settings.groups.collector import PRODUCTS
 from gateway.common.settings.uplink_presets import PRESETS
+from gateway.common.status import failures
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.databases import PASSWORD, USER, WAIT_S
@@ -99,14 +100,17 @@ def plant(tmp_path, forebay):
 @contextlib.contextmanager
 def server_down(plant, database):
     database.kill()
-    yield "connection refused", remedies.UNREACHABLE
+    yield "connection refused", REMEDIES[failures.UNREACHABLE]
     database.start()
 
 
 @contextlib.contextmanager
 def wrong_password(plant, database):
     database.set_password("another-one")
-    yield ("password authentication failed" if database.type == "postgresql" else "HTTP 401"), remedies.WRONG_LOGIN
+    yield (
+        ("password authentication failed" if database.type == "postgresql" else "HTTP 401"),
+        REMEDIES[failures.WRONG_LOGIN],
+    )
     database.set_password(PASSWORD)
 
 
@@ -114,11 +118,11 @@ def wrong_password(plant, database):
 def missing_right(plant, database):
     if database.type == "postgresql":
         database.query(f"REVOKE INSERT ON forebay_values_data FROM {USER}")
-        yield "permission denied", remedies.LACKS_RIGHT
+        yield "permission denied", REMEDIES[failures.LACKS_RIGHT]
         database.query(f"GRANT INSERT ON forebay_values_data TO {USER}")
     else:
         database.query(f"GRANT READ ON plant TO {USER}")
-        yield "HTTP 403", remedies.LACKS_RIGHT
+        yield "HTTP 403", REMEDIES[failures.LACKS_RIGHT]
         database.query(f"GRANT ALL ON plant TO {USER}")
 
 
@@ -153,11 +157,11 @@ def full_disk(plant, database):
             CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
                 RAISE disk_full USING MESSAGE = 'could not extend file "base/1/2": No space left on device'; END $$;
             CREATE TRIGGER no_room BEFORE INSERT ON forebay_values_data EXECUTE FUNCTION no_room()""")
-        yield "no space left", remedies.DISK_FULL
+        yield "no space left", REMEDIES[failures.DISK_FULL]
         database.query("DROP FUNCTION no_room CASCADE")
     else:
         with in_place_of_influx(plant, database):
-            yield "no space left", remedies.DISK_FULL
+            yield "no space left", REMEDIES[failures.DISK_FULL]
 
 
 @contextlib.contextmanager
@@ -176,14 +180,14 @@ def untrusted_certificate(plant, database):
         database.start()
         plant.run(f"output set history --json --url {database.url()}?sslmode=verify-full")
         plant.run("output resume history")
-        yield "certificate verify failed", remedies.UNTRUSTED
+        yield "certificate verify failed", REMEDIES[failures.UNTRUSTED]
         authority.cert_pem.write_to_path(plant.folder / "ca.pem")
         plant.run("output set history --json --tls-ca ca.pem")
     else:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         certificate.configure_cert(context)
         with in_place_of_influx(plant, database, context):
-            yield "certificate verify failed", remedies.UNTRUSTED
+            yield "certificate verify failed", REMEDIES[failures.UNTRUSTED]
 
 
 def test_database(plant, database):
@@ -314,9 +318,9 @@ def test_brokers(plant, tmp_path, names):
         return lambda: remote.run(f"user add gw --password-file ../{file}")
 
     (plant.folder / "another").write_text("another-one\n")
-    fails(relay.stop, relay.start, "connection refused", remedies.UNREACHABLE)
-    fails(give_password("another"), give_password("password"), "password", remedies.WRONG_LOGIN)
-    fails(relay.show_another_certificate, relay.repair, "issuer certificate", remedies.UNTRUSTED)
+    fails(relay.stop, relay.start, "connection refused", REMEDIES[failures.UNREACHABLE])
+    fails(give_password("another"), give_password("password"), "password", REMEDIES[failures.WRONG_LOGIN])
+    fails(relay.show_another_certificate, relay.repair, "issuer certificate", REMEDIES[failures.UNTRUSTED])
     with_reasons = [name for name in names if PRESETS[name].defaults().get("version") != "3.1.1"]
-    fails(lambda: relay.refuse(0x87), relay.repair, "not authorized", remedies.LACKS_RIGHT, with_reasons)
-    fails(lambda: relay.refuse(0x97), relay.repair, "quota exceeded", remedies.AT_LIMIT, with_reasons)
+    fails(lambda: relay.refuse(0x87), relay.repair, "not authorized", REMEDIES[failures.LACKS_RIGHT], with_reasons)
+    fails(lambda: relay.refuse(0x97), relay.repair, "quota exceeded", REMEDIES[failures.AT_LIMIT], with_reasons)

@@ -19,6 +19,7 @@ from gateway.broker.features.uplink import ack_timeout, handshake, queues, side_
 from gateway.broker.features.uplink.peer import remote_of
 from gateway.broker.features.uplink.policy import UplinkPolicy, set_up
 from gateway.broker.features.uplink.state import uplinks_of
+from gateway.broker.features.uplink.verdict import cause_of
 from gateway.common.base.destinations import DEAD_PREFIX, REPLAY_PREFIX, UPLINK_PREFIX
 from gateway.common.base.loop_prevention import Origin
 from gateway.common.base.uplink_config import Activity, Event, Login, Uplink
@@ -184,12 +185,15 @@ class UplinkPort:
         progress = uplinks.progress_of(session)
         sessions = uplinks.sessions.get(session.sid)
         dead = core.sessions.get(DEAD_PREFIX + name)
+        blocked = ack_timeout.stall_text(core, session, now)
+        why = progress.failure_reason if progress.stuck_since else ""
         return {
             **report.session_row(core, session, now),
             "remote": session.user or None,
             "session_present": remote.session_present if remote is not None else None,
             "pause_ms": max(0, progress.paused_until - now) if progress.paused_until else 0,
-            "blocked": ack_timeout.stall_text(core, session, now) or None,
+            "blocked": blocked or None,
+            "blocked_code": cause_of(why) if blocked else None,
             "rejecting": progress.rejecting,
             "suspects": len(progress.suspects),
             "throttled_rate": progress.rate.limit or None,

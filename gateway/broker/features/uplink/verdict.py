@@ -13,6 +13,7 @@ from typing import Final
 from gateway.broker.core.model.message import Message
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.common.status import failures
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,
     MESSAGE_RATE_TOO_HIGH,
@@ -75,6 +76,12 @@ def describe(why: str) -> str:
     if why == WHY_SILENT:
         return "no acknowledgement"
     return f"{reason_name(int(why, 16))}, {why}"
+
+
+def cause_of(why: str) -> str:
+    if why == why_of(NOT_AUTHORIZED):
+        return failures.LACKS_RIGHT
+    return failures.AT_LIMIT if why == why_of(QUOTA_EXCEEDED) else failures.REJECTS_MESSAGES
 
 
 def is_backpressure(remote: Remote, suspect: Suspect) -> bool:

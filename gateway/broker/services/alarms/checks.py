@@ -10,8 +10,9 @@ from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.destinations import dead_queue_of, describe, output_name, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
-from gateway.common.problems.remedies import UNKNOWN
+from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.alarms import AlarmSettings
+from gateway.common.status import failures
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
 from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatus
@@ -113,7 +114,10 @@ def _offline_receivers(seen: Observed) -> Iterator[Found]:
                 found = catalogue.COLLECTOR_OFFLINE.found(row["primary_host"])
             else:
                 found = catalogue.UPLINK_OFFLINE.found(
-                    row["uplink"] or "", state="offline", cause="its Sparkplug nodes are offline", fix=UNKNOWN
+                    row["uplink"] or "",
+                    state="offline",
+                    cause="its Sparkplug nodes are offline",
+                    fix=remedy_for(failures.UNKNOWN),
                 )
             yield found.harmless_if(not row["backlog"])
 

@@ -10,7 +10,8 @@ from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.base.destinations import COLLECTOR_PREFIX, describe, source_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
-from gateway.common.problems.remedies import command_for_output, remedy_for, remedy_for_rejection
+from gateway.common.problems.remedies import command_for_output, remedy_for
+from gateway.common.status import failures
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
 from gateway.common.status.outputs import OutputStatus
@@ -132,7 +133,7 @@ def of_uplink_session(uplink: UplinkStatus) -> Iterator[Found]:
 def of_offline_uplink(uplink: UplinkStatus) -> Found:
     cause = uplink.get("error") or uplink.get("last_error") or "it makes no progress"
     state = {"refused": "not connected", "stalled": "stalled"}.get(uplink["state"], "offline")
-    fix = remedy_for_rejection(cause) if cause == uplink.get("blocked") else remedy_for(cause)
+    fix = remedy_for(uplink.get("error_code"))
     if uplink["state"] == "paused":  # a pause during an outage does not end the alarm
         fix = f"{fix}; then resume this destination if you have paused it"
     return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=fix)
@@ -140,8 +141,10 @@ def of_offline_uplink(uplink: UplinkStatus) -> Found:
 
 def of_failing_output(output: OutputStatus) -> Found:
     reason = output["error"] or "it is starting"
-    name, fix = output["name"], remedy_for(reason)
-    return catalogue.OUTPUT_FAILING.found(name, reason=reason, fix=fix, command=command_for_output(fix, name))
+    name, cause = output["name"], output.get("error_code", failures.UNKNOWN)
+    return catalogue.OUTPUT_FAILING.found(
+        name, reason=reason, error_code=cause, fix=remedy_for(cause), command=command_for_output(cause, name)
+    )
 
 
 def of_webhook(webhook: WebhookStatus | None) -> Iterator[Found]:

@@ -115,7 +115,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
             table_file(self.settings.data_dir, name).unlink()
 
     def mark_down(self, child: _Output, error: str) -> None:
-        self._take(child, child.writing | {"state": FAILING, "error": error})
+        self._take(child, {"state": FAILING, "error": error, "values": child.writing["values"]})
 
     def command(self, name: str, request: Request) -> object:
         """Answer an output's process. An empty request asks whether it may write what it has received."""

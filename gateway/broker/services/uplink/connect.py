@@ -18,6 +18,8 @@ from gateway.broker.services.uplink.health import Traffic
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.common.status import failures
+from gateway.common.util.connection_errors import cause_of_error, cause_of_http_status
 from gateway.common.util.files import file_version
 from gateway.common.util.text import first_line
 from gateway.common.util.threads import in_thread
@@ -67,9 +69,10 @@ async def resolve(host: str, port: int) -> list[Candidate]:
 class DialError(Exception):
     """A connection step failed. ``refused`` means that retries will fail until an operator acts."""
 
-    def __init__(self, step: str, why: str, refused: bool = False) -> None:
+    def __init__(self, step: str, why: str, refused: bool = False, cause: str = failures.UNKNOWN) -> None:
         super().__init__(f"{step}: {why}")
         self.step, self.why, self.refused = step, why, refused
+        self.cause = cause
 
 
 @final
@@ -182,7 +185,9 @@ async def dial(
         async with asyncio.timeout(limit_s):
             candidates = await resolve(host, port)
     except (OSError, UnicodeError) as e:
-        raise DialError("proxy" if uplink.proxy else "DNS", f"{host}: {why(e, limit_s)}") from None
+        raise DialError(
+            "proxy" if uplink.proxy else "DNS", f"{host}: {why(e, limit_s)}", cause=failures.UNREACHABLE
+        ) from None
     if not uplink.proxy:
         report_step("DNS", ", ".join(address.ip for address in candidates))
     errors: list[DialError] = []
@@ -201,7 +206,8 @@ async def dial(
             return held
     # The attempt that came furthest says most.
     error = next((e for e in errors if e.step != "TCP"), errors[-1])
-    raise DialError(error.step, error.why, all(e.refused for e in errors if e.step != "TCP") and error.refused)
+    refused = error.refused and all(e.refused for e in errors if e.step != "TCP")
+    raise DialError(error.step, error.why, refused, error.cause)
 
 
 async def _opened(
@@ -226,7 +232,8 @@ async def _opened(
         )
     except (OSError, ValueError) as e:
         sock.close()
-        raise DialError("TLS", why(e, limit_s), isinstance(e, ssl.SSLCertVerificationError | ValueError)) from None
+        refused = isinstance(e, ssl.SSLCertVerificationError | ValueError)
+        raise DialError("TLS", why(e, limit_s), refused, cause_of_error(e)) from None
     except asyncio.CancelledError:
         sock.close()
         raise
@@ -246,7 +253,9 @@ async def _upgraded(
             await protocol.opened
     except (OSError, TimeoutError) as e:
         cast(asyncio.Transport, transport).abort()
-        raise DialError("WebSocket", why(e, limit_s), "HTTP status 4" in str(e)) from None
+        status = protocol.refused_with
+        cause = cause_of_http_status(status) if status else cause_of_error(e)
+        raise DialError("WebSocket", why(e, limit_s), 400 <= status < 500, cause) from None
     except asyncio.CancelledError:
         cast(asyncio.Transport, transport).abort()
         raise
@@ -266,7 +275,7 @@ async def _connected(
             async with asyncio.timeout(limit_s):
                 await asyncio.get_running_loop().sock_connect(sock, candidate.address)
         except OSError as e:
-            raise DialError("TCP", f"{where}: {why(e, limit_s)}") from None
+            raise DialError("TCP", f"{where}: {why(e, limit_s)}", cause=failures.UNREACHABLE) from None
         on_failure.pop_all()
     report_step("TCP", where)
     return sock
@@ -286,11 +295,15 @@ async def _tunnelled(
         proxy = Proxy(ProxyType.HTTP, candidate.ip, candidate.address[1], uplink.proxy_user or None, password)
         sock: socket.socket = await proxy.connect(remote.host, remote.port, limit_s)
     except ProxyError as e:
-        raise DialError("proxy", f"{uplink.proxy}: {why(e)}", e.error_code in (401, 403, 405, 407)) from None
+        refused = e.error_code in (401, 403, 405, 407)
+        cause = failures.PROXY_REFUSES if refused else failures.UNREACHABLE
+        raise DialError("proxy", f"{uplink.proxy}: {why(e)}", refused, cause) from None
     except UnicodeError:
-        raise DialError("proxy", "its user name or password has characters that cannot be sent", True) from None
+        raise DialError(
+            "proxy", "its user name or password has characters that cannot be sent", True, failures.PROXY_REFUSES
+        ) from None
     except (OSError, ValueError) as e:
-        raise DialError("proxy", f"{uplink.proxy}: {why(e, limit_s)}") from None
+        raise DialError("proxy", f"{uplink.proxy}: {why(e, limit_s)}", cause=failures.UNREACHABLE) from None
     _tune(sock, uplink.keep_alive_s)
     report_step("proxy", f"{uplink.proxy} to {remote.host} port {remote.port}")
     return sock
@@ -301,7 +314,7 @@ def read_password(file: Path) -> bytes:
     try:
         data = file.read_bytes()
     except OSError as e:
-        raise DialError("password", f"{file}: {e.strerror}", True) from None
+        raise DialError("password", f"{file}: {e.strerror}", True, failures.WRONG_LOGIN) from None
     return first_line(data)
 
 

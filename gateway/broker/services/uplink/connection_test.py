@@ -12,6 +12,7 @@ from gateway.broker.services.uplink.connect import DialError, OpenConnection, St
 from gateway.broker.services.uplink.core_config import (
     NO_HEARTBEAT,
     NO_STATUS,
+    cause_of_connack,
     falls_back,
     login_of,
     refusal,
@@ -128,7 +129,7 @@ class _Trial:
             elif connack.reason == UNSUPPORTED_PROTOCOL_VERSION:
                 raise self._wrong_version()
             found = connack.properties
-            error = DialError("CONNECT", *refusal(connack.reason, login.version))
+            error = DialError("CONNECT", *refusal(connack.reason, login.version), cause_of_connack(connack.reason))
         except ClientError as failure:
             error = DialError(failure.step, failure.why)
         if not self._connected and login.bridge:

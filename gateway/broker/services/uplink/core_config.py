@@ -8,8 +8,17 @@ from gateway.common.base.uplink_config import HEARTBEAT_PREFIX, IN, OUT, Login, 
 from gateway.common.settings.groups.uplink import PACED, UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, publish_prefix
+from gateway.common.status import failures
 from gateway.mqtt.packets import V5, V311
-from gateway.mqtt.reasons import UNSUPPORTED_PROTOCOL_VERSION, reason_name
+from gateway.mqtt.reasons import (
+    BANNED,
+    CONNECTION_RATE_EXCEEDED,
+    QUOTA_EXCEEDED,
+    SERVER_BUSY,
+    SERVER_UNAVAILABLE,
+    UNSUPPORTED_PROTOCOL_VERSION,
+    reason_name,
+)
 
 # CONNACK codes that need a configuration change, so that an early retry is pointless
 FOR_GOOD: Final = frozenset((0x81, 0x82, 0x84, 0x85, 0x86, 0x87, 0x8A, 0x8C, 0x90, 0x95, 0x99, 0x9A, 0x9B, 0x9C, 0x9D))
@@ -22,6 +31,13 @@ NO_HEARTBEAT: Final = (
 )
 SUBSCRIBER_WAIT_MS: Final = 120_000  # the longest pause between two attempts of a Paho client at its defaults
 _WRONG_LOGIN: Final = (4, 5, 0x86, 0x87)  # many brokers answer a wrong password with "not authorized"
+_CAUSES: Final = {  # by CONNACK code
+    **dict.fromkeys(_WRONG_LOGIN, failures.WRONG_LOGIN),
+    **dict.fromkeys((1, UNSUPPORTED_PROTOCOL_VERSION), failures.OTHER_VERSION),
+    **dict.fromkeys((3, SERVER_UNAVAILABLE), failures.UNREACHABLE),
+    **dict.fromkeys((SERVER_BUSY, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED), failures.TOO_MANY_CONNECTIONS),
+    BANNED: failures.LOGIN_DISABLED,
+}
 _WORDS_V3: Final = {
     1: "protocol version not accepted",
     2: "client identifier rejected",
@@ -39,6 +55,10 @@ def refusal(code: int, version: int) -> tuple[str, bool]:
     if version == V5:
         return f"{reason_name(code)} (0x{code:02x}){hint}", code in FOR_GOOD
     return f"{_WORDS_V3.get(code, 'unknown reason')} (return code {code}){hint}", code in FOR_GOOD_V3
+
+
+def cause_of_connack(code: int) -> str:
+    return _CAUSES.get(code, failures.UNKNOWN)
 
 
 def falls_back(row: UplinkRow, code: int) -> bool:

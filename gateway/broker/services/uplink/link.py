@@ -1,7 +1,7 @@
 """One connection of an uplink to a remote broker."""
 
 import dataclasses
-from typing import final
+from typing import Final, final
 
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.connect import OpenConnection, why
@@ -10,7 +10,17 @@ from gateway.common.base.uplink_config import (
     Login,
 )
 from gateway.common.settings.uplink_kinds import Remote
-from gateway.mqtt.reasons import reason_name
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
+from gateway.common.util.connection_errors import cause_of_error
+from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT, NOT_AUTHORIZED, QUOTA_EXCEEDED, SERVER_SHUTTING_DOWN, reason_name
+
+_CAUSES: Final = {  # by DISCONNECT code
+    NOT_AUTHORIZED: failures.LACKS_RIGHT,
+    QUOTA_EXCEEDED: failures.AT_LIMIT,
+    SERVER_SHUTTING_DOWN: failures.UNREACHABLE,
+    KEEP_ALIVE_TIMEOUT: failures.UNREACHABLE,
+}
 
 
 @final
@@ -31,7 +41,7 @@ class Link:
     def ip(self) -> str:
         return self.held.candidate.ip if self.held.candidate is not None else ""
 
-    def why_ended(self, event: Event) -> str:
+    def why_ended(self, event: Event) -> Failure:
         """Describe why the connection ended."""
         text = event.text or "connection lost"
         if event.code:
@@ -40,4 +50,4 @@ class Link:
             text = why(self.held.error)
         if event.unanswered and not event.moved:
             text += f", before it answered the SUBSCRIBE to {', '.join(event.unanswered[:3])}"
-        return text
+        return Failure(text, _CAUSES.get(event.code) or cause_of_error(self.held.error))

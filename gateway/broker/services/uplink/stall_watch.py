@@ -13,6 +13,7 @@ from gateway.common.base.uplink_config import (
     Activity,
 )
 from gateway.common.settings.groups.uplink import UplinkRow
+from gateway.common.status import failures
 
 # The first heartbeat follows its SUBSCRIBE at once, and some brokers, such as aedes, handle the heartbeat first.
 REPEAT_MS: Final = 3000
@@ -73,7 +74,7 @@ class StallWatch:
             self._port.bytes_moved(row.name, now)
         was_stalled, self.stalled = self.stalled, health.stuck_here_ms >= self._patience_ms(row)
         if link is not None and self.stalled and not was_stalled:
-            self._log.last_error = self.describe(row, link)
+            self._log.remember(self.describe(row, link), failures.UNKNOWN)
             idle = link.beat_missing and not health.waiting
             what = "accepts messages but does not forward them" if idle else "makes no progress"
             self._log.warn(f"{link.remote} {what}: {self._log.last_error}")

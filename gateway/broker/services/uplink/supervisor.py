@@ -13,7 +13,15 @@ from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import MqttProtocol
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.connect import DialError, TlsFileWatch, dial
-from gateway.broker.services.uplink.core_config import client_id_of, falls_back, login_of, refusal, rule_problem, use_v3
+from gateway.broker.services.uplink.core_config import (
+    cause_of_connack,
+    client_id_of,
+    falls_back,
+    login_of,
+    refusal,
+    rule_problem,
+    use_v3,
+)
 from gateway.broker.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.broker.services.uplink.former_addresses import Target
 from gateway.broker.services.uplink.link import Link
@@ -39,6 +47,8 @@ from gateway.common.base.uplink_config import (
 )
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
+from gateway.common.status import failures
+from gateway.common.status.failures import Failure
 from gateway.common.status.uplinks import UplinkStatus, without_client
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
 
@@ -144,15 +154,16 @@ class Supervisor:
         link, health = self._link, self._watch.health
         state, since, error = self._machine.state, self._machine.since, self._machine.error
         if state == state_machine.PAUSED or health.stuck_ms < BLOCKED_MS:
-            row["blocked"] = None
-        blocked = row.get("blocked")
+            row["blocked"] = row["blocked_code"] = None
+        blocked, blocked_cause = row.get("blocked"), row.get("blocked_code") or failures.UNKNOWN
+        cause = failures.UNKNOWN if error and self._machine.linked else self._log.last_cause
         if link is not None and (self._watch.stalled or (blocked and health.stuck_here_ms >= BLOCKED_MS)):
             state, since = state_machine.STALLED, now - health.stuck_here_ms
-            error = str(blocked or self._watch.describe(self.row, link))
+            error, cause = blocked or self._watch.describe(self.row, link), blocked_cause
         elif link is not None and link.forwards and state == state_machine.CONNECTED:
             state = state_machine.FORWARDING
         elif blocked and row.get("rejecting"):
-            error = str(blocked)
+            error, cause = blocked, blocked_cause
         takeovers = self._takeovers.warning(self.client_id, now)
         doubts = [] if takeovers else self._takeovers.notes(self.client_id, now)
         return {
@@ -165,6 +176,7 @@ class Supervisor:
             "addresses": [str(remote) for remote in self.row.addresses],
             "error": error or None,
             "last_error": self._log.last_error or None,
+            "error_code": cause or None,
             "warnings": self._fallbacks.notes() + self._subscriptions.former.notes() + doubts,
             "takeovers": takeovers or None,
             "remote_session_expiry_s": self._subscriptions.expiry_s if self._subscriptions.expiry_s >= 0 else None,
@@ -213,9 +225,11 @@ class Supervisor:
                 self._do_without(login, STATUS, now)
                 self._again(attempt, now)
             else:
-                text, lasting = refusal(event.code, login.version) if refused else (attempt.why_ended(event), False)
-                text = f"CONNECT: {text}" if refused else text
-                self._failed(attempt.remote, text, now, lasting, self._try_next_ip(attempt), attempt.address)
+                failure, lasting = attempt.why_ended(event), False
+                if refused:
+                    text, lasting = refusal(event.code, login.version)
+                    failure = Failure(f"CONNECT: {text}", cause_of_connack(event.code))
+                self._failed(attempt.remote, failure, now, lasting, self._try_next_ip(attempt), attempt.address)
 
     def _again(self, attempt: Link, now: int) -> None:
         """Retry at once, without the feature that the broker refused."""
@@ -274,7 +288,8 @@ class Supervisor:
             return self._machine.dialling(attempt.address, now)
         if not self._machine.linked:
             return  # it had the previous settings
-        self._log.error(f"{link.remote}: {link.why_ended(event)}")
+        failure = link.why_ended(event)
+        self._log.error(f"{link.remote}: {failure.text}", failure.cause)
         self._cancel(now)
         self._isolating = event.blamed  # the core looks for a message that caused it, and paces the attempts
         named = event.code == SESSION_TAKEN_OVER  # the broker itself says that it was a takeover
@@ -383,10 +398,10 @@ class Supervisor:
                 held.without_send_timeout()
             self._attach(Link(held, login, remote, address))
         except DialError as e:
-            self._failed(remote, str(e), self._site.turn.now(), e.refused, unreachable=True)
+            self._failed(remote, Failure(str(e), e.cause), self._site.turn.now(), e.refused, unreachable=True)
         except Exception as e:  # a bug must not stop the retries
             self._log.defect(e)
-            self._failed(remote, type(e).__name__, self._site.turn.now(), False)
+            self._failed(remote, Failure(type(e).__name__), self._site.turn.now(), False)
         if self._dialling is asyncio.current_task():
             self._dialling = None
         self._settle(self._site.turn.now())
@@ -435,7 +450,7 @@ class Supervisor:
     def _failed(
         self,
         remote: Remote,
-        error: str,
+        failure: Failure,
         now: int,
         lasting: bool,
         again: bool = False,
@@ -445,7 +460,7 @@ class Supervisor:
         """Handle a failed attempt. ``again``: the name of the address ``at`` has an untried IP address."""
         link = self._link
         if self._machine.linked and link is not None and not link.login.visits:
-            self._log.error(f"cannot open a new connection to {remote}: {error}")
+            self._log.error(f"cannot open a new connection to {remote}: {failure.text}", failure.cause)
             if again:
                 self._dial(at, not self._machine.address and not self._watch.stalled and at != 0)
             return
@@ -453,6 +468,6 @@ class Supervisor:
             self._disconnect(now)
             self._machine.dialling(self.row.addresses.index(remote), now)
         self._takeovers.unstable()
-        text = f"{remote}: {error}"
-        self._log.error(text, lasting)
+        text = f"{remote}: {failure.text}"
+        self._log.error(text, failure.cause, lasting)
         self._machine.failed(text, now, random.random(), lasting, again, unreachable)

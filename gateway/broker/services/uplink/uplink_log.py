@@ -9,6 +9,7 @@ from gateway.common.util.log import Log
 class UplinkLog:
     def __init__(self, name: str, log: Log) -> None:
         self.last_error = ""
+        self.last_cause = ""  # of that error
         self._subject = f"uplink {name}"
         self._log = log
         self._last_logged = ""  # the last error logged since it was connected
@@ -22,9 +23,12 @@ class UplinkLog:
     def defect(self, error: Exception) -> None:
         self._log.defect(self._subject, error)
 
-    def error(self, text: str, lasting: bool = False) -> None:
+    def remember(self, text: str, cause: str) -> None:
+        self.last_error, self.last_cause = text, cause
+
+    def error(self, text: str, cause: str, lasting: bool = False) -> None:
         """Log an error unless it repeats the previous one. ``lasting``: an operator must fix the cause."""
-        self.last_error = text
+        self.remember(text, cause)
         if text == self._last_logged:
             return
         self._last_logged = text

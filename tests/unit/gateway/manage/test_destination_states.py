@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.common.problems import catalogue, remedies, states
+from gateway.common.problems import catalogue, states
 from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, Destination, state_of
 from tests.unit.gateway.web.reports import session
 
@@ -46,30 +46,3 @@ def test_a_problem_that_only_an_outage_would_show_is_a_risk(activity, state):
 def test_the_states_are_those_of_known_problems():
     assert states.OF_DESTINATIONS.keys() <= catalogue.PROBLEMS.keys()
     assert states.OF_SOURCES.keys() <= {problem.alarm for problem in catalogue.PROBLEMS.values()}
-
-
-@pytest.mark.parametrize(
-    ("cause", "remedy"),
-    [
-        ('connection to server at "db" failed: Connection refused', remedies.UNREACHABLE),
-        ('FATAL: password authentication failed for user "writer"', remedies.WRONG_LOGIN),
-        ("HTTP 401: unauthorized access", remedies.WRONG_LOGIN),
-        ("not authorized (return code 5): check the user name and password", remedies.WRONG_LOGIN),
-        ('HTTP 403: "writer" user is not authorized to write to database "plant"', remedies.LACKS_RIGHT),
-        ("the table t is missing, and cannot be created: permission denied for schema public", remedies.LACKS_RIGHT),
-        ("TLS: refused: unable to get local issuer certificate", remedies.UNTRUSTED),
-        ("TLS: refused: self-signed certificate in certificate chain", remedies.UNTRUSTED),
-        ("TLS: refused: Hostname mismatch, certificate is not valid for 'hq'.", remedies.UNTRUSTED),
-        ("SSL error: certificate verify failed", remedies.UNTRUSTED),
-        ('could not extend file "base/1/2": No space left on device', remedies.DISK_FULL),
-        ('FATAL: database "plant" does not exist', remedies.NO_DATABASE),
-        ("the database is being restored", remedies.RESTORING),
-        ('FATAL: no pg_hba.conf entry for host "10.0.0.5", user "w", database "plant"', remedies.HOST_NOT_ALLOWED),
-        ('FATAL: password authentication failed for user "w"; FATAL: no pg_hba.conf entry', remedies.WRONG_LOGIN),
-        ('FATAL: role "writer" does not exist', remedies.WRONG_LOGIN),
-        ("Temporary failure in name resolution", remedies.UNREACHABLE),
-        ("something new", remedies.UNKNOWN),
-    ],
-)
-def test_the_next_step_follows_from_the_servers_words(cause, remedy):
-    assert remedies.remedy_for(cause) == remedy

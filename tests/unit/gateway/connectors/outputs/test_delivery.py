@@ -135,7 +135,7 @@ def test_live_values_pass_a_resend_that_is_stuck(output):
 def test_live_values_pass_those_of_a_locked_partition_which_are_never_given_up(output, is_restored):
     def lock(points, _):
         if named := {at: LOCKED for at, point in enumerate(points) if b"late" in point}:
-            raise RefusedValuesError(LOCKED, named=named)
+            raise RefusedValuesError(LOCKED, named=named, locked=named)
 
     output.store("a")
     dump = output.database.dump()
