@@ -65,7 +65,7 @@ class Mark(NamedTuple):
 
 
 class Receipt(NamedTuple):
-    """Is stored together with a write, and so is lost together with it. It replaces the earlier one of its slot."""
+    """Is stored together with a write, and so is lost together with it. It may replace the last one of its slot."""
 
     writer: str  # identifies one output of one gateway
     number: int

@@ -78,13 +78,15 @@ class Delivery:
         self._retry_at = 0.0  # of the held messages
         self._accepts_others = False  # the server has stored values since the first of them was refused
         self._refusal: Failure | None = None  # the server's reason, while messages are held
+        self._column_limit: Failure | None = None  # while it keeps the search for refused values from ending
         self._locked: list[Message] = []
         self._locked_retry_at = 0.0
         self._values = 0
         self._is_checked = False
 
     def progress(self) -> Writing:
-        failure = next((writer.failure for writer in self._writers if writer.failure), self._refusal)
+        failure = next((writer.failure for writer in self._writers if writer.failure), None)
+        failure = failure or self._column_limit or self._refusal
         if failure is not None:
             return {"state": FAILING, "error": failure.text, "error_code": failure.cause, "values": self._values}
         return {"state": CONNECTED if self._is_checked else STARTING, "error": None, "values": self._values}
@@ -129,6 +131,8 @@ class Delivery:
             await self._retry_held(writer)
         if self._locked:
             await self._retry_locked(writer)
+        if not self._held:
+            self._column_limit = None
         if self._held and not self._accepts_others:
             self._refusal = Failure(f"it refuses the values: {self._held[-1].reason}", failures.REFUSES_VALUES)
         else:
@@ -161,6 +165,10 @@ class Delivery:
         points = _points_in(batch)
         originals = [message.original for message in batch if message.original]
         refusals = await writer.store(points, self._resent_size if is_resent else self._live_size, is_resent)
+        for error in refusals.values():
+            if isinstance(error, UndecidedError) and error.cause == failures.TOO_MANY_COLUMNS:
+                self._column_limit = Failure(str(error), error.cause)
+                break
         if len(refusals) < len(points):
             last_stored = next(points[at] for at in reversed(range(len(points))) if at not in refusals)
             await self._watch.note_stored(single_values(last_stored)[0] if self._has_fields else last_stored, originals)

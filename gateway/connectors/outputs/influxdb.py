@@ -2,6 +2,9 @@
 
 The mark and the receipts are one series. Its times are at and just before 1970, one for each slot, so it never grows
 and stays out of dashboards. Where a retention forbids that, they count back from a recent time instead.
+
+InfluxDB 3 may keep either version of an overwritten point. There, each mark and receipt has a recent time of its own,
+and the series grows within the database's retention. A reader takes the highest number, so it can read both forms.
 """
 
 import contextlib
@@ -31,12 +34,15 @@ PROGRESS: Final = "forebay_progress"
 PERIOD_NS: Final = 1800 * 10**9  # for which a dated mark keeps its time; the shortest retention is an hour
 _ABOUT_VALUES: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.UNPROCESSABLE_ENTITY)
 _TEMPORARY: Final = (408, 429, 500, 502, 503, 504)
+_NOT_ADMITTED: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _TOO_OLD: Final = re.compile(r"(beyond|outside)( of)?( the)? retention (policy|period)")
 _DROPPED: Final = re.compile(r"partial write.*dropped=(\d+)", re.DOTALL)
 _NO_DATABASE: Final = re.compile(r"(database|bucket)\b.*not found")  # not just a proxy's 404
 _EMPTY_WRITE: Final = re.compile(r"requires points|write was empty|no data|empty (write|body)")
 _LINE_OF_V3: Final = re.compile(r'"line_number":\s*(\d{1,9}),\s*"error_message":\s*"((?:[^"\\]|\\.)*+)"')
 _LINE_OF_CLOUD: Final = re.compile(r"(?:^|line\(s\): ?)line (\d{1,9}): (.*)", re.MULTILINE)
+_COLUMN_LIMIT: Final = re.compile(r"exceed number of columns")
+_BUCKET_ID: Final = re.compile(r"[0-9a-f]{16}")
 _TAG: Final = re.compile(r",([\w.-]+)=((?:[^,\\]|\\.)*+)")
 
 
@@ -50,7 +56,8 @@ class InfluxDb:
 
     def __init__(self, row: OutputRow, gateway: str = "") -> None:
         self._row, self._http = row, Http(row)
-        self._path = _write_path(row)
+        self._api = row.api_version  # for writes
+        self._queried_name = row.database  # differs if that is a bucket's id
         self._measurement = row.measurement_name
         self._tags = _common_tags(row.tags, gateway if row.gateway_tag else "")
         self._start = re.sub(r"[ ,]", r"\\\g<0>", self._measurement).encode() + self._tags
@@ -60,7 +67,11 @@ class InfluxDb:
         self._is_cloud = False
 
     def check(self) -> None:
-        """Write no points. Some versions refuse that, but only after they have checked everything else."""
+        self._api, self._knows_version = self._row.api_version, self._row.api == 3  # it may be another server now
+        self._write_nothing()
+
+    def _write_nothing(self) -> None:
+        """Some versions refuse that, but only after they have checked everything else."""
         try:
             self.write([])
         except RefusedValuesError as error:
@@ -85,7 +96,7 @@ class InfluxDb:
         if receipt is None:
             self._post(lines, len(points))
             return
-        receipt_line = self._progress(receipt.writer, f"receipt={receipt.number}i", receipt.slot)
+        receipt_line = self._progress(receipt.writer, f"receipt={receipt.number}i", receipt.number, receipt.slot)
         try:
             self._post(lines + receipt_line, len(points) + 1)
         except RefusedValuesError as error:
@@ -107,8 +118,16 @@ class InfluxDb:
             return error.is_too_old
         return bool(stored_point)
 
+    def _send(self, lines: bytes) -> Answer:
+        api = self._api
+        answer = self._http.post(_write_path(self._row, api), lines)
+        if api != self._row.api_version and answer.status in (HTTPStatus.NOT_FOUND, *_NOT_ADMITTED):
+            self._api = self._row.api_version  # a proxy, or an edition of InfluxDB 3, offers only the older APIs
+            return self._http.post(_write_path(self._row, self._api), lines)
+        return answer
+
     def _post(self, lines: bytes, count: int) -> None:
-        answer = self._http.post(self._path, lines)
+        answer = self._send(lines)
         self._note_server(answer)
         if answer.status == HTTPStatus.NO_CONTENT:  # any web server may answer 200
             return
@@ -123,7 +142,10 @@ class InfluxDb:
         # Servers differ in how they count a line break within a text.
         named = self._named_lines(answer, count) if lines.count(b"\n") == count else {}
         is_too_old = all(map(_TOO_OLD.search, named.values() or [text]))
-        raise RefusedValuesError(reason, count=int(dropped[1]) if dropped else 0, is_too_old=is_too_old, named=named)
+        cause = failures.TOO_MANY_COLUMNS if _COLUMN_LIMIT.search(text) else failures.REFUSES_VALUES
+        raise RefusedValuesError(
+            reason, cause, count=int(dropped[1]) if dropped else 0, is_too_old=is_too_old, named=named
+        )
 
     def _named_lines(self, answer: Answer, count: int) -> dict[int, str]:
         """Return the reasons that InfluxDB 3 and Cloud Serverless give for single lines. The list may be cut off."""
@@ -147,11 +169,17 @@ class InfluxDb:
         self._is_dated |= self._is_v3
 
     def _ask_for_version(self) -> None:
-        """InfluxDB 3 also has the APIs of 1 and 2, and names its version only here."""
-        if not self._knows_version:
-            answer = self._http.get("/ping")
-            self._note_server(answer)
-            self._knows_version = answer.status not in _TEMPORARY
+        """InfluxDB 3 names its version only here, and only after a login.
+
+        It also has the APIs of 1 and 2, but those refuse a whole write at its first bad line.
+        """
+        if self._knows_version:
+            return
+        answer = self._http.get("/ping")
+        self._note_server(answer)
+        self._knows_version = answer.status not in (*_TEMPORARY, *_NOT_ADMITTED)
+        if self._is_v3 and self._row.api is None and not self._row.retention_policy:  # a policy needs API 1
+            self._api = 3
 
     # The progress mark
 
@@ -159,17 +187,22 @@ class InfluxDb:
         fields = f"number={mark.number}i,log_offset={mark.offset}i,complete_until={mark.utc}i"
         if not self._is_dated:
             try:
-                self._post(self._progress(writer, fields, 0), 1)
+                self._post(self._progress(writer, fields, mark.number, 0), 1)
                 return
             except RefusedValuesError as error:
                 if not error.is_too_old:
                     raise
                 self._is_dated = True
-        self._post(self._progress(writer, fields, 0), 1)
+        self._post(self._progress(writer, fields, mark.number, 0), 1)
 
-    def _progress(self, writer: str, fields: str, slot: int) -> bytes:
-        base_ns = time.time_ns() // PERIOD_NS * PERIOD_NS if self._is_dated else 0
-        return f"{PROGRESS},writer={self._key_of(writer)} {fields} {base_ns - slot}\n".encode()
+    def _progress(self, writer: str, fields: str, number: int, slot: int) -> bytes:
+        if self._is_v3:  # the number keeps the times apart, even if the clock goes back
+            time_ns = time.time_ns() // 10**9 * 10**9 - number % 10**9
+        elif self._is_dated:
+            time_ns = time.time_ns() // PERIOD_NS * PERIOD_NS - slot
+        else:
+            time_ns = -slot
+        return f"{PROGRESS},writer={self._key_of(writer)} {fields} {time_ns}\n".encode()
 
     def _key_of(self, writer: str) -> str:
         """A mark says nothing about another measurement."""
@@ -212,12 +245,30 @@ class InfluxDb:
         fields = '"' + first_field.decode().replace("\\", "") + '"' if self._row.has_fields else "quality, error"
         return bool(self._query(f'SELECT {fields} FROM "{measurement}" WHERE {" AND ".join(conditions)} LIMIT 1'))
 
+    def _query_target(self) -> dict[str, str]:
+        """InfluxQL finds a bucket named DATABASE/POLICY, as after an upgrade from InfluxDB 1, only by its two parts."""
+        database, policy = self._queried_name, self._row.retention_policy
+        if self._row.api_version == 2 and not self._is_v3:
+            database, _, policy = database.partition("/")
+        return {"db": database, "rp": policy} if policy else {"db": database}
+
+    def _look_up_bucket(self) -> bool:
+        """A write takes a bucket's id, but InfluxQL needs its name. Return whether a new name was found."""
+        if not _BUCKET_ID.fullmatch(self._row.database):
+            return False
+        name = self._http.get(f"/api/v2/buckets/{self._row.database}").document().get("name")
+        if not isinstance(name, str) or name == self._queried_name:
+            return False
+        self._queried_name = name
+        return True
+
     def _query(self, text: str) -> list[dict[str, Any]]:
-        policy = {"rp": self._row.retention_policy} if self._row.retention_policy else {}
-        answer = self._http.get("/query?" + urlencode({"db": self._row.database, **policy, "epoch": "ns", "q": text}))
+        answer = self._http.get("/query?" + urlencode({**self._query_target(), "epoch": "ns", "q": text}))
         self._note_server(answer)
         if _NO_DATABASE.search(answer.body.decode(errors="replace")) and b'"series"' not in answer.body:
-            self.check()
+            if self._look_up_bucket():
+                return self._query(text)
+            self._write_nothing()
             if self._row.token and not self._is_v3:  # InfluxDB 3 passes the check, since a write creates the database
                 raise _UnreadableError(f"the token may write to {self._row.database}, but not read it")
             return []
@@ -235,10 +286,10 @@ class InfluxDb:
             raise _UnreadableError("the server does not answer InfluxQL") from None
 
 
-def _write_path(row: OutputRow) -> str:
-    if row.api_version == 3:
+def _write_path(row: OutputRow, api: int) -> str:
+    if api == 3:
         return "/api/v3/write_lp?" + urlencode({"db": row.database, "precision": "nanosecond"})
-    if row.api_version == 2:
+    if api == 2:
         organisation = {"org": row.org} if row.org else {}
         return "/api/v2/write?" + urlencode({**organisation, "bucket": row.database, "precision": "ns"})
     policy = {"rp": row.retention_policy} if row.retention_policy else {}

@@ -143,7 +143,7 @@ class OutputRow:
     api: int | None = row_key(
         Integer(1, 3),
         Unset(),
-        "The version of the write API: 1, 2 or 3. Default: 2 with `org`, otherwise 1.",
+        "The version of the write API: 1, 2 or 3. Default: 3 for InfluxDB 3, otherwise 2 with `org`, or 1.",
         only_for=FOR_INFLUXDB,
         option=Option("1|2|3"),
         form=FormField("Write API", section=_OTHER_SECTION),

@@ -1,4 +1,4 @@
-"""The write APIs of InfluxDB 1, 2 and 3, against a stand-in that gives their documented answers."""
+"""Requests to InfluxDB, and answers that the real servers of tests/system/outputs do not give on demand."""
 
 import contextlib
 import gzip
@@ -106,9 +106,7 @@ def test_a_rate_limit_gives_its_pause(header, seconds):
     ("status", "document", "reason", "is_too_old"),
     [
         (400, {"error": "partial write: points beyond retention policy dropped=1"}, "beyond", True),
-        (422, {"message": "partial write: dropped 1 points outside retention policy of duration 1h"}, "outside", True),
         (500, {"message": "unexpected error: partial write: points beyond retention policy dropped=1"}, "beyond", True),
-        (422, {"message": "partial write: field type conflict: dropped=1"}, "conflict", False),
         (400, {"error": "partial write", "data": [{"error_message": "invalid column type"}]}, "column type", False),
         (413, None, "no reason given", False),
     ],
@@ -160,7 +158,6 @@ def test_a_partial_write_tells_how_many_or_which_points_are_refused(document, co
     ("answer", "error"),
     [
         ((404, {"error": 'database not found: "plant"'}), NoDatabaseError),
-        ((404, {"message": 'bucket "plant" not found'}), NoDatabaseError),
         ((404, {"message": "page not found"}), UnavailableError),
         ((503, {"message": "database node not found"}), UnavailableError),
         ((413, None), TooLargeError),
@@ -230,13 +227,10 @@ def scripted(monkeypatch):
     return make
 
 
-@pytest.mark.parametrize(
-    ("version", "refusals", "base"), [("1.8", [], 0), ("1.8", [EXPIRED], 10 * PERIOD_NS), ("v3.1", [], 10 * PERIOD_NS)]
-)
+@pytest.mark.parametrize(("version", "refusals", "base"), [("1.8", [], 0), ("1.8", [EXPIRED], 10 * PERIOD_NS)])
 def test_progress_is_dated_only_where_a_retention_would_take_it(scripted, version, refusals, base):
     database, sent = scripted(
         (200, {"results": [{}]}),
-        *[(200, {"results": [{}]})] * (version > "2"),
         *refusals,
         STORED,
         STORED,
@@ -320,8 +314,38 @@ def test_a_mark_that_is_refused_but_not_for_its_age_is_not_dated(monkeypatch):
     assert request.call_count == 1
 
 
-def test_a_token_that_may_only_write_is_named(scripted):
-    database, _ = scripted(
-        (200, {"results": [{"error": "database not found: plant"}]}), STORED, version="v2.9", token="t"
-    )
-    assert database.check_reading() == "the token may write to plant, but not read it"
+EMPTY = (200, {"results": [{}]})
+
+
+def test_influxdb_3_gets_no_mark_or_receipt_at_a_used_time(scripted):
+    database, sent = scripted(EMPTY, EMPTY, *[STORED] * 600, version="3.10.1")
+    database.inspect("w", BEGINNING, ())
+    for number in range(0, 600, 2):
+        database.write_mark("w", Mark(number, 2, 3))
+        database.write([], Receipt("w", number + 1))
+    times = {int(line.split()[-1]) for line in sent[2:]}
+    assert len(times) == 600 and min(times) > 10 * PERIOD_NS - 10**9
+
+
+@pytest.mark.parametrize(
+    ("keys", "status_of_v3", "paths"),
+    [
+        ({}, 204, ["/api/v3/write_lp"] * 2),
+        ({"org": "acme"}, 204, ["/api/v3/write_lp"] * 2),
+        ({"api": 2}, 204, ["/api/v2/write"] * 2),
+        ({"retention_policy": "day"}, 204, ["/write"] * 2),
+        ({}, 404, ["/api/v3/write_lp", "/write", "/write"]),
+    ],
+)
+def test_influxdb_3_gets_its_own_api_unless_another_is_needed(scripted, monkeypatch, keys, status_of_v3, paths):
+    def post(_, path, body):
+        used.append(path.partition("?")[0])
+        return Answer(status_of_v3 if "v3" in path else 204, b"", {})
+
+    used = []
+    database, _ = scripted(EMPTY, EMPTY, version="3.10.1", **keys)
+    monkeypatch.setattr(Http, "post", post)
+    database.inspect("w", BEGINNING, ())
+    database.write([POINT])
+    database.write([POINT])
+    assert used == paths
