@@ -80,7 +80,7 @@ soak-inputs: .venv/.peers .venv/.installed  ## kill and cut off an input of four
 	FOREBAY_INPUT_SEEDS=$(or $(SEEDS),20) $(PYTEST) -n $(JOBS) tests/campaigns/inputs/test_opcua_faults.py
 
 soak-outputs: .venv/.peers .venv/.installed  ## kill, cut off, restore and fail over the databases of outputs in 50 seeded combinations (or SEEDS), and count every row
-	FOREBAY_OUTPUT_SEEDS=$(or $(SEEDS),50) $(PYTEST) -n $(JOBS) tests/campaigns/outputs/test_faults.py
+	FOREBAY_OUTPUT_SEEDS=$(or $(SEEDS),50) FOREBAY_INFLUXDB2_SEEDS=$(or $(SEEDS),10) $(PYTEST) -n $(JOBS) tests/campaigns/outputs/test_faults.py
 
 recovery: .venv/.peers .venv/.installed  ## count InfluxDB's rows after each fault behind Telegraf, with default settings, in about 15 minutes
 	FOREBAY_RECOVERY=full $(PYTEST) -n $(JOBS) -rP tests/campaigns/telegraf/test_recovery.py

@@ -11,11 +11,13 @@ import pytest
 from tests.campaigns.outputs import link as modes
 from tests.campaigns.outputs.link import Link
 from tests.support.peers.databases import PASSWORD, Influx, PgBouncer, Postgres, Row, Standby
+from tests.support.peers.influxdb2 import Influx2
 from tests.support.peers.required import require
 from tests.support.process.waiting import wait_for
 from tests.system.outputs.site import DEAD_LETTERS
 
 SEEDS = range(int(os.environ.get("FOREBAY_OUTPUT_SEEDS", "2")))
+INFLUXDB2_SEEDS = range(int(os.environ.get("FOREBAY_INFLUXDB2_SEEDS", "0")))  # its build is too slow for the gate
 MESSAGES, VALUES = 40, 10
 FLAGS = [f"flag{number}" for number in range(1000)]
 pytestmark = pytest.mark.timeout(900)
@@ -26,7 +28,7 @@ class Campaign:
         self.site, self.database, self.random = site, database, random.Random(seed)
         self.address = site.enter_context(Link(database.port))  # which a failover moves
         port = self.address.port
-        if seed % 4 == 1:
+        if database.type == "postgresql" and seed % 4 == 1:
             require(missing="" if PgBouncer.program else "pgbouncer is not installed")
             port = site.enter_context(PgBouncer(port)).port
         self.link = site.enter_context(Link(port))
@@ -201,6 +203,9 @@ def cases():
         else:
             yield pytest.param(Influx, False, seed, id=f"influxdb-{seed}")
             yield pytest.param(Influx, True, seed, id=f"fields-{seed}")
+    for seed in INFLUXDB2_SEEDS:
+        yield pytest.param(Influx2, False, seed, id=f"influxdb2-values-{seed}")
+        yield pytest.param(Influx2, True, seed, id=f"influxdb2-fields-{seed}")
 
 
 @pytest.mark.parametrize(("database", "has_fields", "seed"), list(cases()), indirect=["database"])

@@ -36,6 +36,7 @@ class Row(NamedTuple):
 class Database(contextlib.ExitStack):
     type = ""
     run_as = None
+    login = f"--user {USER} --password-file password"  # options of its output; that file has PASSWORD
     has_fields = False  # its output has the layout "fields"
 
     def __init__(self):
@@ -55,6 +56,10 @@ class Database(contextlib.ExitStack):
             self.close()
             raise
         return self
+
+    @classmethod
+    def why_missing(cls):
+        return "" if cls.program else f"{cls.type} is not installed"
 
     def is_reusable(self):
         """Return whether ``reset`` is enough to make it as new, which it is not after a kill or a reconfiguration."""
@@ -99,6 +104,7 @@ def _is_running(pid):
 class Influx(Database):
     type = "influxdb"
     program = shutil.which("influxd")
+    stored_in = ("meta", "data", "wal")
     _ADMIN = (("u", "admin"), ("p", "admin"))
 
     def create(self):
@@ -136,7 +142,7 @@ class Influx(Database):
 
     def _copy_files(self, source, target):
         self.kill()
-        for name in ("meta", "data", "wal"):
+        for name in self.stored_in:
             shutil.rmtree(target / name, ignore_errors=True)
             shutil.copytree(source / name, target / name)
         self.start()

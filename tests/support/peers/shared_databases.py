@@ -17,7 +17,7 @@ class SharedDatabases(contextlib.ExitStack):
         self._servers = {}
 
     def as_new(self, kind):
-        require(missing="" if kind.program else f"{kind.type} is not installed")
+        require(missing=kind.why_missing())
         server = self._servers.pop(kind, None)  # one whose reset fails is not tried again
         if server is not None and server.is_reusable():
             server.reset()

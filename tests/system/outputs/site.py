@@ -6,7 +6,7 @@ import signal
 
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
-from tests.support.peers.databases import PASSWORD, USER, WAIT_S
+from tests.support.peers.databases import PASSWORD, WAIT_S
 from tests.support.process.configured_gateway import ConfiguredGateway
 
 SESSION = "output:history"
@@ -22,7 +22,7 @@ class OutputGateway(ConfiguredGateway):
         self.start_with_child_processes()
 
     def add_output(self, database, options="", port=None):
-        login = f"--database plant --user {USER} --password-file password"
+        login = f"--database plant {database.login}"
         if database.has_fields:
             options += " --layout fields"
         return self.run(f"output add {database.type} history {database.url(port)} {login} -t 'plant/#' {options}")
