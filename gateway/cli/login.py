@@ -124,8 +124,9 @@ def _chain(remote: Remote) -> list[bytes]:
         ):
             if sys.version_info >= (3, 13):
                 return list(link.get_unverified_chain())
-            chain = link._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
-            return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
+            else:  # mypy skips the other version's code only in a branch of its own
+                chain = link._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
+                return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
     except OSError as error:
         hint = OTHER_PORT if isinstance(error, ssl.SSLError | ConnectionResetError) else ""  # it does not speak TLS
         raise NoBrokerError(f"{remote.url}: {reason(error)}{hint}") from None
