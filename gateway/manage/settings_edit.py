@@ -62,6 +62,7 @@ def save(
     also: Callable[[], None] = lambda: None,
     reload: bool = True,
     discard: bool = False,
+    prepare: Callable[[], object] = lambda: None,
 ) -> Saved:
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
@@ -69,6 +70,8 @@ def save(
 
     ``also`` writes another file as the last step; if it fails, the settings change is undone. Without ``reload``, the
     caller must restart the broker. ``discard`` allows limits that delete queued messages.
+
+    ``prepare`` runs after all checks. It does what the broker needs before it reloads, such as adding a user.
 
     A remote change of the management listener goes on trial: it reverts unless someone reaches the new listener.
     """
@@ -92,6 +95,7 @@ def save(
                 gateway.warn(warning)
         if dry_run:
             return result
+        prepare()
         on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
         try:
             write(path, text, stamp())
@@ -126,14 +130,10 @@ def save(
     return result
 
 
-def save_or_warn(gateway: Gateway, text: str, discard: bool = False) -> Saved:
-    """Like ``save``, and warn if the running broker refuses the settings."""
-    saved = save(gateway, text, discard=discard)
-    if _HAS_SECRET.search(text) and _is_open_to_all(gateway.settings_file):
-        gateway.warn(f"{saved['file']} holds a password or token, and every user can read it: restrict it with chmod")
-    if saved["fault"]:
-        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
-    return saved
+def warn_of_open_secrets(gateway: Gateway, text: str) -> None:
+    path = gateway.settings_file
+    if _HAS_SECRET.search(text) and _is_open_to_all(path):
+        gateway.warn(f"{path} holds a password or token, and every user can read it: restrict it with chmod")
 
 
 def _is_open_to_all(path: Path) -> bool:

@@ -18,7 +18,7 @@ from gateway.cli.common.mqtt_options import BrokerOptions, expiry_seconds, passw
 from gateway.cli.common.options import ConfigOption, UsageError, settings_from
 from gateway.connectors.republish.driver import BrokerEndpoint, RepublishDriver
 from gateway.connectors.republish.state_file import StateFileError, load
-from gateway.manage.operations.uplinks import uplink_named
+from gateway.manage.row_editor import UPLINKS
 from sparkplug.actions import Refused
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher
@@ -158,7 +158,7 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[BrokerEnd
     from gateway.broker.services.uplink.connect import DialError, tls_context
     from gateway.broker.services.uplink.core_config import password_of as uplink_password
 
-    row = uplink_named(settings_from(config, None).uplink, name)
+    row = UPLINKS.named(settings_from(config, None), name)
     for remote in row.addresses:
         if remote.websocket:
             raise UsageError(f"uplink {name}: {remote}: expected mqtt:// or mqtts:// for an edge node")

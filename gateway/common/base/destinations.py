@@ -14,6 +14,10 @@ SPARKPLUG_HOST: Final = "sparkplug_host"  # the queue of a replay, which sends a
 SERVICE: Final = "service"  # reads a queue and publishes the result on this gateway
 ENGINE: Final = "engine"
 DEAD_LETTERS: Final = "dead_letters"
+# A DestinationId is an UPLINK, a SPARKPLUG_HOST, or one of these, whose queues are all of the kind SESSION.
+COLLECTOR: Final = "collector"
+OUTPUT: Final = "output"
+SUBSCRIBER: Final = "subscriber"  # nobody has declared it, so its name is its client id
 
 UPLINK_PREFIX: Final = "$uplink/"
 STREAM_PREFIX: Final = "$sparkplug/"  # of the queues that services read by offset
@@ -27,6 +31,14 @@ MAPPING_ID: Final = STREAM_PREFIX + "mapping"
 POSITION_KEYS: Final = {DECODED_ID: "decoded position", MAPPING_ID: "mapping position"}
 ENGINE_ID: Final = "$engine"
 OUTPUT_PREFIX: Final = "output:"  # of an output's client id and user name; its kind is SESSION, as for any collector
+
+
+@final
+class DestinationId(NamedTuple):
+    """Identifies a destination, which may have several queues. Destinations of different kinds may share a name."""
+
+    kind: str
+    name: str
 
 
 @final

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, final
 
 from gateway.common.base.acl import Acl
-from gateway.common.base.destinations import uplink_id
+from gateway.common.base.destinations import COLLECTOR, OUTPUT, UPLINK, DestinationId, uplink_id
 from gateway.common.base.limits import Limits
 from gateway.common.base.topics import overlap
 from gateway.common.settings.entry import PREFIX, Entry, RowError, entries_of, invalid_key, shown
@@ -118,6 +118,15 @@ class Settings(
     def all_collectors(self) -> list[CollectorRule]:
         """The declared collectors and the outputs."""
         return [*self.collector, *(row.collector for row in self.output)]
+
+    @property
+    def destinations(self) -> list[DestinationId]:
+        """The declared collectors, outputs and uplinks."""
+        return [
+            *(DestinationId(COLLECTOR, rule.name) for rule in self.collector),
+            *(DestinationId(OUTPUT, row.name) for row in self.output),
+            *(DestinationId(UPLINK, row.name) for row in self.uplink),
+        ]
 
     def shares_commits(self, is_new_store: bool) -> bool:
         """``is_new_store``: it was created by a release that shares commits by default."""

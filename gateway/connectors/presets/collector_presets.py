@@ -28,9 +28,9 @@ class CollectorSpec:
     name: str
     client_id: str
     topics: tuple[str, ...]
-    host: str
-    port: int
-    outage_s: int  # that its session must outlast
+    host: str = ""
+    port: int = 0
+    outage_s: int = 0  # that its session must outlast
     host_id: str = ""  # of a Sparkplug primary host
     tls: bool = False
     ca_file: str = "ca.crt"  # on the collector's machine

@@ -1,5 +1,6 @@
 """Collectors: subscribers that must not miss messages."""
 
+import contextlib
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, NotRequired, TypedDict, cast
 
@@ -19,7 +20,6 @@ from gateway.common.installation import settings_gate
 from gateway.common.messages import Message, invalid, message
 from gateway.common.settings.client_types import ClientTypes
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import check, planned, read
 from gateway.common.settings.groups.bridge import state_topics
 from gateway.common.settings.groups.collector import (
     OPTIONS,
@@ -33,8 +33,6 @@ from gateway.common.settings.groups.collector import (
 )
 from gateway.common.settings.groups.timestamps import KEYS, keys_of, stamp_of
 from gateway.common.settings.groups.values import VALUES
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
-from gateway.common.settings.sources import parse
 from gateway.common.settings.table import Settings
 from gateway.connectors.presets import sparkplug_values
 from gateway.connectors.presets.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
@@ -44,7 +42,8 @@ from gateway.manage.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
 from gateway.manage.key_arguments import changed_keys, key_arguments, range_of
 from gateway.manage.operation import Range, operation
-from gateway.manage.settings_edit import Saved, save, save_or_warn
+from gateway.manage.row_editor import COLLECTORS, Edit
+from gateway.manage.settings_edit import Saved
 from sparkplug.topic import TopicError, check_id
 
 PASSWORD: Final = "PASSWORD"  # stands for it in a configuration that is shown again
@@ -149,7 +148,7 @@ def add(
     `queue_qos0`, `keep_queue` and `grow_window` are true unless given, except `keep_queue` for a Sparkplug host.
     With `values` or `value_options`, it gets named, dated values in place of payloads, also of Sparkplug topics.
     """
-    path, settings = gateway.settings_file, gateway.settings
+    settings = gateway.settings
     failover_client_id = keys.get("failover_client_id", "")
     _validate(settings, product, name, topics, client_id)
     _require_free(settings, name, failover_client_id, "failover_client_id")
@@ -199,23 +198,8 @@ def add(
         _former_filters(settings, product, filters) if options is not None and not host_id else (),
     )
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
-    text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
-    check(path, text)
-    passwords = Passwords(settings.passwords)
-    if name in passwords.names() or name in Access(settings.access_file).admins:
-        raise AuthError(f'{settings.passwords}: user "{name}" already exists')
-    secret = generate()
-    password = secret.decode()
-    check_user(name, secret)
-    grant(Access(settings.access_file), wanted)  # first: a user without rules could do more
-    with warning_of_lockout(gateway, [name]):
-        passwords.add(name, secret)
-    try:
-        saved = save_or_warn(gateway, text)
-    except BaseException:
-        passwords.remove(name)
-        _forbid(settings, name)
-        raise
+    password = generate().decode()
+    saved = _save_with_user(gateway, Edit(gateway, changes).add_rows(rows(wanted)), wanted, password.encode())
     if postponed := chosen_delivery(defaults, keys) - delivery:
         gateway.warn(
             f"{settings_gate.UNCONFIRMED}, so {name} lacks some defaults; "
@@ -252,7 +236,7 @@ def add(
         "client_id": wanted.client_id,
         "password": password,
         "set": client_config(wanted, password),
-        "file": str(path),
+        "file": saved["file"],
         "raised": {},
         "changed": changes,
         "running": saved["running"],
@@ -279,8 +263,8 @@ def set_(
     With a new `client_id`, the queue goes to the client that has it.
     A `max_inflight` of 0 restores the default. `values` or `value_options` replace all earlier options for values.
     """
-    path, settings = gateway.settings_file, gateway.settings
-    rule = _named(settings, name)
+    settings = gateway.settings
+    rule = COLLECTORS.named(settings, name)
     _require_free(settings, name, arguments.get("failover_client_id") or "", "failover_client_id")
     id_keys = _id_keys(gateway, rule, client_id)
     keys = changed_keys(OPTIONS, arguments) | id_keys
@@ -321,36 +305,30 @@ def set_(
             message("no_change", "{name}: nothing to change", advice="; see forebay collector set --help", name=name)
         )
     ours = is_ours(name, rule.client_id)
-    text = with_keys(path, planned(path, decoding) if decoding else read(path), "collector", ours["collector"], keys)
-    if limits and not any(map(ours["client_type"], parse(text.encode(), str(path)).get("client_type", []))):
-        text = with_rows(path, text, {"client_type": [{"username": name, "type": "application"}]})
-    text = with_keys(path, text, "client_type", ours["client_type"], limits)
-    text = with_keys(path, text, "min_session_expiry", ours["min_session_expiry"], id_keys)
+    edit = Edit(gateway, decoding).change(COLLECTORS, name, keys)
+    if limits and not any(map(ours["client_type"], edit.rows("client_type"))):
+        edit.add_rows({"client_type": [{"username": name, "type": "application"}]})
+    edit.change_rows("client_type", ours["client_type"], limits)
+    edit.change_rows("min_session_expiry", ours["min_session_expiry"], id_keys)
     if topics is None:
-        return save_or_warn(gateway, text)
-    save(gateway, text, dry_run=True)
-    access = Access(settings.access_file)
-    if any(other.username == name for other in access.rules):  # a first rule would deny it everything else
-        prefix = _decoded_prefix(settings, topics, bool(decoding))
-        host_id = settings.primary_host_id if _is_host(settings, name) else ""
-        gets_values = keys.get("values", rule.values) and not host_id
-        former_filters = _former_filters(settings, rule.product, topics) if gets_values else ()
-        spec = CollectorSpec(
-            rule.product,
-            name,
-            rule.client_id,
-            tuple(topics),
-            "",
-            0,
-            0,
-            host_id,
-            decoded_prefix=prefix,
-            also_readable=former_filters,
-        )
-        grant(access, spec)
+        return edit.save()
     if former := [topic for topic in rule.topics if topic not in topics]:
         gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
-    return save_or_warn(gateway, text)
+    access = Access(settings.access_file)
+    if not any(other.username == name for other in access.rules):  # a first rule would deny it everything else
+        return edit.save()
+    host_id = settings.primary_host_id if _is_host(settings, name) else ""
+    gets_values = keys.get("values", rule.values) and not host_id
+    spec = CollectorSpec(
+        rule.product,
+        name,
+        rule.client_id,
+        tuple(topics),
+        host_id=host_id,
+        decoded_prefix=_decoded_prefix(settings, topics, bool(decoding)),
+        also_readable=_former_filters(settings, rule.product, topics) if gets_values else (),
+    )
+    return edit.save(prepare=lambda: grant(access, spec))
 
 
 @operation("GET", "/collectors/show", ADMIN)
@@ -364,7 +342,7 @@ def show(
 ) -> ShownCollector:
     """Return a collector's declaration and its own configuration, without the password. Arguments are as for adding."""
     settings = gateway.settings
-    rule, end = _named(settings, name), endpoint(gateway, host, tls, port)
+    rule, end = COLLECTORS.named(settings, name), endpoint(gateway, host, tls, port)
     _check_payload(payload)
     own = next((other for other in settings.client_type if other.username == name), None)
     wanted = CollectorSpec(
@@ -401,13 +379,13 @@ def show(
 @operation("DELETE", "/collectors", ADMIN)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a collector's user and settings. Its session and queue stay."""
-    path, settings = gateway.settings_file, gateway.settings
-    rule, was_host = _named(settings, name), _is_host(settings, name)
-    text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
+    settings = gateway.settings
+    rule, was_host = COLLECTORS.named(settings, name), _is_host(settings, name)
+    edit = Edit(gateway, {"primary_host.id": None, "primary_host.stand_in": None} if was_host else {})
     ours = is_ours(name, rule.client_id)
     if any(other.client_id == rule.client_id for other in settings.collector if other.name != name):
         del ours["min_session_expiry"]
-    save_or_warn(gateway, without_rows(path, text, ours))
+    edit.remove(COLLECTORS, name).remove_rows(ours).save()
     passwords = Passwords(settings.passwords)
     if name in Access(settings.access_file).admins:  # it may be the only one
         gateway.warn(
@@ -424,6 +402,27 @@ def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
         _forbid(settings, name)
     gateway.reload_users()
     return {"name": name, "removed": True}
+
+
+def _save_with_user(gateway: Gateway, edit: Edit, wanted: CollectorSpec, secret: bytes) -> Saved:
+    """Save a new collector. The broker gives it a queue only if it has its user and its rights by then."""
+    settings, name = gateway.settings, wanted.name
+    passwords = Passwords(settings.passwords)
+    if name in passwords.names() or name in Access(settings.access_file).admins:
+        raise AuthError(f'{settings.passwords}: user "{name}" already exists')
+
+    def create_user() -> None:
+        check_user(name, secret)
+        grant(Access(settings.access_file), wanted)  # first: a user without rules could do more
+        undo.callback(_forbid, settings, name)
+        with warning_of_lockout(gateway, [name]):
+            passwords.add(name, secret)
+        undo.callback(passwords.remove, name)
+
+    with contextlib.ExitStack() as undo:
+        saved = edit.save(prepare=create_user)
+        undo.pop_all()
+    return saved
 
 
 def _login_keys(product: str, client_id: str, chosen: bool | None, by_default: bool) -> dict[str, object]:
@@ -470,15 +469,6 @@ def _point_defaults(product: str, gets_values: bool) -> dict[str, object]:
     return {"exact_times": True} if product == "telegraf" and gets_values and settings_gate.is_open() else {}
 
 
-def _named(settings: Settings, name: str) -> CollectorRule:
-    for rule in settings.collector:
-        if rule.name == name:
-            return rule
-    raise UsageError(
-        message("not_found", "{name}: no such collector", advice="; forebay collector list shows them", name=name)
-    )
-
-
 def _is_host(settings: Settings, name: str) -> bool:
     host = settings.primary_host_id
     return bool(host) and Rule(True, READ | WRITE, state_topics(host)[0], name) in Access(settings.access_file).rules
@@ -503,16 +493,7 @@ def _check_payload(payload: str) -> None:
 def _validate(settings: Settings, product: str, name: str, topics: list[str], client_id: str) -> None:
     if product not in PRODUCTS:
         raise UsageError(f"{product}: expected one of {', '.join(PRODUCTS)}")
-    if any(rule.name == name for rule in settings.collector):
-        raise UsageError(
-            message(
-                "name_taken",
-                "{name}: collector already exists",
-                about="name",
-                advice="; change it with forebay collector set {name}",
-                name=name,
-            )
-        )
+    COLLECTORS.require_free(settings, name)
     _check_topics(topics)
     _require_free(settings, name, client_id or name, "client_id" if client_id else "name")
 

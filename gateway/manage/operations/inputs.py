@@ -13,22 +13,18 @@ from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.messages import message
-from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import read
 from gateway.common.settings.groups.input import InputRow, Inputs
 from gateway.common.settings.plc.modbus_doubts import doubts
 from gateway.common.settings.plc.protocols import FOR_MODBUS
 from gateway.common.settings.plc.tag_table import write_table
 from gateway.common.settings.row_kinds import table_of
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
-from gateway.common.settings.sources import parse
 from gateway.common.status.inputs import InputStatus, Probe
 from gateway.common.util.masking import MASK
 from gateway.manage import input_probe
 from gateway.manage.gateway import Gateway
 from gateway.manage.masked import complaint, with_input_password
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.row_editor import INPUTS, Edit
 from gateway.manage.source_lookup import look_up, renamed_to
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags
@@ -105,41 +101,31 @@ def show(gateway: Gateway, name: str) -> ShownInput:
 @operation("POST", "/inputs", ADMIN, upload_bytes_max=BYTES_MAX)
 def add(gateway: Gateway, input: dict[str, Any]) -> ChangedInput:
     """Add an input, which has the keys of an `[[input]]` table. The PLC need not be reachable."""
-    path, row = gateway.settings_file, _usable(gateway, input)
-    if any(other.name == row.name for other in gateway.settings.input):
-        raise UsageError(
-            message(
-                "name_taken",
-                "{name}: input already exists",
-                about="name",
-                advice="; change it with forebay input set {name}",
-                name=row.name,
-            )
-        )
+    row = _usable(gateway, input)
+    edit = Edit(gateway).add(INPUTS, _for_file(input, row))
     if renamed_to(gateway, row.name):
         raise UsageError(message("name_taken", "{name}: source already exists", about="name", name=row.name))
     _refuse_doubts(row, None)
-    return _save(gateway, row, with_rows(path, read(path), {"input": [_for_file(input, row)]}))
+    return _save(gateway, row, edit)
 
 
 @operation("POST", "/inputs/set", ADMIN, upload_bytes_max=BYTES_MAX)
 def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
     """Change keys of an input; null restores a default. The other keys stay, and so does a password given as `***`."""
-    path = gateway.settings_file
     if changes.get("name", name) != name:
         raise UsageError(f"{name}: an input cannot be renamed here; rename it as a source")
     changes = {key: value for key, value in changes.items() if (key, value) != ("password", MASK)}
-    row = _usable(gateway, _changed(gateway, name, changes))
-    _refuse_doubts(row, _named(gateway, name))
-    text = with_keys(path, read(path), "input", lambda table: table.get("name") == row.name, _for_file(changes, row))
-    return _save(gateway, row, text)
+    edit, old = Edit(gateway), _named(gateway, name)
+    row = _usable(gateway, edit.merged(INPUTS, old.name, changes))
+    _refuse_doubts(row, old)
+    return _save(gateway, row, edit.change(INPUTS, old.name, _for_file(changes, row) | {"name": old.name}))
 
 
 @operation("DELETE", "/inputs", ADMIN)
 def remove(gateway: Gateway, name: str) -> ChangedInput:
     """Stop reading a PLC. What the input has published stays queued."""
-    path, row = gateway.settings_file, _named(gateway, name)
-    return _save(gateway, row, without_rows(path, read(path), {"input": lambda table: table.get("name") == row.name}))
+    row = _named(gateway, name)
+    return _save(gateway, row, Edit(gateway).remove(INPUTS, row.name))
 
 
 @operation("POST", "/inputs/test", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)
@@ -219,42 +205,27 @@ def certificate(gateway: Gateway) -> Certificate:
 
 
 def _named(gateway: Gateway, name: str) -> InputRow:
-    for row in gateway.settings.input:
-        if row.name == name:
-            return row
-    if (source := look_up(gateway, name)) and source["input"]:  # it was renamed
-        return _named(gateway, source["input"])
-    raise UsageError(message("not_found", "{name}: no such input", advice="; forebay input list shows them", name=name))
-
-
-def _changed(gateway: Gateway, name: str, changes: dict[str, Any]) -> dict[str, Any]:
-    """Return an input's table in the settings file, with changes."""
-    path, own = gateway.settings_file, _named(gateway, name)
-    tables = [
-        table for table in parse(read(path).encode(), str(path)).get("input", []) if table.get("name") == own.name
-    ]
-    if not tables:
-        raise RefusedError(f"{name}: this input is not in {path}, but set by the environment or an option")
-    return {key: value for key, value in (tables[0] | changes | {"name": own.name}).items() if value is not None}
+    """Find an input, also by the name that it has been given as a source."""
+    if not INPUTS.find(gateway.settings, name) and (source := look_up(gateway, name)):
+        name = source["input"] or name
+    return INPUTS.named(gateway.settings, name)
 
 
 def _draft(gateway: Gateway, name: str, given: dict[str, Any]) -> InputRow:
-    if name and not given:
-        return _named(gateway, name)
-    return _parsed(gateway, _changed(gateway, name, given) if name else {"name": "test"} | given)
+    if not name:
+        return _parsed(gateway, {"name": "test"} | given)
+    row = _named(gateway, name)
+    return _parsed(gateway, Edit(gateway).merged(INPUTS, row.name, given)) if given else row
 
 
 def _parsed(gateway: Gateway, given: dict[str, Any]) -> InputRow:
     missing: list[str] = []
     if given.get("password") == MASK:
-        own = next((row for row in gateway.settings.input if row.name == given.get("name")), None)
+        own = INPUTS.find(gateway.settings, given.get("name", ""))
         given = with_input_password(given, own, missing)
     if missing:
         raise UsageError(complaint(missing))
-    try:
-        return Inputs().row(given, "input")
-    except RowError as error:
-        raise UsageError(str(error)) from None
+    return INPUTS.parsed(given)
 
 
 def _usable(gateway: Gateway, given: dict[str, Any]) -> InputRow:
@@ -293,8 +264,8 @@ def _for_file(given: dict[str, Any], row: InputRow) -> dict[str, Any]:
     return given | {"tags": tomlkit.string(write_table(row.tags), multiline=True)}
 
 
-def _save(gateway: Gateway, row: InputRow, text: str) -> ChangedInput:
-    saved = save_or_warn(gateway, text)
+def _save(gateway: Gateway, row: InputRow, edit: Edit) -> ChangedInput:
+    saved = edit.save()
     if problem := missing_memory(gateway.settings.input, gateway.settings.output):
         gateway.warn(problem)
     return {"name": row.name, "topic": row.topic, "file": saved["file"], "running": saved["running"]}

@@ -1,5 +1,6 @@
 """Line gateways: other Forebay gateways whose uplinks lead to this one."""
 
+import contextlib
 import shlex
 from typing import Annotated, Final, TypedDict
 
@@ -11,12 +12,11 @@ from gateway.common.base.topics import check_filter
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.errors import UsageError
 from gateway.common.messages import invalid, message
-from gateway.common.settings.file import planned
 from gateway.manage.endpoint import Endpoint, endpoint
 from gateway.manage.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
-from gateway.manage.settings_edit import save, save_or_warn
+from gateway.manage.row_editor import Edit
 
 CA_FILE: Final = "central-ca.crt"  # on the line gateway
 
@@ -48,23 +48,24 @@ def admit(
     exists = name in passwords.names() or name in access.roles or name in access.admins
     _check_topics(name, topics or [], exists)
     trusted = list(dict.fromkeys([*settings.timestamp_trusted_users, name]))
-    text = planned(gateway.settings_file, {"timestamp.trusted_users": trusted})
+    edit = Edit(gateway, {"timestamp.trusted_users": trusted})
     if not topics:
-        save_or_warn(gateway, text)
+        edit.save()
         return {"name": name, "password": "", "command": "", "ca": ""}
 
     end, secret = endpoint(gateway, host, tls, port), generate()
     check_user(name, secret)
-    save(gateway, text, dry_run=True)
-    with access.change():  # first: a user without rules could do more
-        access.rules = [rule for rule in access.rules if rule.username != name] + _rules(name, topics)
-    with warning_of_lockout(gateway, [name]):
-        passwords.add(name, secret)
-    try:
-        save_or_warn(gateway, text)
-    except BaseException:
-        passwords.remove(name)
-        raise
+
+    def create_user() -> None:
+        with access.change():  # first: a user without rules could do more
+            access.rules = [rule for rule in access.rules if rule.username != name] + _rules(name, topics)
+        with warning_of_lockout(gateway, [name]):
+            passwords.add(name, secret)
+        undo.callback(passwords.remove, name)
+
+    with contextlib.ExitStack() as undo:
+        edit.save(prepare=create_user)
+        undo.pop_all()
     gateway.reload_users()
     password = secret.decode()
     return {"name": name, "password": password, "command": _command(name, password, topics, end), "ca": end.ca_pem}

@@ -10,16 +10,13 @@ from gateway.common.base.topics import matches, overlap
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
-from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import read
-from gateway.common.settings.groups.mapping import FIELDS, LEVEL, MappingRow, mapping_of
+from gateway.common.settings.groups.mapping import FIELDS, LEVEL, MappingRow
 from gateway.common.settings.kinds import Duration
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.status.sparkplug import MappingStatus
 from gateway.common.system.clock import read_clocks
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.row_editor import MAPPINGS, Edit
 
 STALE_AFTER: Final = "1d"
 _AGE: Final = Duration(ms=True)
@@ -75,11 +72,10 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
 
     Here, `values` is true by default.
     """
-    path, settings, row = gateway.settings_file, gateway.settings, _parsed(mapping)
-    if any(other.name == row.name for other in settings.mapping):
-        raise UsageError(f"{row.name}: mapping already exists; remove it with forebay mapping remove {row.name}")
+    settings, row = gateway.settings, _parsed(mapping)
+    edit = Edit(gateway).add(MAPPINGS, row.as_table())
     _require_free(gateway, row)
-    saved = save_or_warn(gateway, with_rows(path, read(path), {"mapping": [row.as_table()]}))
+    saved = edit.save()
     for other in settings.mapping:
         if overlap(other.topic, row.topic):
             gateway.warn(f"messages that also match {other.topic} go only to the earlier mapping {other.name}")
@@ -89,27 +85,24 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     denials = (rule for rule in access.rules if not rule.allow and rule.access & READ)
     if settings.acl or any(overlap(rule.topic, row.topic) or "%" in rule.topic for rule in denials):
         gateway.warn(f"clients that may read the Sparkplug topics get these values, even if denied {row.topic}")
-    return {"name": row.name, "file": str(path), "running": saved["running"]}
+    return {"name": row.name, "file": saved["file"], "running": saved["running"]}
 
 
 @operation("POST", "/mappings/set", ADMIN)
 def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> AddedMapping:
     """Change the given keys of a mapping, except its name. Null restores a key's default."""
-    path, old = gateway.settings_file, _named(gateway, name)
+    edit = Edit(gateway)
     if "name" in mapping:
         raise UsageError(f"{name}: a mapping cannot be renamed")
-    table = {"values": False} | old.as_table() | mapping
-    _require_free(gateway, _parsed({key: value for key, value in table.items() if value is not None}))
-    saved = save_or_warn(gateway, with_keys(path, read(path), "mapping", lambda row: row.get("name") == name, mapping))
-    return {"name": name, "file": str(path), "running": saved["running"]}
+    _require_free(gateway, MAPPINGS.parsed(edit.merged(MAPPINGS, name, mapping)))
+    saved = edit.change(MAPPINGS, name, mapping).save()
+    return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 @operation("DELETE", "/mappings", ADMIN)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten. Dead letters stay."""
-    path = gateway.settings_file
-    _named(gateway, name)
-    save_or_warn(gateway, without_rows(path, read(path), {"mapping": lambda row: row.get("name") == name}))
+    Edit(gateway).remove(MAPPINGS, name).save()
     return {"name": name, "removed": True}
 
 
@@ -119,7 +112,7 @@ def forget(gateway: Gateway, name: str, older_than: str = STALE_AFTER, source: s
 
     `source` limits this to GROUP/NODE or GROUP/NODE/DEVICE. A device without any other metric is forgotten too.
     """
-    _named(gateway, name)
+    MAPPINGS.named(gateway.settings, name)
     try:
         age_ms = _AGE.parse(int(older_than) if older_than.isdecimal() else older_than)
     except ValueError:
@@ -157,13 +150,6 @@ def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | N
     return result
 
 
-def _named(gateway: Gateway, name: str) -> MappingRow:
-    for row in gateway.settings.mapping:
-        if row.name == name:
-            return row
-    raise UsageError(f"{name}: no such mapping; forebay mapping list shows them")
-
-
 def _require_free(gateway: Gateway, row: MappingRow) -> None:
     """Refuse the topic of another mapping, and the id of a real edge node."""
     for other in gateway.settings.mapping:
@@ -174,10 +160,7 @@ def _require_free(gateway: Gateway, row: MappingRow) -> None:
 
 
 def _parsed(mapping: dict[str, Any]) -> MappingRow:
-    try:
-        return mapping_of({"values": settings_gate.is_open()} | mapping, "mapping")
-    except RowError as error:
-        raise UsageError(str(error)) from None
+    return MAPPINGS.parsed({"values": settings_gate.is_open()} | mapping)
 
 
 def _is_real(gateway: Gateway, group: str, node: str) -> bool:

@@ -15,13 +15,8 @@ from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.installation.memory_need import missing_memory
-from gateway.common.messages import message
-from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import read
 from gateway.common.settings.groups.output import POSTGRESQL, SECRETS, OutputRow, Outputs, new_defaults
 from gateway.common.settings.row_kinds import table_of
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
-from gateway.common.settings.sources import parse
 from gateway.common.status.outputs import CONNECTED, PAUSED, OutputStatus
 from gateway.common.util.masking import MASK
 from gateway.connectors.outputs import schema
@@ -30,7 +25,7 @@ from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.masked import complaint
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.row_editor import OUTPUTS, Edit, refuse_backlog
 
 PAUSE_S: Final = 30.0  # for an output's process to end
 STORE_S: Final = 5.0  # for a working output to store the messages that are under way
@@ -92,7 +87,7 @@ def list_(gateway: Gateway) -> list[Output]:
 @operation("GET", "/outputs/show", READ_ONLY)
 def show(gateway: Gateway, name: str) -> ShownOutput:
     """Return an output's state and settings."""
-    row = _named(gateway, name)
+    row = OUTPUTS.named(gateway.settings, name)
     listed = next(output for output in list_.function(gateway) if output["name"] == name)
     sql = schema.for_administrator(row) if row.type == POSTGRESQL else None
     move_sql = schema.move_to_partitions(row) if row.type == POSTGRESQL else None
@@ -110,20 +105,8 @@ def show(gateway: Gateway, name: str) -> ShownOutput:
 def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
     """Add an output, which has the keys of an `[[output]]` table. The database need not be reachable."""
     output = _with_new_defaults(output)
-    path, settings, row = gateway.settings_file, gateway.settings, _usable(output)
-    for kind, rows in (("output", settings.output), ("collector", settings.collector), ("uplink", settings.uplink)):
-        if any(other.name == row.name for other in rows):
-            raise UsageError(
-                message(
-                    "name_taken",
-                    "{name}: {kind} already exists",
-                    about="name",
-                    advice="; choose another name, or change it with forebay {kind} set {name}",
-                    name=row.name,
-                    kind=kind,
-                )
-            )
-    changed = _save(gateway, row, with_rows(path, read(path), {"output": [output]}))
+    row = _usable(output)
+    changed = _save(gateway, row, Edit(gateway).add(OUTPUTS, output))
     if postponed := sorted(new_defaults(row.type).keys() - output.keys()):
         later = " ".join(["forebay output set", row.name, *(f"--{key.replace('_', '-')}" for key in postponed)])
         gateway.warn(f"{settings_gate.UNCONFIRMED}, so {row.name} lacks some defaults; afterwards run: {later}")
@@ -135,13 +118,13 @@ def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
 @operation("POST", "/outputs/set", ADMIN)
 def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
     """Change keys of an output; null restores a default. Its queue stays, and so does a secret given as `***`."""
-    path, changes = gateway.settings_file, _without_masks(changes)
+    edit, changes = Edit(gateway), _without_masks(changes)
     if changes.get("name", name) != name:
         raise UsageError(f"{name}: an output cannot be renamed; add another, and remove this one")
-    row = _usable(_changed(gateway, name, changes))
-    if row.layout != _named(gateway, name).layout:
+    row = _usable(edit.merged(OUTPUTS, name, changes))
+    if row.layout != OUTPUTS.named(gateway.settings, name).layout:
         raise UsageError(f"{name}: its layout cannot be changed; add another output, and resend the history to it")
-    return _save(gateway, row, with_keys(path, read(path), "output", lambda table: table.get("name") == name, changes))
+    return _save(gateway, row, edit.change(OUTPUTS, name, changes))
 
 
 @operation("POST", "/outputs/pause", ADMIN, slow=True)
@@ -167,22 +150,12 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
 
     Messages that arrive during the removal are deleted in any case, and counted.
     """
-    path, row = gateway.settings_file, _named(gateway, name)
-    _changed(gateway, name, {})  # refuses one that is not in the file
+    row, edit = OUTPUTS.named(gateway.settings, name), Edit(gateway).remove(OUTPUTS, name)
     queues = (row.client_id, dead_queue_of(row.client_id))
-    count = 0 if discard else _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
-    if count:
-        raise RefusedError(
-            message(
-                "has_backlog",
-                "{name} has {count} messages that are not stored",
-                advice=": wait for them, or use --discard",
-                form_advice="; {option[discard]} allows it",
-                name=name,
-                count=count,
-            )
-        )
-    changed = _save(gateway, row, without_rows(path, read(path), {"output": lambda table: table.get("name") == name}))
+    if not discard:
+        count = _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
+        refuse_backlog(name, count, "wait until they are stored")
+    changed = _save(gateway, row, edit)
     if not changed["running"]:
         gateway.warn(f"its queue stays until the gateway runs: then use forebay sessions remove {row.client_id}")
         return {**changed, "discarded": 0}
@@ -200,9 +173,9 @@ def try_(gateway: Gateway, name: str = "", output: dict[str, Any] | None = None)
     `output` has changes to the output `name`, or all keys of a new one.
     """
     if name and not output:
-        row = _named(gateway, name)
+        row = OUTPUTS.named(gateway.settings, name)
     elif name:
-        row = _usable(_changed(gateway, name, _without_masks(output or {})))
+        row = _usable(Edit(gateway).merged(OUTPUTS, name, _without_masks(output or {})))
     else:
         row = _usable(_with_new_defaults({"name": "test", "topics": ["#"]} | (output or {})))
     if problem := missing_library(row):
@@ -220,15 +193,6 @@ def try_(gateway: Gateway, name: str = "", output: dict[str, Any] | None = None)
     return found
 
 
-def _named(gateway: Gateway, name: str) -> OutputRow:
-    for row in gateway.settings.output:
-        if row.name == name:
-            return row
-    raise UsageError(
-        message("not_found", "{name}: no such output", advice="; forebay output list shows them", name=name)
-    )
-
-
 def _with_new_defaults(output: dict[str, Any]) -> dict[str, Any]:
     defaults = new_defaults(output.get("type")) if settings_gate.is_open() else {}
     return output | {key: value for key, value in defaults.items() if key not in output}
@@ -238,22 +202,10 @@ def _without_masks(changes: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in changes.items() if not (key in SECRETS and value == MASK)}
 
 
-def _changed(gateway: Gateway, name: str, changes: dict[str, Any]) -> dict[str, Any]:
-    """Return an output's table in the settings file, with changes."""
-    path, own = gateway.settings_file, _named(gateway, name)
-    for table in parse(read(path).encode(), str(path)).get("output", []):
-        if table.get("name") == name:
-            return {key: value for key, value in (table | changes | {"name": own.name}).items() if value is not None}
-    raise RefusedError(f"{name}: this output is not in {path}, but set by the environment or an option")
-
-
 def _usable(given: dict[str, Any]) -> OutputRow:
     if masked := [f"output.{key}" for key in SECRETS if given.get(key) == MASK]:
         raise UsageError(complaint(masked))
-    try:
-        row = Outputs().row(given, "output")
-    except RowError as error:
-        raise UsageError(str(error)) from None
+    row = OUTPUTS.parsed(given)
     if problem := missing_library(row):
         raise RefusedError(problem)
     return row
@@ -299,8 +251,8 @@ def _stored(gateway: Gateway, client_id: str) -> int:
         raise RefusedError(f"the queue of {client_id} cannot be read: {error}") from None
 
 
-def _save(gateway: Gateway, row: OutputRow, text: str) -> ChangedOutput:
-    saved = save_or_warn(gateway, text)
+def _save(gateway: Gateway, row: OutputRow, edit: Edit) -> ChangedOutput:
+    saved = edit.save()
     if problem := missing_memory(gateway.settings.input, gateway.settings.output):
         gateway.warn(problem)
     return {"name": row.name, "file": saved["file"], "running": saved["running"]}

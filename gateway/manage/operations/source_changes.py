@@ -10,16 +10,14 @@ from gateway.common.base.acl import covers
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import invalid, message
-from gateway.common.settings.file import read
 from gateway.common.settings.groups.source import FIELDS
-from gateway.common.settings.rows import with_keys
 from gateway.common.status.sources import ADDED, DEVICE, NODE, TOPICS, Removals, SourceSummary
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.operations import certificates, inputs, sources, users
+from gateway.manage.operations import certificates, sources, users
 from gateway.manage.operations.report import await_commit
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.source_directory import find_source
 from gateway.manage.source_lookup import read_overview, require_source
 
@@ -48,9 +46,7 @@ def rename(gateway: Gateway, name: str, to: str) -> dict[str, str]:
     if source["login"]:
         gateway.ask(commands.alarms)  # fails before any change if the broker is not running
     if source["declaration"]:
-        path = gateway.settings_file
-        text = with_keys(path, read(path), "source", lambda row: row.get("name") == source["declaration"], {"name": to})
-        save_or_warn(gateway, text)
+        Edit(gateway).change(SOURCES, source["declaration"], {"name": to}).save()
     if source["login"]:
         await_commit(gateway, gateway.ask(commands.source_rename, user=source["login"], name=to))
     elif not source["declaration"]:
@@ -73,10 +69,8 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
     valid = sum(not row.revoked and 1000 * row.expires > utc_ms() for row in issued)
     if not dry_run:
-        if source["declaration"]:
-            sources.remove.function(gateway, source["declaration"])
-        if source["input"]:
-            inputs.remove.function(gateway, source["input"])
+        if source["declaration"] or source["input"]:
+            _remove_rows(gateway, source)
         if login:
             _remove_login(gateway, login, source["has_account"], valid > 0)
         deadline = time.monotonic() + DRAIN_S
@@ -143,6 +137,15 @@ def _require_drained(source: SourceSummary, removals: Removals) -> None:
             f"{source['name']}: the queue of {', '.join(removals['waiting'])} may need the births of "
             f"{', '.join(removals['nodes'])}: repeat this once it has drained"
         )
+
+
+def _remove_rows(gateway: Gateway, source: SourceSummary) -> None:
+    edit = Edit(gateway)
+    if source["declaration"]:
+        edit.remove(SOURCES, source["declaration"])
+    if source["input"]:
+        edit.remove(INPUTS, source["input"])
+    edit.save()
 
 
 def _remove_login(gateway: Gateway, login: str, has_account: bool, has_certificate: bool) -> None:

@@ -17,8 +17,6 @@ from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.problems.catalogue import SOURCE_SILENT, SOURCE_UNCOLLECTED
-from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import read
 from gateway.common.settings.groups.source import (
     FIELDS,
     SILENCE,
@@ -28,7 +26,6 @@ from gateway.common.settings.groups.source import (
     name_for,
 )
 from gateway.common.settings.row_kinds import table_of
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
 from gateway.common.settings.table import Settings
 from gateway.common.status.sources import SourceDetails, SourceOverview, SourceSummary
 from gateway.common.system.clock import read_clocks
@@ -37,7 +34,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.key_arguments import key_arguments
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.row_editor import SOURCES, Edit
 from gateway.manage.source_directory import other_machines
 from gateway.manage.source_lookup import look_up, read_overview, require_source, traffic_rows
 
@@ -185,19 +182,9 @@ def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
     """
     if not keys.get("topic") and not keys.get("node") and (source := look_up(gateway, name)):
         keys |= subject_of(source)
-    row, path = _checked({"name": name} | keys | {"values": keys.get("values") or None}), gateway.settings_file
-    if any(other.name == name for other in gateway.settings.source):
-        raise UsageError(
-            message(
-                "name_taken",
-                "{name}: source already exists",
-                about="name",
-                advice="; remove it with forebay source remove {name}",
-                name=name,
-            )
-        )
-    saved = save_or_warn(gateway, with_rows(path, read(path), {"source": [row]}))
-    return {"name": name, "file": str(path), "running": saved["running"]}
+    row = _checked({"name": name} | keys | {"values": keys.get("values") or None})
+    saved = Edit(gateway).add(SOURCES, row).save()
+    return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 @operation("POST", "/sources/set", ADMIN, keys=[*key_arguments(_KEYS, changes=True), _VALUES])
@@ -206,7 +193,7 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     if _declaration(gateway, name) is None and (source := look_up(gateway, name)) and source["login"]:
         chosen = {key: value for key, value in arguments.items() if value}
         return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
-    path, rule = gateway.settings_file, _named(gateway, name)
+    rule = _named(gateway, name)
     name = rule.name
     values = arguments.pop("values", None)
     given = {key: value for key, value in arguments.items() if value is not None}
@@ -216,8 +203,8 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     if values is not None or rule.values is not None:  # the default of silence depends on them
         keys["silence"] = given.get("silence") or SILENCE.show(rule.silence).strip('"')
     _checked(_table(rule) | keys)
-    saved = save_or_warn(gateway, with_keys(path, read(path), "source", lambda row: row.get("name") == name, keys))
-    return {"name": name, "file": str(path), "running": saved["running"]}
+    saved = Edit(gateway).change(SOURCES, name, keys).save()
+    return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 @operation("POST", "/sources/fix", ADMIN)
@@ -233,10 +220,9 @@ def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
 @operation("DELETE", "/sources", ADMIN)
 def remove(gateway: Gateway, name: str) -> ChangedSource:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""
-    path = gateway.settings_file
     name = _named(gateway, name).name
-    saved = save_or_warn(gateway, without_rows(path, read(path), {"source": lambda row: row.get("name") == name}))
-    return {"name": name, "file": str(path), "running": saved["running"]}
+    saved = Edit(gateway).remove(SOURCES, name).save()
+    return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 def subject_of(source: SourceSummary) -> dict[str, str]:
@@ -266,9 +252,7 @@ def _named(gateway: Gateway, name: str) -> SourceRule:
                 name=name,
             )
         )
-    raise UsageError(
-        message("not_found", "{name}: no such source", advice="; forebay source list shows them", name=name)
-    )
+    return SOURCES.named(gateway.settings, name)
 
 
 def _table(rule: SourceRule) -> dict[str, Any]:
@@ -287,8 +271,5 @@ def _checked(given: dict[str, Any]) -> dict[str, Any]:
         )
     row = {key: value for key, value in given.items() if value not in (None, FIELDS[key].default)}
     row["silence"] = given.get("silence") or default_silence(row.get("values"))  # the file states it, for its readers
-    try:
-        SourceRules().row(row, "source")
-    except RowError as error:
-        raise UsageError(str(error)) from None
+    SOURCES.parsed(row)
     return row

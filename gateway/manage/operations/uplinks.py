@@ -13,12 +13,8 @@ from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, U
 from gateway.common.installation import settings_gate
 from gateway.common.messages import message
 from gateway.common.problems.remedies import remedy_for
-from gateway.common.settings.entry import RowError
-from gateway.common.settings.file import planned, read
-from gateway.common.settings.groups.uplink import PACED, UplinkRow, Uplinks, new_defaults, parsed, with_queue_qos0
+from gateway.common.settings.groups.uplink import PACED, UplinkRow, Uplinks, new_defaults, with_queue_qos0
 from gateway.common.settings.row_kinds import table_of
-from gateway.common.settings.rows import with_keys, with_rows, without_rows
-from gateway.common.settings.sources import parse
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, limits_retained
 from gateway.common.status import failures
 from gateway.common.status.sparkplug import ReplayRow
@@ -30,7 +26,8 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.collectors import decoding_settings
 from gateway.manage.operations.queues import finish_edit
-from gateway.manage.settings_edit import Saved, save, save_or_warn
+from gateway.manage.row_editor import UPLINKS, Edit, refuse_backlog
+from gateway.manage.settings_edit import Saved
 
 
 class AddedUplink(TypedDict):
@@ -80,7 +77,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """
     from gateway.broker.services.uplink.core_config import rule_problem  # imported on demand
 
-    path, new = gateway.settings_file, _parsed(uplink)
+    new = UPLINKS.parsed(uplink)
     name, is_open = new.name, settings_gate.is_open()
     changes: dict[str, object] = {}
     if rules := _decoded(gateway, uplink, new):
@@ -89,8 +86,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     if limits_retained(new.preset):
         uplink = uplink | {"retain": uplink.get("retain", False)}
     uplink = uplink | new_defaults(uplink, is_open)
-    text = planned(path, changes) if changes else read(path)
-    saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
+    saved = Edit(gateway, changes).add(UPLINKS, with_queue_qos0(uplink, is_open)).save()
     if not is_open:
         _warn_of_missing_defaults(gateway, uplink)
     if problem := rule_problem(new):
@@ -105,7 +101,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     else:
         state, has_failed = "the running broker reads other settings", True
     is_paced = uplink.get("catch_up") == PACED
-    return {"name": name, "file": str(path), "state": state, "has_failed": has_failed, "is_paced": is_paced}
+    return {"name": name, "file": saved["file"], "state": state, "has_failed": has_failed, "is_paced": is_paced}
 
 
 def _warn_of_missing_defaults(gateway: Gateway, uplink: dict[str, Any]) -> None:
@@ -127,7 +123,7 @@ def _warn_of_missing_defaults(gateway: Gateway, uplink: dict[str, Any]) -> None:
 @operation("GET", "/uplinks/show", READ_ONLY)
 def show(gateway: Gateway, name: str) -> dict[str, Any]:
     """Return the keys of an uplink that differ from their defaults. Secrets are masked."""
-    return table_of(Uplinks().show_row(uplink_named(gateway.settings.uplink, name)))
+    return table_of(Uplinks().show_row(UPLINKS.named(gateway.settings, name)))
 
 
 @operation("POST", "/uplinks/set", OPERATOR)
@@ -145,38 +141,26 @@ def set_(
     """
     from gateway.broker.services.uplink.core_config import rule_problem  # imported on demand
 
-    path, keys = gateway.settings_file, dict(uplink or {})
-    uplink_named(gateway.settings.uplink, name)
+    keys, edit = dict(uplink or {}), Edit(gateway)
+    old = edit.stored(UPLINKS, name)
     if queue_qos0 is not None:
         keys["queue_qos0"] = queue_qos0 or None
     if not keys or "name" in keys:
         raise UsageError(f"{name}: expected keys to change, other than the name")
-    old = next((row for row in parse(read(path).encode(), str(path)).get("uplink", []) if row["name"] == name), None)
-    if old is None:
-        raise RefusedError(f"{name} is declared in the broker's environment or command line, and not in {path}")
-    wanted = old | ({"password": MASK} if old.get("password") else {}) | keys
+    wanted = edit.merged(UPLINKS, name, ({"password": MASK} if old.get("password") else {}) | keys)
     missing: list[str] = []
-    (row,) = masked.unmasked(gateway, "uplink", [{k: v for k, v in wanted.items() if v is not None}], missing)
+    (row,) = masked.unmasked(gateway, "uplink", [wanted], missing)
     if missing:
         raise UsageError(masked.complaint(missing))
     keys = {key: None if value is None else row[key] for key, value in keys.items()}
-    new, text = _parsed(row), read(path)
+    new = UPLINKS.parsed(row)
     if keys.keys() & {"values", "rules"} and (rules := _decoded(gateway, row, new)):
         keys["rules"] = rules
-        text = planned(path, changes) if (changes := decoding_settings(gateway)) else text
-    saved = save_or_warn(
-        gateway, with_keys(path, text, "uplink", lambda table: table.get("name") == name, keys), discard
-    )
+        edit = Edit(gateway, decoding_settings(gateway))
+    saved = edit.change(UPLINKS, name, keys).save(discard=discard)
     if problem := rule_problem(new):
         gateway.warn(f"{name}: {problem}")
     return saved
-
-
-def _parsed(uplink: dict[str, Any]) -> UplinkRow:
-    try:
-        return parsed(uplink, "")
-    except RowError as error:
-        raise UsageError(str(error.inside("uplink"))) from None
 
 
 def _decoded(gateway: Gateway, uplink: dict[str, Any], row: UplinkRow) -> Sequence[object]:
@@ -194,25 +178,12 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedUplink:
             raise RefusedError(orphan["error"] or "")
         _remove_sessions(gateway, name)
         return {"name": name, "removed": True, "discarded": orphan["orphaned_messages"]}
-    path = gateway.settings_file
-    uplink_named(gateway.settings.uplink, name)
+    edit = Edit(gateway).remove(UPLINKS, name)
     history = _sparkplug_backlog(gateway, name)
     if not discard:
         _refuse_stopped_replay(gateway, name, "use {option[discard]}")
-    if not discard and (waiting := (_backlog(gateway, uplink_id(name)) or 0) + history):
-        raise RefusedError(
-            message(
-                "has_backlog",
-                "{name} has {count} queued messages",
-                advice=": run forebay uplink drain {name}, or use --discard",
-                form_advice="; {option[discard]} allows it",
-                name=name,
-                count=waiting,
-            )
-        )
-    saved = save(gateway, without_rows(path, read(path), {"uplink": lambda row: row.get("name") == name}))
-    if saved["fault"]:
-        raise RefusedError(f"{path}: saved, but the running broker could not apply it: {saved['fault']}")
+        refuse_backlog(name, (_backlog(gateway, uplink_id(name)) or 0) + history, f"run forebay uplink drain {name}")
+    edit.save(must_apply=True)
     queued = _backlog(gateway, uplink_id(name))  # it gets no new messages now
     if queued is None or (queued and not discard):
         gateway.warn(
@@ -235,7 +206,7 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     rows = {row["name"]: row for row in gateway.ask(commands.uplinks)}
     if orphan := _orphan(gateway, name):
         return {"name": to, "from": name, "moved": _move(gateway, orphan, to)}
-    old = uplink_named(gateway.settings.uplink, name)
+    old = UPLINKS.named(gateway.settings, name)
     if to in rows:
         raise RefusedError(rows[to]["error"] if rows[to]["state"] == "orphaned" else f"the uplink {to} exists already")
     if name not in rows:
@@ -243,12 +214,8 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     _refuse_stopped_replay(gateway, name, "drop them with forebay sessions remove '{session}'")
     # A derived client id contains the name, and the remote session must stay the same.
     keys = {"name": to, "client_id": old.client_id or rows[name]["remote_client_id"]}
-    path = gateway.settings_file
-    text = with_keys(path, read(path), "uplink", lambda row: row.get("name") == name, keys)
-    save(gateway, text, dry_run=True)
-    gateway.ask(commands.uplink_rename, name=name, to=to)
-    if fault := save(gateway, text)["fault"]:
-        raise RefusedError(f"{path}: saved, but the running broker could not apply it: {fault}")
+    edit = Edit(gateway).change(UPLINKS, name, keys)
+    edit.save(prepare=lambda: gateway.ask(commands.uplink_rename, name=name, to=to), must_apply=True)
     if orphan := _orphan(gateway, name):
         gateway.warn(orphan["error"] or "")
     return {
@@ -260,7 +227,7 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
 
 def _move(gateway: Gateway, orphan: ListedUplink, to: str) -> int:
     name = orphan["name"]
-    uplink_named(gateway.settings.uplink, to)
+    UPLINKS.named(gateway.settings, to)
     if orphan["orphaned_history"]:
         raise RefusedError(f"Sparkplug history cannot be merged into another uplink: {orphan['error']}")
     gateway.ask(commands.uplink_move, name=name, to=to)
@@ -312,17 +279,9 @@ def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[A
     """
     if topics and not gateway.caller.is_admin:
         raise ForbiddenError("publishing test messages requires the admin role")
-    row = uplink_named(gateway.settings.uplink, name)
+    row = UPLINKS.named(gateway.settings, name)
     client_id, shared = _client_id(gateway, row)
     return [mask_urls_in(_trial(row, number, client_id, shared, topics or [])) for number in range(len(row.addresses))]
-
-
-def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
-    """Return the uplink with this name. Raises UsageError if there is none."""
-    for row in uplinks:
-        if row.name == name:
-            return row
-    raise UsageError(f"no uplink {name}: expected one of {', '.join(row.name for row in uplinks) or 'none'}")
 
 
 def _backlog(gateway: Gateway, client_id: str) -> int | None:

@@ -77,7 +77,7 @@ def test_the_queue_waits_while_nothing_is_accepted(site, database):
     site.fails_with("authorization failed" if database.type == "influxdb" else "password authentication failed")
     assert "auth" in site.run("output test history", 1).err
     assert "output_failing" in [reason["code"] for reason in site.json("status")["health"]["reasons"]]
-    assert "not stored" in site.run("output remove history", 1).err
+    assert "queued messages" in site.run("output remove history", 1).err
 
     database.set_password(PASSWORD)
     site.fails_with("it refuses the values")

@@ -152,7 +152,7 @@ def test_remote_broker_of_an_uplink_can_be_the_republish_destination(forebay: Fo
 @pytest.mark.parametrize(
     ("arguments", "address", "extra", "said"),
     [
-        (["--uplink", "other"], "mqtt://h", "", "no uplink other: expected one of far"),
+        (["--uplink", "other"], "mqtt://h", "", "other: no such uplink; forebay uplink list shows them"),
         (["--uplink", "far"], "ws://h", "", "uplink far: ws://h:80/mqtt: expected mqtt:// or mqtts://"),
         (["--uplink", "far"], "mqtts://h", 'ca = "none.pem"', "uplink far: TLS: TLS CA none.pem: no such file"),
         (["--uplink", "far", "--to", "h"], "mqtt://h", "", "expected either --to HOST or --uplink NAME"),

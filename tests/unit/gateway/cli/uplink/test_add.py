@@ -64,7 +64,7 @@ def test_new_file_is_readable_only_by_the_owner(forebay: Forebay, tmp_path: Path
         (("a", "mqtt://h", "--out", "#", "--set", "name"), "--set: name: expected KEY=VALUE"),
         (("a", "mqtt://h", "--out", "#", "--set", "keep_alive=x"), 'uplink.a.keep_alive = "x": expected seconds'),
         (("a", "mqtt://h", "--both", "#", "--set", "version=3.1.1"), 'uplink.a.version = "3.1.1": expected "5"'),
-        (("there", "mqtt://h", "--out", "#"), 'uplink[2].name = "there": expected a unique name'),
+        (("there", "mqtt://h", "--out", "#"), "there: uplink already exists"),
     ],
 )
 def test_invalid_uplink_changes_nothing(

@@ -44,4 +44,4 @@ def test_every_address_is_tried_and_the_step_that_fails_is_named(forebay: Foreba
 
 def test_unknown_uplink_name_is_an_error(forebay: Forebay, tmp_path: Path) -> None:
     code, out, err = forebay("uplink", "test", "other", *settings(tmp_path, "mqtt://h"))
-    assert (code, out, err) == (2, "", "forebay: no uplink other: expected one of far\n")
+    assert (code, out, err) == (2, "", "forebay: other: no such uplink; forebay uplink list shows them\n")

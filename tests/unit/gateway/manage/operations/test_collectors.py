@@ -7,7 +7,9 @@ import pytest
 from gateway.common.auth.passwords import AuthError
 from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
+from gateway.manage import settings_edit
 from gateway.manage.operations import acl, collectors, users
+from gateway.manage.row_editor import Edit
 from tests.unit.gateway.manage.prepared import prepared, session
 
 MES = '[[collector]]\nname = "mes"\nclient_id = "old"\nproduct = "telegraf"\ntopics = ["a/#"]\n'
@@ -16,7 +18,12 @@ MES = '[[collector]]\nname = "mes"\nclient_id = "old"\nproduct = "telegraf"\ntop
 @pytest.fixture
 def unsaved(monkeypatch):
     """A change returns the tables that it would save."""
-    monkeypatch.setattr(collectors, "save_or_warn", lambda _, text: tomllib.loads(text))
+
+    def save(edit, prepare=lambda: None):
+        prepare()
+        return tomllib.loads(edit.text)
+
+    monkeypatch.setattr(Edit, "save", save)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +96,7 @@ def test_new_topics_give_no_first_rule_to_an_unrestricted_collector(tmp_path, un
 
 
 def test_failed_addition_leaves_neither_a_login_nor_rights(tmp_path, monkeypatch):
-    monkeypatch.setattr(collectors, "save_or_warn", lambda gateway, _: gateway.ask("reload"))
+    monkeypatch.setattr(settings_edit, "_refused_before", lambda *_: False)
     gateway = prepared(tmp_path, reload=RefusedError("full"))
     with pytest.raises(RefusedError, match="full"):
         collectors.add.function(gateway, "ignition", "scada", ["spBv1.0/#"])

@@ -16,7 +16,7 @@ TABLE = "[[output]]\n" + "\n".join(f"{key} = {value!r}" for key, value in KEYS.i
 
 def test_removal_counts_and_deletes_the_queue_and_the_dead_letters(tmp_path):
     gateway = prepared(tmp_path, TABLE, session=session("", queue_messages=1, inflight=2), reload=[], remove=None)
-    with pytest.raises(RefusedError, match="has 6 messages"):
+    with pytest.raises(RefusedError, match="has 6 queued messages"):
         outputs.remove.function(gateway, "hq")
     counted = list(gateway.asked["session"])
     assert outputs.remove.function(gateway, "hq", discard=True)["discarded"] == 6
@@ -38,7 +38,7 @@ def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monke
     if stored_per_look:
         assert outputs.remove.function(gateway, "hq")["discarded"] == 3
     else:
-        with pytest.raises(RefusedError, match="has 3 messages"):
+        with pytest.raises(RefusedError, match="has 3 queued messages"):
             outputs.remove.function(gateway, "hq")
 
 
@@ -95,7 +95,7 @@ def test_backlog_of_a_stopped_gateway_prevents_the_removal(tmp_path):
     gateway = prepared(tmp_path, TABLE)
     with small_log(tmp_path / DATABASE, cursor=1) as database:
         database.execute("UPDATE session SET client_id = ?", (gateway.settings.output[0].client_id,))
-    with pytest.raises(RefusedError, match="has 2 messages"):
+    with pytest.raises(RefusedError, match="has 2 queued messages"):
         outputs.remove.function(gateway, "hq")
 
 
