@@ -16,7 +16,6 @@ from gateway.common.base.limits import NEVER
 from gateway.common.base.stamp import OFF
 from gateway.common.control.results import DoctorFacts, SampledMessage, ValueSample
 from gateway.common.installation.memory_need import missing_memory
-from gateway.common.settings.groups.output import INFLUXDB
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.table import Settings
 from gateway.common.settings.uplink_presets import limits_retained
@@ -165,8 +164,10 @@ def collect(
         "decoded": status.get("decoded"),
         "mapping": status.get("mapping"),
         "earlier_s7_inputs": _earlier_s7_inputs(settings),
-        "uncompressed_outputs": [row.name for row in settings.output if row.type == INFLUXDB and not row.gzip],
-        "unpartitioned_outputs": [row.name for row in settings.output if row.type != INFLUXDB and not row.partitioned],
+        "uncompressed_outputs": [row.name for row in settings.output if row.offers("gzip") and not row.gzip],
+        "unpartitioned_outputs": [
+            row.name for row in settings.output if row.offers("partitioned") and not row.partitioned
+        ],
         "input_memory": missing_memory(settings.input, settings.output),
         "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),

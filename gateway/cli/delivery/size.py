@@ -19,6 +19,7 @@ from gateway.common.auth.passwords import AuthError
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.groups.board import ACCEPTED_LIFE_YEARS
 from gateway.common.settings.groups.collector import BATCHING
+from gateway.common.settings.groups.output import INFLUXDB, TYPES
 from gateway.common.settings.kinds import Size
 from gateway.common.status.broker import Status
 from gateway.common.status.store import OFFLINE_RECEIVER
@@ -215,7 +216,7 @@ def size_command(
         document = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
         values_per_day = round(values_per_s * growth.DAY_S)
         document["postgresql_bytes_day"] = values_per_day * growth.PARTITIONED_BYTES
-        document["influxdb_bytes_day"] = values_per_day * growth.INFLUXDB_BYTES
+        document["influxdb_bytes_day"] = values_per_day * TYPES[INFLUXDB].value_bytes
         typer.echo(json.dumps({**document, "longest_s": round(sized.longest_s), "warnings": warnings}, indent=2))
     else:
         stdout().print(table(None, _lines(load, values_per_s, where, sized, notes, warnings)))
@@ -403,7 +404,7 @@ def _lines(
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),
         ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, values_per_s)),
-        ("InfluxDB grows", growth.growth_text(growth.INFLUXDB_BYTES, values_per_s)),
+        ("InfluxDB grows", growth.growth_text(TYPES[INFLUXDB].value_bytes, values_per_s)),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
         ("fits", yes if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),
         *(("WARNING", warning) for warning in warnings),

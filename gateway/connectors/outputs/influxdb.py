@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.connectors.outputs.database import (
+    Database,
     Found,
     Mark,
     NoDatabaseError,
@@ -284,6 +285,10 @@ class InfluxDb:
             return [dict(zip(table["columns"], row, strict=True)) for table in series for row in table["values"]]
         except (LookupError, TypeError, ValueError, AttributeError):
             raise _UnreadableError("the server does not answer InfluxQL") from None
+
+
+def open_connections(row: OutputRow, gateway_name: str) -> list[Database]:
+    return [InfluxDb(row, gateway_name)] * row.connections  # it has a pool of its own
 
 
 def _write_path(row: OutputRow, api: int) -> str:

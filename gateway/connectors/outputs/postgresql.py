@@ -13,6 +13,7 @@ from gateway.common.status import failures
 from gateway.connectors.outputs import schema
 from gateway.connectors.outputs.database import (
     LOCKED,
+    Database,
     Found,
     Mark,
     Receipt,
@@ -414,3 +415,7 @@ RETURNING true"""
         with self._connected():
             if not self._session.run((statement, parameters)):
                 raise UnavailableError("the server was restarted or replaced")
+
+
+def open_connections(row: OutputRow, gateway_name: str) -> list[Database]:
+    return [PostgreSql(row, gateway_name) for _ in range(row.connections)]

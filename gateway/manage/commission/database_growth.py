@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from gateway.common.settings.groups.output import INFLUXDB, OutputRow
+from gateway.common.settings.groups.output import OutputRow
 from gateway.common.util.units import figure
 
-PARTITIONED_BYTES, SINGLE_TABLE_BYTES, INFLUXDB_BYTES = 131, 363, 5  # of a number, with its indexes
+PARTITIONED_BYTES: Final = 131  # of a number, with its indexes
 PAYLOAD_BYTES_PER_VALUE: Final = 25  # assumed for an estimate
 DAY_S: Final = 86_400
 
@@ -18,9 +18,9 @@ def growth_text(bytes_per_value: int, values_per_s: float) -> str:
 
 
 def growth_of(row: OutputRow) -> str:
-    if row.type == INFLUXDB:
-        return f"the database grows by {growth_text(INFLUXDB_BYTES, 1000)}, within its own retention"
-    growth = growth_text(PARTITIONED_BYTES if row.partitioned else SINGLE_TABLE_BYTES, 1000)
+    growth = growth_text(PARTITIONED_BYTES if row.partitioned else row.database_type.value_bytes, 1000)
+    if not row.offers("retention"):
+        return f"the database grows by {growth}, within its own retention"
     kept = (
         f"rows are kept for {row.retention / DAY_S:g} days"
         if row.retention
@@ -31,7 +31,7 @@ def growth_of(row: OutputRow) -> str:
 
 def layout_of(row: OutputRow) -> str:
     """Return what the author of a script or a backup must know about the output's view, or "" if it creates none."""
-    if row.type == INFLUXDB or not row.partitioned:
+    if not row.partitioned:
         return ""
     return (
         f"Unless a table of that name existed, {row.table} is a view over compact tables. "

@@ -4,6 +4,7 @@ import contextlib
 import json
 import subprocess
 import time
+from importlib import import_module
 from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
@@ -15,11 +16,10 @@ from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.installation.memory_need import missing_memory
-from gateway.common.settings.groups.output import POSTGRESQL, SECRETS, OutputRow, Outputs, new_defaults
+from gateway.common.settings.groups.output import SECRETS, OutputRow, Outputs, new_defaults
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.status.outputs import CONNECTED, PAUSED, OutputStatus
 from gateway.common.util.masking import MASK
-from gateway.connectors.outputs import schema
 from gateway.manage import queued
 from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
@@ -89,13 +89,12 @@ def show(gateway: Gateway, name: str) -> ShownOutput:
     """Return an output's state and settings."""
     row = OUTPUTS.named(gateway.settings, name)
     listed = next(output for output in list_.function(gateway) if output["name"] == name)
-    sql = schema.for_administrator(row) if row.type == POSTGRESQL else None
-    move_sql = schema.move_to_partitions(row) if row.type == POSTGRESQL else None
+    schema = import_module(row.database_type.sql_module) if row.database_type.sql_module else None
     return {
         **listed,
         "settings": table_of(Outputs().show_row(row)),
-        "sql": sql,
-        "move_sql": move_sql,
+        "sql": schema.for_administrator(row) if schema else None,
+        "move_sql": schema.move_to_partitions(row) if schema else None,
         "growth": growth_of(row),
         "layout": layout_of(row),
     }

@@ -21,7 +21,7 @@ from gateway.common.base.destinations import SPARKPLUG_HOST, output_id
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
-from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
+from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE, REFUSED
 from gateway.common.status.outputs import NAME_FILE
 from gateway.common.status.report import (
@@ -103,7 +103,7 @@ def _name_in(data_dir: Path) -> str:
 
 def _remedy_for_name(row: OutputRow, other_name: str) -> str:
     """Return how an output gets another gateway's name, or "" if nothing shows that it differs."""
-    if row.type == POSTGRESQL:
+    if row.offers("gateway_name"):
         key, fixed_name = "gateway_name", row.gateway_name
     else:
         key = "tag gateway"

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from gateway.common.problems import catalogue, states
-from gateway.common.settings.groups.output import POSTGRESQL, OutputRow
+from gateway.common.settings.groups.output import TYPES, OutputRow
 from gateway.common.status import failures
 from gateway.common.status.broker import Status
 from gateway.common.status.health import FAILING, Reason
@@ -22,6 +22,7 @@ from gateway.web.views.sources import ago
 
 _STORAGE_FAULTS: Final = (catalogue.STORE_FULL.name, catalogue.READ_ONLY.name, catalogue.STORE_FAILS.name)
 _ONLY_DELAYS: Final = (states.PAUSED, states.OFFLINE, states.REFUSED, "failing", "stalled", "not fetching")
+_PRODUCTS_WITH_SQL: Final = [database.title for database in TYPES.values() if database.sql_module]
 _NOT_YET_FULL: Final = (catalogue.UPLINK_BUFFER_FILLING.name, catalogue.COLLECTOR_BUFFER_FILLING.name)
 
 
@@ -109,7 +110,7 @@ def _buttons(shown: Shown) -> Iterator[Button]:
     if kind == OUTPUT:
         lacks_right = any(reason["fields"].get("error_code") == failures.LACKS_RIGHT for reason in state["reasons"])
         has_upkeep = any(reason["problem"] == catalogue.OUTPUT_UPKEEP.name for reason in state["reasons"])
-        if state["product"] == "PostgreSQL" and (lacks_right or has_upkeep):
+        if state["product"] in _PRODUCTS_WITH_SQL and (lacks_right or has_upkeep):
             yield Button("Get the SQL for the administrator", link("/outputs/sql", name=name))
         yield Button("Test the database", link("/outputs/test", name=name))
         yield Button(pause.capitalize(), link(f"/outputs/{pause}", name=name))
@@ -128,13 +129,5 @@ def _buttons(shown: Shown) -> Iterator[Button]:
 
 def database_help(output: OutputRow) -> Values:
     """Return a first query to copy, the layout of the database, and how fast it grows."""
-    if output.type == POSTGRESQL:
-        table = output.table if output.table.replace(".", "_").isidentifier() and output.table.islower() else None
-        table = table or ".".join(f'"{part}"' for part in output.table.split("."))
-        query = (
-            f"SELECT time, source, name, value, unit FROM {table}\n"
-            "WHERE time > now() - interval '1 hour' ORDER BY time DESC LIMIT 100;"
-        )
-    else:
-        query = f'SELECT * FROM "{output.measurement_name}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100'
+    query = output.database_type.first_query.format(row=output)
     return {"query": query, "growth": growth_of(output), "layout": layout_of(output)}

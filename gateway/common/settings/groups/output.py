@@ -2,7 +2,7 @@
 
 import dataclasses
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, final
 from urllib.parse import urlsplit
@@ -32,18 +32,70 @@ VALUES_LAYOUT: Final = "values"
 FIELDS_LAYOUT: Final = "fields"
 
 
+class NamesInUrl(NamedTuple):
+    user: str = ""
+    database: str = ""
+
+
+def _read_http_url(text: str) -> NamesInUrl:
+    url = urlsplit(text)
+    has_extras = url.username is not None or url.query or url.fragment or re.search(r"[\s,]", text)
+    if not url.hostname or url.port == 0 or has_extras:
+        raise ValueError
+    return NamesInUrl()
+
+
+def _read_postgresql_url(text: str) -> NamesInUrl:
+    url = parse_postgresql_url(text)
+    return NamesInUrl(url.user, url.database)
+
+
 class DatabaseType(NamedTuple):
+    """What differs between databases, apart from their keys. Other code reads this, and never compares the type."""
+
     title: str  # the ``only_for`` of its keys
     schemes: tuple[str, ...]
     example: str
+    read_url: Callable[[str], NamesInUrl]  # raises ValueError
+    uses_tls: Callable[["OutputRow"], bool]
+    client_module: str  # has ``open_connections``; only an output's process imports it
     library: str
-    extra: str  # that installs the library
+    connections: int
+    value_bytes: int  # of a stored number, with its indexes, unless the table is partitioned
+    first_query: str  # for a user to copy; a template with the output as ``row``
+    extra: str = ""  # that installs the library
+    needs_user: bool = False
+    sql_module: str = ""  # has ``for_administrator`` and ``move_to_partitions``
 
 
-TYPES: Final = {
-    INFLUXDB: DatabaseType(FOR_INFLUXDB, ("http", "https"), "http://10.0.0.9:8086", "urllib3", ""),
+TYPES: Final[Mapping[str, DatabaseType]] = {
+    INFLUXDB: DatabaseType(
+        title=FOR_INFLUXDB,
+        schemes=("http", "https"),
+        example="http://10.0.0.9:8086",
+        read_url=_read_http_url,
+        uses_tls=lambda row: _scheme_of(row.url) == "https",
+        client_module="gateway.connectors.outputs.influxdb",
+        library="urllib3",
+        connections=4,
+        value_bytes=5,
+        first_query='SELECT * FROM "{row.measurement_name}" WHERE time > now() - 1h ORDER BY time DESC LIMIT 100',
+    ),
     POSTGRESQL: DatabaseType(
-        FOR_POSTGRESQL, ("postgresql", "postgres"), "postgresql://10.0.0.9:5432/plant", "psycopg", "postgresql"
+        title=FOR_POSTGRESQL,
+        schemes=("postgresql", "postgres"),
+        example="postgresql://10.0.0.9:5432/plant",
+        read_url=_read_postgresql_url,
+        uses_tls=lambda row: row.sslmode in VERIFYING_MODES,
+        client_module="gateway.connectors.outputs.postgresql",
+        library="psycopg",
+        connections=2,
+        value_bytes=363,
+        first_query="SELECT time, source, name, value, unit FROM {row.table}\n"
+        "WHERE time > now() - interval '1 hour' ORDER BY time DESC LIMIT 100;",
+        extra="postgresql",
+        needs_user=True,
+        sql_module="gateway.connectors.outputs.schema",
     ),
 }
 
@@ -61,12 +113,7 @@ def _scheme_of(url: str) -> str:
 
 def _is_url(text: str) -> bool:
     """Raises ValueError for a wrong port or host."""
-    if _scheme_of(text) in TYPES[POSTGRESQL].schemes:
-        return bool(parse_postgresql_url(text))
-    url = urlsplit(text)
-    if not url.hostname or url.port == 0 or url.password is not None or url.fragment or re.search(r"[\s,]", text):
-        return False
-    return url.scheme in TYPES[INFLUXDB].schemes and not url.query and url.username is None
+    return any(kind.read_url(text) is not None for kind in TYPES.values() if _scheme_of(text) in kind.schemes)
 
 
 @final
@@ -296,6 +343,14 @@ class OutputRow:
     values: Options = bare_key(VALUES, True, "The options for [reading payloads](values.md).")
 
     @property
+    def database_type(self) -> DatabaseType:
+        return TYPES[self.type]
+
+    def offers(self, key: str) -> bool:
+        """Tell whether its type of database has this key."""
+        return FIELDS[key].only_for in ("", self.database_type.title)
+
+    @property
     def client_id(self) -> str:
         """The name of its session and of that session's user. The password file cannot hold a name with a colon."""
         return output_id(self.name)
@@ -332,12 +387,11 @@ class OutputRow:
 
     @property
     def login(self) -> str:
-        return self.user or (parse_postgresql_url(self.url).user if self.type == POSTGRESQL else "")
+        return self.user or self.database_type.read_url(self.url).user
 
     @property
     def database_name(self) -> str:
-        in_url = parse_postgresql_url(self.url).database if self.type == POSTGRESQL else ""
-        return self.database or in_url
+        return self.database or self.database_type.read_url(self.url).database
 
     @property
     def place(self) -> str:
@@ -348,7 +402,7 @@ class OutputRow:
 
     @property
     def uses_tls(self) -> bool:
-        return _scheme_of(self.url) == "https" if self.type == INFLUXDB else self.sslmode in VERIFYING_MODES
+        return self.database_type.uses_tls(self)
 
     @property
     def sslmode(self) -> str:
@@ -371,7 +425,7 @@ class OutputRow:
 
     @property
     def connections(self) -> int:
-        return 4 if self.type == INFLUXDB else 2
+        return self.database_type.connections
 
     @property
     def api_version(self) -> int:
@@ -388,7 +442,7 @@ SECRETS: Final = (*LOGIN_SECRETS, "proxy_password")
 
 def new_defaults(output_type: object) -> dict[str, object]:
     """Return the keys that are written into the row of an output that is added."""
-    title = FOR_POSTGRESQL if output_type == POSTGRESQL else FOR_INFLUXDB
+    title = next((kind.title for name, kind in TYPES.items() if name == output_type), "")
     return {key: value for key, value in NEW_DEFAULTS.items() if FIELDS[key].only_for in ("", title)}
 
 
@@ -405,13 +459,13 @@ class Outputs(Rows[OutputRow]):
 
     def row(self, given: Mapping[str, object], at: str) -> OutputRow:
         row = parse_table(OutputRow, FIELDS, given, at)
-        database = TYPES[row.type]
+        database = row.database_type
         for key in given:
-            if FIELDS[key].only_for not in ("", database.title):
+            if not row.offers(key):
                 raise RowError(f"{at}.{key}", "...", f"this key only for {FIELDS[key].only_for}")
         if _scheme_of(row.url) not in database.schemes:
             raise RowError(f"{at}.url", row.url, f"an address such as {database.example}")
-        if row.type == POSTGRESQL and not row.libpq_url and parse_postgresql_url(row.url).needs_libpq_url:
+        if row.offers("libpq_url") and not row.libpq_url and parse_postgresql_url(row.url).needs_libpq_url:
             expected = "several hosts, or this option, only with libpq_url (--libpq-url)"
             raise RowError(f"{at}.url", row.url, f"{expected}, under which only sslmode=verify-full verifies fully")
         if given.get("values") is False:
@@ -427,7 +481,7 @@ class Outputs(Rows[OutputRow]):
 
 
 def _check_login(row: OutputRow, at: str) -> None:
-    if not row.login and (row.password or row.type == POSTGRESQL):
+    if not row.login and (row.password or row.database_type.needs_user):
         raise RowError(f"{at}.user", "", "the user to log in as")
     if (row.proxy_user or row.proxy_password) and not (row.proxy and row.proxy_user and row.proxy_password):
         expected = "proxy, proxy_user and proxy_password (--proxy-password-file) together"
