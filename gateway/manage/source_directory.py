@@ -335,7 +335,7 @@ def _refused(source: SourceSummary, now: int) -> list[Found]:
         source["name"], host=host, effect=effect, cause=why, fix=remedy_for_client(code)
     )
     if code != WRONG_PASSWORD:  # its handshake or one of its messages may be what is refused
-        found = found._replace(text=f"the gateway refuses {source['name']} at {host}, so {effect}: {why}")
+        found = found.worded("the gateway refuses {subject} at {host}, so {effect}: {cause}")
     return [found]
 
 

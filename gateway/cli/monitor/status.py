@@ -20,7 +20,7 @@ from gateway.common.errors import UsageError
 from gateway.common.problems.findings import WARNING
 from gateway.common.status.broker import DelayedStatus, DrainStatus, QueueStatus, Status
 from gateway.common.status.engine import ExternalEngine
-from gateway.common.status.health import ATTENTION, OK, Health
+from gateway.common.status.health import ATTENTION, OK, Health, headline_of
 from gateway.common.status.history import HistoryStatus
 from gateway.common.status.inputs import input_text
 from gateway.common.status.outputs import output_text
@@ -29,7 +29,7 @@ from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, QosSta
 from gateway.common.status.store import WearStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
 from gateway.common.util.units import size, span, years
-from gateway.manage import headline, history_text, pair_text
+from gateway.manage import history_text, pair_text
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.doctor.pacing import check as pacing_findings
 from gateway.manage.doctor.store import check as store_findings
@@ -223,7 +223,8 @@ def _health(answer: Status, splits_causes: bool = False) -> list[tuple[str, str]
         rows += [("  next step", "nothing is stored until you add a destination:"), ("", for_target(ADD_DESTINATION))]
         health = health | {"reasons": [reason for reason in health["reasons"] if not lacks_destination(reason)]}
     for reason in health["reasons"]:
-        text, cause = headline.split(reason["text"], reason.get("fields", {}) if splits_causes else {})
+        cause = reason.get("detail") if splits_causes else None
+        text = headline_of(reason) if cause else reason["text"]
         rows.append((f"  {reason['level']}", text))
         if cause:
             rows.append(("", cause))

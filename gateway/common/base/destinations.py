@@ -81,11 +81,15 @@ def describe(client_id: str, declared_as: str = "") -> Description:
     if reserved.kind == GROUP:
         return Description(GROUP, client_id, client_id, "")
     if reserved.kind == DEAD_LETTERS:
-        source = describe(source_of(client_id).removeprefix(COLLECTOR_PREFIX))
-        return Description(DEAD_LETTERS, name, reserved.label + source.label, "")
+        return Description(DEAD_LETTERS, name, reserved.label + owner_of(client_id).label, "")
     if declared_as and not name:
         return Description(reserved.kind, declared_as, f"{reserved.label} {declared_as}", dead_queue_of(client_id))
     return Description(reserved.kind, name or client_id, reserved.label + name, dead_queue_of(client_id))
+
+
+def owner_of(dead_queue: str) -> Description:
+    """Describe the destination whose refused messages this queue keeps."""
+    return describe(source_of(dead_queue).removeprefix(COLLECTOR_PREFIX))
 
 
 def _reserved_by(client_id: str) -> _Reserved | None:

@@ -435,7 +435,7 @@ NOTHING_COLLECTED: Final = Problem(
 INPUT_OFFLINE: Final = Problem(
     name="input_offline",
     delay_s=OFFLINE_AFTER,
-    message="the source {subject} is {state}, so no values are read{cause}",
+    message="the source {subject} is {state}, so no values are read: {cause}",
     step="check the PLC and its network; `forebay input test {arg}` tries it again",
     ends="when it is connected",
     begins="an [input](inputs.md) cannot read its PLC",
@@ -703,6 +703,7 @@ DUPLICATE_NODE_ID: Final = _surveyed(
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
     step="start the program {subject} on its computer, or restore its connection to the gateway",
     general_step="start the destination's program on its computer, or restore its connection to the gateway",
@@ -720,6 +721,7 @@ COLLECTOR_OFFLINE: Final = Problem(
 COLLECTOR_UNDRAINED: Final = Problem(
     name="collector_undrained",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
     + NOTHING_LOST,
     step="set its client id to {queue}; or, if it must keep its own: `forebay collector set --client-id {client_id} "
@@ -755,6 +757,7 @@ COLLECTOR_REPLACED: Final = Problem(
 OUTPUT_FAILING: Final = Problem(
     name="output_failing",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="the database {subject} cannot store values, so they wait on the gateway " + NOTHING_LOST + ": {reason}",
     step="{fix}{command}; `forebay output test {arg}` tries it again",
     ends="when the database accepts its values",
@@ -767,6 +770,7 @@ OUTPUT_FAILING: Final = Problem(
 OUTPUT_PAUSED: Final = Problem(
     name="output_paused",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="the database {subject} is paused, so its values wait on the gateway " + NOTHING_LOST,
     step="when the database is ready: `forebay output resume {arg}`",
     begins="an output is paused, so its messages are queued",
@@ -810,6 +814,7 @@ OUTPUT_REPAIRED: Final = Problem(
 COLLECTOR_STALLED: Final = Problem(
     name="collector_stalled",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
     + NOTHING_LOST
     + ": {cause}",
@@ -1129,7 +1134,7 @@ REPLAY_ERROR: Final = _surveyed(
 )
 REPLAY_STALLED: Final = Problem(
     name="replay_stalled",
-    message="the Sparkplug host {subject} is online, but gets none of the messages that wait for it{cause}",
+    message="the Sparkplug host {subject} is online, but gets none of the messages that wait for it: {cause}",
     step="let the host publish its online STATE with the retain flag, and check the permissions and connection "
     "limits of its broker",
     begins="a Sparkplug host is online, and its backlog has not moved for a minute",
@@ -1294,6 +1299,7 @@ DISK_FREE: Final = _surveyed(
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
     step="{fix}; `forebay uplink test {arg}` names the step that fails",
     general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
@@ -1310,6 +1316,7 @@ UPLINK_PAUSED: Final = Problem(
     health_code="uplink_offline",
     alarm_name="uplink_paused",
     delay_s=OFFLINE_AFTER,
+    only_delays=True,
     message="the broker {subject} is paused, so its messages wait on the gateway " + NOTHING_LOST,
     step="`forebay uplink resume {arg}`, before its queue is full",
     ends="when it is resumed",
@@ -1350,6 +1357,7 @@ _PERMISSIONS: Final = "the user's publish and subscribe permissions on the remot
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
     level=FAILING,
+    only_delays=True,
     message="the broker {subject} accepts no messages, so they wait on the gateway " + NOTHING_LOST + ": {cause}",
     step="{fix}",
     general_step="check the user's permissions and limits there, and the destination's `remote_prefix`, `qos` "
@@ -1734,4 +1742,5 @@ def from_row(row: Mapping[str, Any]) -> Found | None:
     if problem is None:
         return None
     step = str(row.get("next_step", "forebay doctor"))
-    return Found(problem, str(row["subject"]), str(row["text"]), step, dict(row.get("fields", {})))
+    headline, detail = str(row.get("headline", row["text"])), str(row.get("detail", ""))
+    return Found(problem, str(row["subject"]), headline, step, dict(row.get("fields", {})), detail=detail)

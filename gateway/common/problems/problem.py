@@ -3,8 +3,12 @@
 The texts of a row are templates for ``str.format``. Their parameters are the fields that the check passes to
 ``Problem.found``, and two more: ``{subject}`` is what the problem is about, such as a collector's name, and ``{arg}``
 is the subject as the argument of a command. A command in a step stands between backticks, which are not printed.
+
+A message may end with ``: {cause}`` or ``: {reason}``. That field is the detail, often the words of a driver or a
+server, which pages show apart from the headline. An empty detail is left out together with its colon.
 """
 
+import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,6 +19,7 @@ from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.health import ATTENTION, Reason
 
 OFFLINE_AFTER: Final = -1  # as a delay: the setting alarms.offline_after, whose value 0 turns the alarm off
+_WITH_DETAIL: Final = re.compile(r"(?P<headline>.* .*): \{(?P<field>cause|reason)\}")
 
 
 class Link(NamedTuple):
@@ -65,6 +70,7 @@ class Problem:
     general_step: str = ""  # for the reference, if the step depends on the case or only names what to change
     alarm_message: str = ""  # replaces the message after the delay; ``{lasted}`` is the time so far
     recovery: str = ""  # the text of the recovery notice. It can use only ``{subject}``.
+    only_delays: bool = False  # values wait in a queue, and none is lost
     link: Link = EXPLAIN
     diagnosis: Diagnosis | None = None  # if doctor shows it
     surveyed: bool = False  # its check is too costly for the broker's event loop, and runs in the health survey
@@ -86,19 +92,33 @@ class Problem:
         """Describe one case. The fields are JSON values. If the subject is a destination's client id, ``label`` is the
         name that the message has in its place.
         """
-        values = parameters(subject, fields)
-        text = self.message.format_map(values | {"subject": label or subject})
-        return Found(self, subject, text, filled(self.step, values), fields)
+        step = filled(self.step, parameters(subject, fields))
+        return Found(self, subject, "", step, fields).worded(self.message, subject=label or subject)
 
 
 class Found(NamedTuple):
     problem: Problem
     subject: str
-    text: str
+    headline: str
     step: str
     fields: Mapping[str, Any]
     lasted_ms: int | None = None  # if the check measures that; otherwise it counts from the first check that found it
     is_harmless: bool = False  # the health counts it only once its alarm is raised
+    detail: str = ""
+
+    @property
+    def text(self) -> str:
+        return f"{self.headline}: {self.detail}" if self.detail else self.headline
+
+    def worded(self, message: str, **more: str) -> "Found":
+        """Take the headline and the detail from this template."""
+        values = parameters(self.subject, self.fields) | more
+        if parts := _WITH_DETAIL.fullmatch(message):
+            return self._replace(headline=parts["headline"].format_map(values), detail=str(values[parts["field"]]))
+        return self.with_text(message.format_map(values))
+
+    def with_text(self, text: str) -> "Found":
+        return self._replace(headline=text, detail="")
 
     @property
     def key(self) -> Key:
@@ -115,7 +135,7 @@ class Found(NamedTuple):
         return filled(template, parameters(self.subject, self.fields))
 
     def as_reason(self) -> Reason:
-        return {
+        reason: Reason = {
             "level": self.problem.level,
             "code": self.problem.code,
             "text": self.text,
@@ -124,9 +144,12 @@ class Found(NamedTuple):
             "problem": self.problem.name,
             "fields": dict(self.fields),
         }
+        if self.detail:
+            reason["headline"], reason["detail"] = self.headline, self.detail
+        return reason
 
     def as_row(self) -> ProblemRow:
-        return {
+        row: ProblemRow = {
             "alarm": self.problem.alarm,
             "subject": self.subject,
             "text": self.text,
@@ -134,6 +157,9 @@ class Found(NamedTuple):
             "next_step": self.step,
             "fields": dict(self.fields),
         }
+        if self.detail:
+            row["headline"], row["detail"] = self.headline, self.detail
+        return row
 
 
 def filled(template: str, values: Mapping[str, Any]) -> str:

@@ -15,6 +15,8 @@ class ProblemRow(AlarmRow):
     problem: str  # the name of its row in the catalogue
     next_step: str
     fields: dict[str, Any]  # the parameters of its message
+    headline: NotRequired[str]  # the two parts of the text, if it ends with a cause
+    detail: NotRequired[str]
 
 
 class WebhookStatus(TypedDict):

@@ -18,6 +18,12 @@ class Reason(TypedDict):
     subject: str  # what it is about, such as a collector's name
     problem: str  # the name of its row in the catalogue; several rows may share a code
     fields: dict[str, Any]  # the parameters of the text
+    headline: NotRequired[str]  # the two parts of the text, if it ends with a cause
+    detail: NotRequired[str]
+
+
+def headline_of(reason: Reason) -> str:
+    return reason.get("headline", reason["text"])
 
 
 class Health(TypedDict):

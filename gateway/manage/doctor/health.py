@@ -62,7 +62,11 @@ def _abridged(reasons: list[Reason], as_one: Container[str]) -> Iterator[Reason]
         *shown, last = group[:most]
         yield from shown
         more = len(group) - most
-        yield last | {"text": f"{last['text']}, and {more} more like this"} if more > 0 else last
+        if more > 0:
+            last["text"] += f", and {more} more like this"
+            if "headline" in last:
+                last["headline"] += f", and {more} more like this"
+        yield last
 
 
 def for_alarms(problems: Iterable[Found]) -> list[ProblemRow]:
@@ -86,7 +90,7 @@ def _alarm_rows(group: list[Found], count: int, chars: int) -> Iterator[ProblemR
     shown = group[:count]
     if rest := group[count:]:
         more = f", and {len(rest) - 1} more like this" if len(rest) > 1 else ""
-        shown.append(rest[0]._replace(subject="", text=rest[0].text + more))
+        shown.append(rest[0]._replace(subject="").with_text(rest[0].text + more))
     for found in shown:
         step = found.step if len(found.step) <= chars else "forebay status"  # half a command could do harm
-        yield found._replace(subject=found.subject[:chars], text=found.text[:chars], step=step, fields={}).as_row()
+        yield found.with_text(found.text[:chars])._replace(subject=found.subject[:chars], step=step, fields={}).as_row()

@@ -13,7 +13,6 @@ from gateway.common.settings.groups.uplink import FULL_SPEED_NEEDS
 from gateway.common.status import failures
 from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus, wait_text
-from gateway.manage import headline
 from gateway.manage.doctor.finding import Finding, finding_of
 from gateway.manage.doctor.snapshot_index import Case
 
@@ -107,7 +106,7 @@ def _operation(uplink: UplinkStatus) -> Iterator[Finding]:
     yield from map(finding_of, faults.of_uplink_session(uplink))
     is_explained = uplink["state"] in ("paused", "stalled") or uplink.get("blocked")
     found = faults.of_offline_uplink(uplink)
-    what, why = headline.split(found.text, found.fields)
+    what, why = found.headline, found.detail
     if uplink["state"] == "refused":
         yield Finding("uplink_refused", WARNING, what, why, found.step, GATEWAY, HERE, found=found)
     elif (uplink.get("no_progress_s") or 0) >= OFFLINE_S and not is_explained:

@@ -36,6 +36,7 @@ class ProfileRow(TypedDict):
     stores: bool
     fallback: str
     own: bool
+    probed: bool  # a probe has written it, for one node
     path: str
     by: NotRequired[Sequence[str]]  # the facts that matched
 
@@ -180,5 +181,6 @@ def _brief(profile: Profile) -> ProfileRow:
         "stores": profile.native.available,
         "fallback": profile.evidence.fallback,
         "own": profile.own,
+        "probed": profile.evidence.method == "probe",
         "path": str(profile.path),
     }

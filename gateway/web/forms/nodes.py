@@ -39,7 +39,7 @@ async def _announcement(job: Job) -> Content:
 
 async def _products(job: Job) -> Content:
     (row,) = await job.run(nodes.ladder, node=job.name)
-    listed = [profile for profile in await job.run(profiles.list_) if not profile["title"].endswith(", as probed")]
+    listed = [profile for profile in await job.run(profiles.list_) if not profile["probed"]]
     options = sorted(((profile["name"], profile["title"]) for profile in listed), key=lambda option: option[1].lower())
     chosen = row["suggested_profile"] or row["profile"]
     return Content(values={"profile": chosen}, options={"profile": (("", "Recognize it by its birth"), *options)})

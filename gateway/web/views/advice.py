@@ -4,10 +4,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
-from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
+from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.problem import Link
-from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason
-from gateway.manage import headline
+from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason, headline_of
 from gateway.manage.first_steps import lacks_destination
 from gateway.web import manual
 from gateway.web.render import Values
@@ -40,11 +39,7 @@ def header(health: Health | None, error: str, is_being_set_up: bool = False) -> 
         if not health["reasons"]:
             return {"level": "checking", "text": "setting up: nothing is stored until you add a destination"}
     verdict, reasons = health["verdict"], health["reasons"]
-    why = (
-        localized(headline.split(reasons[0]["text"], reasons[0]["fields"])[0])
-        if reasons
-        else "no alarm, error or open gap"
-    )
+    why = localized(headline_of(reasons[0])) if reasons else "no alarm, error or open gap"
     if len(reasons) > 1:
         why += f" (and {len(reasons) - 1} more)"
     return {"level": LEVELS[verdict], "text": f"{verdict}: {why}"}
@@ -61,7 +56,7 @@ def verdict(health: Health | None, is_admin: bool, is_being_set_up: bool = False
 
 def _headline(health: Health) -> str:
     failing = [PROBLEMS[reason["problem"]] for reason in health["reasons"] if reason["level"] == FAILING]
-    if failing and all(NOTHING_LOST in problem.message for problem in failing):
+    if failing and all(problem.only_delays for problem in failing):
         return ONLY_WAITING
     return PAST_LOSS if is_past_loss(health["reasons"]) else HEADLINES[health["verdict"]]
 
@@ -74,11 +69,10 @@ def is_past_loss(reasons: Sequence[Reason]) -> bool:
 
 def reason_of(reason: Reason, is_admin: bool) -> Values:
     link = PROBLEMS[reason["problem"]].link
-    text, cause = headline.split(reason["text"], reason["fields"])
     return {
         "level": LEVELS[reason["level"]],
-        "text": sentence(text, reason["problem"]),
-        "cause": localized(cause),
+        "text": sentence(headline_of(reason), reason["problem"]),
+        "cause": localized(reason.get("detail", "")),
         "step": step_of(link, reason["fields"]) or reason["next_step"],
         "manual": manual.for_problem(reason["problem"]),
         "label": link.label,

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, GROUP, SESSION, UPLINK, describe, kind_of
+from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, GROUP, SESSION, UPLINK, kind_of, owner_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.drop_reasons import drop_reason
@@ -158,7 +158,7 @@ def mappings(settings: Settings, status: MappingStatus | None) -> Iterator[Row]:
 def dead_letters(sessions: Sequence[SessionRow]) -> list[Row]:
     return [
         Row(
-            describe(session["client_id"]).label.removeprefix("refused messages of "),
+            owner_of(session["client_id"]).label,
             "refused messages",
             "not delivered",
             WARN,

@@ -150,7 +150,7 @@ def _sparkplug(status: Status) -> Iterator[Found]:
     for row in status["replays"]:
         is_explained = row.get("error") and not row["uplink"]  # by REPLAY_ERROR
         if row.get("stalled_s", 0) >= STALLED_S and not is_explained:
-            cause = f": {row['error']}" if row.get("error") else ""
+            cause = row.get("error") or ""
             yield catalogue.REPLAY_STALLED.found(row["primary_host"] or row["uplink"] or "", cause=cause)
     yield from map(catalogue.NODE_WITHOUT_BIRTH.found, status.get("nodes_without_birth", ()))
     if "sparkplug_qos" in status:
@@ -192,9 +192,7 @@ def _input(row: InputStatus, after_ms: int, active: Active) -> Iterator[Found]:
     certificate = Key(catalogue.INPUT_CERTIFICATE_EXPIRING.alarm, name)
     yield from _input_shortfall(row, active)
     if row["state"] != CONNECTED:
-        offline = catalogue.INPUT_OFFLINE.found(
-            name, state=row["state"], cause=f": {row['error']}" if row["error"] else ""
-        )
+        offline = catalogue.INPUT_OFFLINE.found(name, state=row["state"], cause=row["error"] or "")
         down_ms = max(1000 * row["down_s"], after_ms if offline.key in active else 0)
         yield offline.lasting(down_ms).harmless_if(row["state"] not in INPUT_DOWN)
         yield from (active[key] for key in (tags, clock, certificate) if key in active)

@@ -93,8 +93,7 @@ class Conditions:
 
 def _as_alarm(found: Found, lasted_ms: int) -> Found:
     message = found.problem.alarm_message
-    values = {**found.fields, "subject": found.subject, "lasted": span(lasted_ms)}
-    return found._replace(text=message.format_map(values)) if message else found
+    return found.worded(message, lasted=span(lasted_ms)) if message else found
 
 
 def _merged(problems: list[Found]) -> Found:
@@ -104,7 +103,7 @@ def _merged(problems: list[Found]) -> Found:
     text = "; also, ".join(found.text for found in problems[:TEXTS_MAX])
     if len(problems) > TEXTS_MAX:
         text += "; and more"
-    return problems[0]._replace(text=text)
+    return problems[0].with_text(text)
 
 
 def _recovery(alarm: Found, source_names: dict[str, str]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from gateway.common.auth.certificates import WARN_S, kind_of
-from gateway.common.base.destinations import COLLECTOR_PREFIX, describe, source_of
+from gateway.common.base.destinations import owner_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.problems.remedies import command_for_output, remedy_for
@@ -160,5 +160,5 @@ def of_channels(channels: dict[str, WebhookStatus]) -> Iterator[Found]:
 
 def of_dead_letters(queue: str, count: int) -> Found:
     amount = "1 message" if count == 1 else f"{count:,} messages"
-    destination = describe(source_of(queue).removeprefix(COLLECTOR_PREFIX))
+    destination = owner_of(queue)
     return catalogue.DEAD_LETTERS.found(queue, label=destination.label, amount=amount, count=count)

@@ -36,4 +36,4 @@ def with_name(found: Found, names: Mapping[str, str]) -> Found:
     if label == found.subject:
         return found
     lead = found.problem.message.partition("{subject}")[0]
-    return found._replace(text=found.text.replace(f"{lead}{found.subject} ", f"{lead}{label} ", 1))
+    return found._replace(headline=found.headline.replace(f"{lead}{found.subject} ", f"{lead}{label} ", 1))

@@ -30,6 +30,10 @@ _WITH_DATA_FILES: Final = ("1747", "1761", "1762", "1763", "1764", "1766", "1785
 _HALTED: Final = {5: "a major fault", 7: "Program mode"}  # by bits 4 to 7 of a Logix controller's status
 
 
+class _GarbledError(ConnectionError):
+    """The answer is not EtherNet/IP."""
+
+
 class Identity(NamedTuple):
     device_type: int = _CONTROLLER
     status: int = 0
@@ -48,7 +52,7 @@ class _Link(lgx_comm.Connection):  # type: ignore[misc]
             header = self._receive(_HEADER.size)
             command, length, status = _HEADER.unpack(header)
             if command not in _COMMANDS:
-                raise ConnectionError(GARBLED)
+                raise _GarbledError
             if status:
                 raise ConnectionError(f"the controller has ended the session, with status {status:#x}")
             return header + self._receive(length)
@@ -127,7 +131,7 @@ class Connection:
             result = await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except OSError as error:
             self._traffic.timeouts += isinstance(error, TimeoutError)
-            raise InputError(GARBLED if str(error) == GARBLED else unreachable(error)) from None
+            raise InputError(GARBLED if isinstance(error, _GarbledError) else unreachable(error)) from None
         except struct.error:
             raise InputError(GARBLED) from None
         self._used_at = boottime_ms()

@@ -13,6 +13,7 @@ from gateway.common.installation import audit_log
 from gateway.manage.gateway import Caller
 from gateway.manage.operations import resend
 from gateway.manage.source_directory import NO_FACTS
+from tests.support.output_rows import output_row
 
 ARGUMENTS = {"destination": "historian", "since": "1h"}
 
@@ -146,8 +147,7 @@ def test_folder_of_a_gateway_with_another_name_needs_a_yes_for_outputs(tmp_path,
         folder.mkdir()
         (folder / "forebay.db").touch()
         (folder / "gateway-name").write_text(name + "\n")
-    row = {"name": "db", "type": "influxdb", "gateway_tag": True, "tags": [], "gateway_name": ""} | keys
-    spare = SimpleNamespace(data_dir=tmp_path / "data", settings=SimpleNamespace(output=[SimpleNamespace(**row)]))
+    spare = SimpleNamespace(data_dir=tmp_path / "data", settings=SimpleNamespace(output=[output_row(**keys)]))
     risks = resend.folder_risks.function(spare, str(tmp_path / "card"))
     assert [advice in risk for risk in risks] == ([True] if advice else [])
     assert resend.folder_risks.function(spare, str(tmp_path / "card"), "historian") == []

@@ -94,7 +94,7 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
         heard(rig, row.topic)
         running = {"name": "kiln", "topic": row.topic, "tags": 1, "cover": None, "failed_tags": 0, "error": None}
         rig.answers["sessions_by_role"] = by_role(senders=[session(row.user_name, user=row.user_name)])
-        down = catalogue.INPUT_OFFLINE.found("kiln", state="disconnected", cause=": connection refused").as_row()
+        down = catalogue.INPUT_OFFLINE.found("kiln", state="disconnected", cause="connection refused").as_row()
         for state, error in (("sending", None), ("offline", "connection refused")):
             rig.answers["source_facts"] = NO_FACTS | {"alarms": [down] if error else []}
             rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]

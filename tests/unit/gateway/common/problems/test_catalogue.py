@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from gateway.common.problems.catalogue import GAP, INPUT_SILENT, PROBLEMS, from_row
+from gateway.common.problems.catalogue import GAP, INPUT_OFFLINE, INPUT_SILENT, NOTHING_LOST, PROBLEMS, from_row
 
 
 @pytest.mark.parametrize(
@@ -49,3 +49,15 @@ def test_stored_problem_is_read_back_as_far_as_this_release_knows_it():
 )
 def test_step_names_its_remedy(name, remedy):
     assert remedy in PROBLEMS[name].step
+
+
+def test_a_cause_stays_apart_from_its_headline():
+    found = INPUT_OFFLINE.found("kiln: down", state="offline", cause="down")
+    headline = "the source kiln: down is offline, so no values are read"
+    assert (found.headline, found.detail, found.text) == (headline, "down", f"{headline}: down")
+    assert from_row(found.as_row()) == found
+    assert INPUT_OFFLINE.found("kiln: down", state="offline", cause="").text == headline
+
+
+def test_a_problem_that_only_delays_says_so():
+    assert [name for name, row in PROBLEMS.items() if row.only_delays != (NOTHING_LOST in row.message)] == []

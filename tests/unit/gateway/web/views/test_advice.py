@@ -39,7 +39,9 @@ def test_a_missing_verdict_is_bad_only_with_an_error():
 
 
 def test_an_offline_uplink_shows_its_own_cause_and_step():
-    found = faults.of_offline_uplink({"name": "cloud", "state": "waiting", "error": "Connection refused"})
+    found = faults.of_offline_uplink(
+        {"name": "cloud", "state": "waiting", "error": "Connection refused", "error_code": "unreachable"}
+    )
     shown = advice.reason_of(found.as_reason(), True)
     assert (shown["cause"], shown["step"].startswith("Start the server")) == ("Connection refused", True)
 
