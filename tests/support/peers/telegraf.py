@@ -17,12 +17,22 @@ PLUGINS: Final = (
     "inputs.mqtt_consumer,outputs.file,outputs.influxdb,outputs.influxdb_v2,parsers.influx,parsers.value,"
     "parsers.json,processors.parser,processors.starlark,serializers.influx,serializers.json"
 )
+TIMED_PLUGINS: Final = "inputs.mqtt_consumer,outputs.influxdb,outputs.postgresql,parsers.json"
+
+
+def binary() -> tuple[str, str]:
+    """Return the path of the tests' Telegraf, or why there is none. It is built quickly, and so runs slowly."""
+    return _built(PLUGINS, UNOPTIMISED)
+
+
+def timed_binary() -> tuple[str, str]:
+    """The same for the benchmarks: a custom build as Telegraf's makers describe it, with Go's optimiser on."""
+    return _built(TIMED_PLUGINS, ())
 
 
 @functools.cache
-def binary() -> tuple[str, str]:
-    """Return the program's path, or why there is none."""
-    there = CACHE / "telegraf" / f"{MODULE.rpartition('@')[2]}-{zlib.crc32(PLUGINS.encode()):08x}" / "telegraf"
+def _built(plugins: str, options: tuple[str, ...]) -> tuple[str, str]:
+    there = CACHE / "telegraf" / f"{MODULE.rpartition('@')[2]}-{zlib.crc32(plugins.encode()):08x}" / "telegraf"
     if there.exists():
         return str(there), ""
     if shutil.which("go") is None:
@@ -30,7 +40,7 @@ def binary() -> tuple[str, str]:
     try:
         source = json.loads(go(tempfile.gettempdir(), "mod", "download", "-json", MODULE))["Dir"]
         there.parent.mkdir(parents=True, exist_ok=True)
-        go(source, "build", *UNOPTIMISED, "-tags", f"custom,{PLUGINS}", "-o", str(there), "./cmd/telegraf")
+        go(source, "build", *options, "-tags", f"custom,{plugins}", "-o", str(there), "./cmd/telegraf")
     except subprocess.SubprocessError as error:
         return "", f"Telegraf cannot be built: {getattr(error, 'stderr', '') or error}"
     return str(there), ""
