@@ -67,7 +67,7 @@ from gateway.common.system import process
 from gateway.common.system.boards import NONE
 from gateway.common.system.boards import board as board_of
 from gateway.common.system.clock import KEY_WALL_MS, ntp_synchronised, read_clocks
-from gateway.common.system.commit_pacer import KEY_NEW_STORE, Allowance
+from gateway.common.system.commit_pacer import KEY_NEW_STORE, KEY_NEW_WITHOUT_BOARD, Allowance
 from gateway.common.system.disk_info import disk_of
 from gateway.common.system.flash_wear import Wear
 from gateway.common.system.sd_daemon import EXIT_RESTART, Systemd, inherited_ports, is_supervised
@@ -297,7 +297,11 @@ class Broker:
         written = last_written(self._settings.data_dir)
         settings, snapshot = self._settings, self._open_store()
         path = settings.data_dir / DATABASE
-        self._access.is_new_store = KEY_NEW_STORE in snapshot.meta or KEY_WALL_MS not in snapshot.meta
+        self._new_store_keys = {KEY_NEW_STORE, KEY_NEW_WITHOUT_BOARD}
+        if KEY_WALL_MS in snapshot.meta:  # the store has run before, and keeps the defaults that it began with
+            self._new_store_keys.intersection_update(snapshot.meta)
+        deciding_key = KEY_NEW_WITHOUT_BOARD if settings.on_board == NONE else KEY_NEW_STORE
+        self._access.is_new_store = deciding_key in self._new_store_keys
         if settings.import_mosquitto_db is not None:
             snapshot = self._with_import(snapshot, settings.import_mosquitto_db)
         self._meta_keys = set(snapshot.meta)
@@ -393,8 +397,8 @@ class Broker:
         """Return the metadata to save with the periodic clock stamp: the wear, and a due switch of the format."""
         self._gate_provenance(self._settings)
         rows = self._wear.rows(now)
-        if self._access.is_new_store:
-            rows[KEY_NEW_STORE] = 1
+        for key in self._new_store_keys:
+            rows[key] = 1
         if self._store.format() < JOURNALED and not self._read_only:
             rows |= self._format_gate.rows(self._settings.store_format, now)
         return rows

@@ -129,10 +129,10 @@ class Settings(
         ]
 
     def shares_commits(self, is_new_store: bool) -> bool:
-        """``is_new_store``: it was created by a release that shares commits by default."""
+        """``is_new_store``: it was created by a release that shares commits by default on such a machine."""
         if isinstance(self.store_share_commits, bool):
             return self.store_share_commits
-        return is_new_store and self.on_board != NONE and not self.given_names & COMMIT_TIMING_KEYS
+        return is_new_store and not self.given_names & COMMIT_TIMING_KEYS
 
     def paced_interval_ms(self, is_new_store: bool) -> int:
         if self.shares_commits(is_new_store) and not self.given_names & PACING_KEYS:

@@ -24,20 +24,21 @@ def check(store: StoreStatus) -> Iterator[Finding]:
 
 
 def wear(store: StoreStatus) -> Iterator[Finding]:
-    """Report a load that is too heavy, and offer shared commits to a board without them."""
+    """Report a load that is too heavy, and offer shared commits to a gateway without them."""
     yield from map(finding_of, flash_life.of_load(store))
     pacing = store.get("pacing")
-    if pacing and pacing.get("shared") is False and pacing["allowance_bytes"] is not None:
-        yield Finding(
-            "commits_not_shared",
-            NOTE,
-            "commits are not shared, so the storage wears several times faster than it needs to",
+    if not pacing or pacing.get("shared") is not False:
+        return
+    if pacing["allowance_bytes"] is None:  # there is no board
+        what = "commits are not shared, so steady traffic takes more CPU time and disk writes than it needs to"
+        why = "sharing holds a PUBACK for up to 0.5 s while that does not slow its device; the crash window stays"
+    else:
+        what = "commits are not shared, so the storage wears several times faster than it needs to"
+        why = (
             "sharing slows no device and replaces pacing; on a flash card, a crash can then lose the last second of "
-            "Sparkplug data at QoS 0, instead of 100 ms",
-            faults.SHARE_COMMAND,
-            GATEWAY,
-            HERE,
+            "Sparkplug data at QoS 0, instead of 100 ms"
         )
+    yield Finding("commits_not_shared", NOTE, what, why, faults.SHARE_COMMAND, GATEWAY, HERE)
 
 
 def is_shared(store: StoreStatus | None) -> bool:

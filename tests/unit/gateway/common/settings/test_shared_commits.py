@@ -16,10 +16,12 @@ from gateway.common.settings.table import Sources, load
         ("board=pi-4 store.commit_window_ms=0", True, False, 70, 100),
         ("board=pi-4 store.paced_interval_ms=50 store.share_commits=true", True, True, 900, 50),
         ("board=x86", True, True, 70, 0),
-        ("board=none", True, False, 70, 100),
+        ("board=none", True, True, 70, 0),
+        ("board=none", False, False, 70, 100),
+        ("board=none store.share_commits=true", False, True, 70, 0),
     ],
 )
-def test_new_defaults_apply_to_new_boards_and_on_request(given, is_new_store, shares, qos0_delay_ms, paced_ms):
+def test_new_defaults_apply_to_new_stores_and_on_request(given, is_new_store, shares, qos0_delay_ms, paced_ms):
     settings = load(Sources(sets=tuple(given.split())), {})
     limits = settings.limits(is_new_store)
     assert limits.shares_commits == limits.bridge_elide == shares

@@ -27,12 +27,12 @@ def test_pacing_that_limits_nobody_or_has_ended_is_no_finding(change):
     ("change", "is_offered"),
     [
         ({"shared": False, "allowance_bytes": 0}, True),
-        ({"shared": False}, False),
+        ({"shared": False}, True),
         ({"shared": True, "allowance_bytes": 9}, False),
         ({"allowance_bytes": 9}, False),
     ],
 )
-def test_sharing_is_offered_on_flash_if_the_release_has_it(change, is_offered):
+def test_sharing_is_offered_if_the_release_has_it(change, is_offered):
     assert [found.code for found in wear({"pacing": PACING | change})] == ["commits_not_shared"] * is_offered
 
 
