@@ -5,7 +5,7 @@ MQTT. Neither has a timeout, because the process ends with the broker.
 import asyncio
 import json
 from pathlib import Path
-from typing import final
+from typing import Any, final
 
 from gateway.broker.net.control_client import connect_socket, open_tunnel
 from gateway.broker.net.small_client import SmallClient
@@ -35,6 +35,7 @@ class ControlStream:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
         self._asking = asyncio.Lock()
+        self._unread_answers = 0
 
     @classmethod
     async def open(cls, path: Path) -> "ControlStream":
@@ -44,14 +45,36 @@ class ControlStream:
         except OSError as error:
             raise BrokerLostError(f"{path}: {error.strerror}") from None
 
+    def close(self) -> None:
+        self._writer.close()
+
     async def ask(self, request: Call[Result]) -> Result:
         async with self._asking:
-            self._writer.write(json.dumps(request).encode() + b"\n")
+            self._send(request)
+            result: Result = await self._last_answer()
+        return result
+
+    async def tell(self, request: Call[Result]) -> None:
+        """Return once the broker will get the request even if this process ends. The next ``ask`` checks the answer."""
+        async with self._asking:
+            self._send(request)
+            if self._writer.transport.get_write_buffer_size() or self._writer.is_closing():
+                await self._last_answer()
+
+    def _send(self, request: Call[Result]) -> None:
+        if self._writer.is_closing():
+            raise BrokerLostError("the broker closed the connection")
+        self._writer.write(json.dumps(request).encode() + b"\n")
+        self._unread_answers += 1
+
+    async def _last_answer(self) -> Any:
+        while True:
             try:
                 response = json.loads(await self._reader.readline())
             except (OSError, ValueError):
                 raise BrokerLostError("the broker closed the connection") from None
-        if not response["ok"]:
-            raise BrokerLostError(response["error"])
-        result: Result = response["result"]
-        return result
+            self._unread_answers -= 1
+            if not response["ok"]:
+                raise BrokerLostError(response["error"])
+            if not self._unread_answers:
+                return response["result"]

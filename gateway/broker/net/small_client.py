@@ -98,6 +98,7 @@ class SmallClient(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._close_reason = f"the connection is closed: {exc}" if exc else "the connection is closed"
+        self.write = lambda packet: None  # uvloop would raise; the next wait for a packet reports the end
         self.closed.set()
         self._arrived.set()
 

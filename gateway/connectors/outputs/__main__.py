@@ -5,6 +5,7 @@ It may end at any moment: what it has not acknowledged stays queued, and writing
 
 import asyncio
 import contextlib
+import gc
 import json
 import logging
 import os
@@ -17,6 +18,7 @@ from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.net.small_client import ClientError
 from gateway.broker.services.outputs.job import Job
 from gateway.common.system.child_process import yield_to_broker
+from gateway.common.system.process import loop_factory
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.runner import run
@@ -56,7 +58,9 @@ def main() -> None:
         print(json.dumps(_test(job)))
         return
     yield_to_broker()
-    asyncio.run(_run(job, job.control_socket))
+    gc.freeze()  # otherwise the messages of a backlog start collections that walk all modules
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        runner.run(_run(job, job.control_socket))
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesE
 from gateway.connectors.outputs.inbox import Inbox, Message
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.points import name_of
-from gateway.connectors.outputs.wide_points import count_values, first_name_of, single_values
+from gateway.connectors.outputs.wide_points import count_values, first_name_of, first_value, single_values
 from gateway.connectors.outputs.writer import Refusals, UndecidedError, Writer
 
 BATCHES_PER_WINDOW: Final = 4
@@ -33,7 +33,10 @@ NAME_CHARS_SHOWN: Final = 60
 
 
 def _points_in(batch: list[Message]) -> list[bytes]:
-    return list(itertools.chain.from_iterable(message.points for message in batch))
+    points: list[bytes] = []
+    for message in batch:
+        points += message.points
+    return points
 
 
 def _divided(batch: list[Message], refusals: Refusals) -> list[Message] | None:
@@ -67,6 +70,7 @@ class Delivery:
     ) -> None:
         self._inbox, self._watch, self._repeatable = inbox, watch, repeatable
         self._has_fields = row.has_fields
+        self._has_exact_times = row.has_exact_times
         self._writers = [Writer(database, watch) for database in connections]
         self._batch_points = row.window // BATCHES_PER_WINDOW
         # A batch ends with a whole message, so it can be larger. Old rows may be harder to write than new ones.
@@ -104,7 +108,9 @@ class Delivery:
             async with self._taking:
                 batch = await self._take_live()
             if batch:
-                await self._repeatable()
+                # With exact times, ties are stored with their message. But a backlog may be older than that setting.
+                if not self._has_exact_times or any(message.is_backlog for message in batch):
+                    await self._repeatable()
                 await self._store(writer, batch)
             if not self._background.locked():
                 async with self._background:
@@ -171,7 +177,7 @@ class Delivery:
                 break
         if len(refusals) < len(points):
             last_stored = next(points[at] for at in reversed(range(len(points))) if at not in refusals)
-            await self._watch.note_stored(single_values(last_stored)[0] if self._has_fields else last_stored, originals)
+            await self._watch.note_stored(first_value(last_stored) if self._has_fields else last_stored, originals)
             if self._watch.lacks_first_mark():
                 await writer.check_if_due()
         return refusals

@@ -22,6 +22,7 @@ class Message(NamedTuple):
     points: list[bytes]  # that are not stored yet
     size: int  # bytes
     original: LogPosition | None = None  # of a resent one
+    is_backlog: bool = False  # it comes from the disk
     reason: str = ""  # why the server has refused the points
     is_given_up: bool = False  # it becomes a dead letter for ``reason``, once its other points are decided
     whole: "Message | None" = None  # as it has arrived, if some of its points are stored
@@ -115,7 +116,7 @@ class Inbox:
             self._resent.add(Message(packet.packet_id, points, len(packet.frame), original))
         else:
             self._is_backlog = packet.props == BACKLOG
-            self._live.add(Message(packet.packet_id, points, len(packet.frame)))
+            self._live.add(Message(packet.packet_id, points, len(packet.frame), None, self._is_backlog))
 
     def acknowledge(self, messages: list[Message]) -> None:
         self._mqtt.acknowledge_all([message.packet_id for message in messages])

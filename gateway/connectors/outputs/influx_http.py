@@ -9,8 +9,6 @@ from base64 import b64encode
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
-import urllib3
-
 from gateway import __version__
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
@@ -18,12 +16,11 @@ from gateway.common.status.failures import Failure
 from gateway.common.util.connection_errors import cause_of_error, cause_of_http_status
 from gateway.common.util.files import FileVersion, file_version
 from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
+from gateway.connectors.outputs.http_connections import ERRORS, Connections, NoAnswerError
 
-CONNECT_S_MAX: Final = 10.0
-ANSWER_BYTES_MAX: Final = 1 << 20
 GZIP_BYTES_MIN: Final = 512
-PIECE_BYTES: Final = 16_384  # the time limit for sending applies to each piece, so a slow link takes any body
 _GZIP: Final = 31  # zlib's wbits
+_GZIP_MEMORY_LEVEL: Final = 5  # smaller tables than the default's are faster, and cost 1% in size
 _SECONDS: Final = re.compile(r"[0-9]{1,9}")
 _TUNNEL_REFUSED: Final = re.compile(r"Tunnel connection failed: 4")  # http.client gives that status only as text
 _FROM_PROXY: Final = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
@@ -46,7 +43,7 @@ _BY_SERVERS_WORDS: Final = (  # for causes that share their HTTP status with oth
 class Answer(NamedTuple):
     status: int
     body: bytes
-    headers: urllib3.HTTPHeaderDict
+    headers: dict[str, str]  # each word of a name is capitalised, as in X-Influxdb-Version
 
     @property
     def retry_after_s(self) -> int:
@@ -99,22 +96,20 @@ class Http:
 
     def __init__(self, row: OutputRow) -> None:
         self._row = row
-        self._headers = _headers(row)
         self._compressing = threading.Lock()  # so that an output never takes all cores from the broker
-        self._pool: urllib3.PoolManager | None = None
+        self._pool: Connections | None = None
         self._ca_version: FileVersion = None
 
     def get(self, path: str) -> Answer:
-        return self._request("GET", path, None, {})
+        return self._request("GET", path, b"", {})
 
     def post(self, path: str, body: bytes) -> Answer:
         headers = {}
         if self._row.gzip and len(body) >= GZIP_BYTES_MIN:
             with self._compressing:
-                body, headers["Content-Encoding"] = zlib.compress(body, 1, _GZIP), "gzip"
+                body, headers["Content-Encoding"] = _compressed(body), "gzip"
         headers["Content-Length"] = str(len(body))
-        pieces = [body[at : at + PIECE_BYTES] for at in range(0, len(body), PIECE_BYTES)]
-        return self._request("POST", path, pieces, headers)
+        return self._request("POST", path, body, headers)
 
     def error_of(self, answer: Answer) -> UnavailableError:
         failure = Failure(answer.message(), answer.cause())
@@ -128,61 +123,31 @@ class Http:
 
     def close(self) -> None:
         if self._pool is not None:
-            self._pool.clear()
+            self._pool.close()
 
-    def _current_pool(self) -> urllib3.PoolManager:
+    def _current_pool(self) -> Connections:
         """A changed CA file needs a new pool, since a TLS context never forgets a CA."""
         ca_version = None if self._row.ca is None else file_version(self._row.ca)
         if self._pool is None or ca_version != self._ca_version:
             self.close()
-            self._pool, self._ca_version = _new_pool(self._row), ca_version
+            self._pool, self._ca_version = Connections(self._row, _headers(self._row)), ca_version
         return self._pool
 
-    def _request(self, method: str, path: str, body: list[bytes] | None, headers: dict[str, str]) -> Answer:
-        pool = self._current_pool()
-        url = self._row.url.rstrip("/") + path
+    def _request(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> Answer:
         try:
-            response = pool.request(
-                method, url, body=body, headers=self._headers | headers, redirect=False, preload_content=False
-            )
-            answer = response.read(ANSWER_BYTES_MAX)
-            if len(answer) == ANSWER_BYTES_MAX:
-                response.close()
-            response.release_conn()
-        except urllib3.exceptions.ReadTimeoutError:
-            pool.clear()  # a firewall may have forgotten the idle connections too
+            response = self._current_pool().request(method, path, body, headers)
+        except NoAnswerError:
             raise TooLargeError(f"no answer within {self._row.timeout / 1000:g} s", failures.NO_ANSWER) from None
-        except (urllib3.exceptions.HTTPError, OSError) as error:
+        except ERRORS as error:
             way = " through the proxy" if self._row.proxy else ""
             text, cause = _failure_of(error)
             raise UnreachableError(printable_reason(f"connection{way} failed: {text}", self._row), cause) from None
-        return Answer(response.status, answer, response.headers)
+        return Answer(response.status, response.body, response.headers)
 
 
-def _new_pool(row: OutputRow) -> urllib3.PoolManager:
-    timeout_s = row.timeout / 1000
-    options: dict[str, Any] = {
-        "maxsize": row.connections,
-        "timeout": urllib3.Timeout(connect=min(CONNECT_S_MAX, timeout_s), read=timeout_s),
-        "retries": False,  # nor is a redirect followed, which would take the login elsewhere
-        "ca_certs": None if row.ca is None else str(row.ca),
-    }
-    if row.url.lower().startswith("https:"):
-        options["ssl_context"] = _tls_context(row)
-    if not row.proxy:
-        return urllib3.PoolManager(**options)
-    login = {}
-    if row.proxy_user:
-        login["Proxy-Authorization"] = "Basic " + b64encode(f"{row.proxy_user}:{row.proxy_password}".encode()).decode()
-    return urllib3.ProxyManager(row.proxy, proxy_headers=login, **options)
-
-
-def _tls_context(row: OutputRow) -> ssl.SSLContext:
-    """Build urllib3's context without the strict checks of Python 3.13, which reject many private CAs."""
-    context = urllib3.util.create_urllib3_context(verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN)
-    if row.ca is None:  # otherwise urllib3 loads the file
-        context.load_default_certs()
-    return context
+def _compressed(body: bytes) -> bytes:
+    compressor = zlib.compressobj(1, zlib.DEFLATED, _GZIP, _GZIP_MEMORY_LEVEL)
+    return compressor.compress(body) + compressor.flush()
 
 
 def _headers(row: OutputRow) -> dict[str, str]:

@@ -129,7 +129,8 @@ class LossWatch:
             self._must_save |= self._has_mark
         elif len(last_point) <= SAMPLE_BYTES_MAX and time_of(last_point):
             expected.newest_point = last_point.decode()
-        await self._tell_broker(expected={key: vars(expected)[key] for key in _CHANGED_BY_WRITES})
+        changed = {key: getattr(expected, key) for key in _CHANGED_BY_WRITES}
+        await self._control.tell(commands.output_expected.call(name=self._name, expected=changed))
 
     def note_failure(self, error: UnavailableError) -> None:
         self._has_failed = True

@@ -1,5 +1,6 @@
 """Read the line protocol that ``gateway.values.forms`` writes."""
 
+import io
 import re
 from typing import Final, NamedTuple
 
@@ -12,7 +13,6 @@ _POINT: Final = re.compile(rb'%b(,%b (?:[^"\n]++|%b)*+\n)' % (_START, _TAGS, _TE
 _MAY_BREAK_A_TEXT: Final = re.compile(rb'="[^"\n]*+(?:\n|(?<=\\)")')  # a line break or an escaped quote in a text
 _FIRST: Final = MEASUREMENT.encode() + b","
 _NEXT: Final = b"\n" + _FIRST
-_AFTER_MEASUREMENT: Final = slice(len(MEASUREMENT), None)
 _TAG: Final = re.compile(r",(\w+)=((?:[^,\\]++|\\.)*+)")
 _ESCAPE: Final = re.compile(r"\\(.)|%([0-9A-F]{2})")
 _COLUMN: Final = re.compile(rb"(%b) ((?:[^=\\]++|\\.)*+)" % _TAGS, re.DOTALL)
@@ -39,9 +39,10 @@ def points_of(payload: bytes) -> list[bytes]:
     """Split a message into points, without their measurement. Raises ValueError if it is anything else."""
     may_break_a_text = payload.find(b'"') >= 0 and _MAY_BREAK_A_TEXT.search(payload)
     if payload.startswith(_FIRST) and payload.endswith(b"\n") and not may_break_a_text:
-        lines = payload.splitlines(keepends=True)
-        if len(lines) == payload.count(_NEXT) + 1:  # each line is a point, which is much faster to find
-            return [line[_AFTER_MEASUREMENT] for line in lines]
+        shortened = payload[len(MEASUREMENT) :].replace(_NEXT, b"\n,")
+        lines = io.BytesIO(shortened).readlines()  # faster than splitlines
+        if len(payload) - len(shortened) == len(lines) * len(MEASUREMENT):  # each line is a point
+            return lines
     points: list[bytes] = _POINT.findall(payload)
     if sum(map(len, points)) + len(points) * len(MEASUREMENT) != len(payload):
         raise ValueError("the message was not converted to values")

@@ -4,10 +4,10 @@ InfluxDB merges the points of one series and time. So the values of a point can 
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final
 
-from gateway.connectors.outputs.points import column_of, unescaped
+from gateway.connectors.outputs.points import column_of, time_of, unescaped
 
 _KEY: Final = rb"(?:[^=\\ \n]++|\\.)++"
 _FIELD: Final = re.compile(rb'(%b)=(?:"(?:[^"\\]++|\\.)*+"|[^, \n]++)' % _KEY, re.DOTALL)
@@ -28,21 +28,32 @@ def single_values(point: bytes) -> list[bytes]:
     return [tags + b" " + b",".join(fields) + time for fields in fields_by_name.values()]
 
 
+def first_value(point: bytes) -> bytes:
+    """Return the first of ``single_values``."""
+    if b":" in point or b'"' in point:  # a value may have several fields
+        return single_values(point)[0]
+    field = _FIELD.match(point, len(column_of(point)[1]) + 1)
+    if field is None or not time_of(point):
+        return single_values(point)[0]
+    return point[: field.end()] + point[point.rfind(b" ") :]
+
+
 def first_name_of(point: bytes) -> str:
     """Return the name of a point's first value, or "" for an unreadable payload."""
     return unescaped(_name_in(column_of(point)[0]).decode())
 
 
-def count_values(points: Iterable[bytes]) -> int:
-    count = 0
-    for point in points:
-        if _needs_parsing(point):
-            count += len(single_values(point))
-        else:
-            tags_and_fields = point.count(b"=") - point.count(b"\\=")
-            quoted_fields = point.count(b'="')  # each is a unit, or repeats a number
-            count += tags_and_fields - quoted_fields - 1  # the only tag is the topic
-    return count
+def count_values(points: Sequence[bytes]) -> int:
+    lines = b"".join(points)
+    if not _needs_parsing(lines):
+        return _count_by_signs(lines, len(points))
+    return sum(len(single_values(point)) if _needs_parsing(point) else _count_by_signs(point, 1) for point in points)
+
+
+def _count_by_signs(lines: bytes, point_count: int) -> int:
+    tags_and_fields = lines.count(b"=") - lines.count(b"\\=")
+    quoted_fields = lines.count(b'="')  # each is a unit, or repeats a number
+    return tags_and_fields - quoted_fields - point_count  # a point's only tag is the topic
 
 
 def _needs_parsing(point: bytes) -> bool:

@@ -2,10 +2,9 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar, final
-
-from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type
 
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
@@ -37,17 +36,10 @@ class UndecidedError(RefusedValuesError):
     """The search has ended before it could tell whether this point is refused, or only another of its batch."""
 
 
-def _error_of(state: RetryCallState) -> UnavailableError:
-    error = None if state.outcome is None else state.outcome.exception()
-    assert isinstance(error, UnavailableError)
-    return error
-
-
-def _pause_s(state: RetryCallState) -> float:
-    error = _error_of(state)
-    pause_s = backoff(RETRY_S, RETRY_S_MAX, state.attempt_number - 1)
+def _pause_s(error: UnavailableError, attempts: int, failing_s: float) -> float:
+    pause_s = backoff(RETRY_S, RETRY_S_MAX, attempts - 1)
     if isinstance(error, UnreachableError):
-        return min(pause_s, longest_pause_s(state.seconds_since_start or 0))
+        return min(pause_s, longest_pause_s(failing_s))
     return max(pause_s, min(error.retry_after_s, RETRY_AFTER_S_MAX))
 
 
@@ -141,25 +133,18 @@ class Writer:
                 await asyncio.to_thread(self._database.write, [], receipt)
 
     async def _until_answered(self, request: Callable[[], Awaitable[T]]) -> T:
-        async def attempt() -> T:
-            try:
-                return await request()
-            except UnavailableError as error:
-                self._watch.note_failure(error)
-                raise
-
-        retrying = AsyncRetrying(
-            retry=retry_if_exception_type(UnavailableError),
-            wait=_pause_s,
-            before_sleep=self._note_failure,
-        )
+        began, attempts = time.monotonic(), 0
         try:
-            return await retrying(attempt)
+            while True:
+                attempts += 1
+                try:
+                    return await request()
+                except UnavailableError as error:
+                    self._watch.note_failure(error)
+                    failing_s = time.monotonic() - began
+                    pause_s = _pause_s(error, attempts, failing_s)
+                    if attempts > QUIET_ATTEMPTS or failing_s >= 1 or pause_s >= 1:
+                        self.failure = Failure(str(error), error.cause)
+                await asyncio.sleep(pause_s)
         finally:
             self.failure = None
-
-    def _note_failure(self, state: RetryCallState) -> None:
-        takes_long = (state.seconds_since_start or 0) >= 1 or state.upcoming_sleep >= 1
-        if state.attempt_number > QUIET_ATTEMPTS or takes_long:
-            error = _error_of(state)
-            self.failure = Failure(str(error), error.cause)

@@ -29,11 +29,11 @@ class Broker:
         self.receive, self.connect, self.ping = self.queue.get, mock.AsyncMock(), mock.Mock()
         self.utc = lambda: T0 + int(1000 * loop.time())
 
-    def deliver(self, *names, copy_of=0, age_ms=0):
+    def deliver(self, *names, copy_of=0, age_ms=0, note=b""):
         self.sent.append(len(self.sent) + 1)
         time_ns = (self.utc() - age_ms) * 10**6 + self.sent[-1]
         lines = "".join(f"values,topic=t,metric={name} value=1,quality=192i {time_ns}\n" for name in names).encode()
-        note = resent_note(copy_of, T0) if copy_of else b""
+        note = resent_note(copy_of, T0) if copy_of else note
         self.queue.put_nowait(Publish(lines, b"t", 0, 0, self.sent[-1], 1, False, False, note))
 
     async def ask(self, call):
@@ -51,6 +51,9 @@ class Broker:
             offset = min({*self.sent, len(self.sent) + 1} - {*self.acknowledged, *self.refused})
             return {"offset": offset, "utc": self.utc(), "is_repairing": bool(self.losses)}
         return copy.deepcopy(self.last_run) if "wants_last_run" in request else True
+
+    async def tell(self, call):
+        await self.ask(call)
 
     async def outlasts(self, _what, seconds):
         await asyncio.sleep(seconds)
@@ -134,11 +137,12 @@ class Output:
         self._virtual, self.task = virtual, None
         self.broker, self.database = Broker(virtual.get_loop()), Database()
 
-    def start(self, **last_run):
+    def start(self, exact_times=False, **last_run):
         if self.task is not None:
             self.task.cancel()
         self.broker.last_run |= last_run
         keys = {"name": "db", "type": "influxdb", "url": "http://127.0.0.1", "database": "plant", "topics": ["#"]}
+        keys["exact_times"] = exact_times
         self.task = self._virtual.get_loop().create_task(runner.run(Outputs().row(keys, "output"), None, None))
 
     def wait(self, seconds=12):

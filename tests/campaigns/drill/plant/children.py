@@ -45,6 +45,7 @@ def follow_skips(folder: Path) -> None:
     """A child cannot report during a skip, so that must not count as its silence."""
     supervisor = _module("broker.services.supervisor")
     supervisor.SILENT_MS = supervisor.HUNG_MS = supervisor.START_MS = 2 * SKIP_MS_MAX
+    _module("connectors.outputs.__main__").loop_factory = lambda: asyncio.new_event_loop  # uvloop has its own clock
     _module("connectors.outputs.runner").KEEP_ALIVE_S = _KEEP_ALIVE_S
     _module("connectors.inputs.broker_link")._KEEP_ALIVE_S = _KEEP_ALIVE_S
     _module("broker.services.alarms.service").run_process = functools.partial(_ask_for_survey, folder / SURVEY_SOCKET)

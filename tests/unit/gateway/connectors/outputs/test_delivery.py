@@ -1,7 +1,5 @@
 """A message is acknowledged only when it is stored, and refused only while others are accepted."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from gateway.connectors.outputs import delivery, writer
@@ -171,8 +169,7 @@ def test_a_batch_whose_first_part_is_lost_is_written_again(output):
 
 
 def pause_after(error, attempt, outage_s):
-    outcome = SimpleNamespace(exception=lambda: error)
-    return writer._pause_s(SimpleNamespace(outcome=outcome, attempt_number=attempt, seconds_since_start=outage_s))
+    return writer._pause_s(error, attempt, outage_s)
 
 
 @pytest.mark.parametrize(

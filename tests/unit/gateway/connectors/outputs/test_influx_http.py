@@ -1,12 +1,8 @@
 """The requests to InfluxDB, and the reasons for their failures."""
 
-from unittest.mock import Mock
-
 import pytest
-import urllib3
 
 from gateway.common.settings.groups.output import Outputs
-from gateway.connectors.outputs.database import TooLargeError
 from gateway.connectors.outputs.influx_http import Answer, Http
 
 
@@ -27,17 +23,6 @@ def http_of(**keys):
 )
 def test_a_web_page_is_explained(status, proxy, words):
     assert words in http_of(proxy=proxy).reason_of(Answer(status, b"<p>", {"Content-Type": "text/html"}))
-
-
-def test_a_long_body_is_sent_whole_and_its_timeout_drops_the_idle_connections(monkeypatch):
-    pool, body = Mock(), bytes(range(251)) * 200
-    pool.request.side_effect = urllib3.exceptions.ReadTimeoutError(None, "", "")
-    monkeypatch.setattr(urllib3, "PoolManager", Mock(return_value=pool))
-    with pytest.raises(TooLargeError, match="within 40 s"):
-        http_of(timeout="40s", gzip=False).post("/", body)
-    timeout = urllib3.PoolManager.call_args.kwargs["timeout"]
-    assert (timeout.connect_timeout, timeout.read_timeout, pool.clear.called) == (10, 40, True)
-    assert b"".join(pool.request.call_args.kwargs["body"]) == body
 
 
 def test_a_proxy_is_not_blamed_for_the_answer_of_influxdb():

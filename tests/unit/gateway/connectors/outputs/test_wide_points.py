@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.connectors.outputs.points import points_of
-from gateway.connectors.outputs.wide_points import count_values, first_name_of, single_values
+from gateway.connectors.outputs.wide_points import count_values, first_name_of, first_value, single_values
 from gateway.values import forms
 from gateway.values.model import BAD, GOOD, Value
 from tests.unit.gateway.values.shapes import general_lines
@@ -44,3 +44,9 @@ def test_a_long_text_has_points_of_its_own():
 def test_an_unreadable_payload_stays_one_point():
     (point,) = points_of(forms.unread_lines("t", b'{"a=', "no JSON", 7, 1))
     assert (single_values(point), count_values([point]), first_name_of(point)) == ([point], 1, "")
+
+
+@pytest.mark.parametrize("fields", [rb"a\ b=1,c=2 5", b"a=1 5", b"a=1,b=2", b'a=1,a:unit="m",b=2 5', b'a:text="x y" 5'])
+def test_the_first_value_is_found_without_the_others(fields):
+    point = b",topic=t " + fields + b"\n"
+    assert first_value(point) == single_values(point)[0]

@@ -5,6 +5,7 @@ A tie tells readings of one millisecond apart. If a crash lost it, the message w
 
 import pytest
 
+from gateway.common.base.output_notes import BACKLOG
 from tests.support.peers.memory_output import output as output
 
 
@@ -17,6 +18,15 @@ def test_each_batch_waits_for_a_commit_that_was_asked_for_after_its_arrival(outp
         commits.pop().set_result(True)
         output.wait()
         assert len(output.database.rows) == len(output.broker.acknowledged) == count + 1
+
+
+@pytest.mark.parametrize(("details", "waits"), [({}, False), ({"note": BACKLOG}, True), ({"copy_of": 1}, True)])
+def test_with_exact_times_only_messages_that_may_be_older_than_that_setting_wait(output, details, waits):
+    output.start(exact_times=True)
+    output.wait()
+    output.broker.commits = []
+    output.store("a", **details)
+    assert (bool(output.broker.commits), bool(output.database.rows)) == (waits, not waits)
 
 
 def test_commit_of_an_earlier_batch_does_not_release_a_later_one(output):
