@@ -74,10 +74,11 @@ class StallWatch:
             self._port.bytes_moved(row.name, now)
         was_stalled, self.stalled = self.stalled, health.stuck_here_ms >= self._patience_ms(row)
         if link is not None and self.stalled and not was_stalled:
-            self._log.remember(self.describe(row, link), failures.UNKNOWN)
+            reason = self.describe(row, link)
+            self._log.remember(reason, failures.UNKNOWN)
             idle = link.beat_missing and not health.waiting
             what = "accepts messages but does not forward them" if idle else "makes no progress"
-            self._log.warn(f"{link.remote} {what}: {self._log.last_error}")
+            self._log.warn(f"{link.remote} {what}: {reason}")
 
     def describe(self, row: UplinkRow, link: Link) -> str:
         """Say what a stalled connection is waiting for."""
