@@ -32,13 +32,6 @@ SUBSCRIBER: Final = "subscriber"
 CONNECTED: Final = "connected"
 NOT_RUNNING: Final = "not running"
 WORKING: Final = (*UPLINK_UP, "live", "replaying")  # the states in which values get through
-_PRODUCTS: Final = {
-    "factry": "Factry",
-    "telegraf": "Telegraf",
-    "ignition": "Ignition",
-    "node-red": "Node-RED",
-    "redpanda": "Redpanda Connect",
-}
 _ORDER: Final = {name: position for position, name in enumerate(states.OF_DESTINATIONS)}
 
 
@@ -144,7 +137,7 @@ def _collectors(
         if host is not None or any(session["persistent"] for session in own):
             own = [session for session in own if session["persistent"]]
         activity = _activity(own, host) if is_running else NOT_RUNNING
-        yield Destination(rule.name, COLLECTOR, _PRODUCTS.get(rule.product, "MQTT client"), activity, own, host)
+        yield Destination(rule.name, COLLECTOR, rule.traits.title, activity, own, host)
 
 
 def _is_collector(session: SessionRow, rule: CollectorRule) -> bool:
@@ -155,7 +148,7 @@ def _is_host(host: ReplayRow, rule: CollectorRule, rules: Sequence[CollectorRule
     """Match by name. If no collector has the host's name, the host is the Ignition that reads Sparkplug."""
     if any(collector.name == host["primary_host"] for collector in rules):
         return rule.name == host["primary_host"]
-    return rule.product == "ignition" and any(map(is_sparkplug, rule.topics))
+    return rule.traits.is_sparkplug_host and any(map(is_sparkplug, rule.topics))
 
 
 def _activity(sessions: Sequence[SessionRow], host: ReplayRow | None = None) -> str:

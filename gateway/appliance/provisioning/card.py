@@ -25,7 +25,8 @@ from gateway.appliance.provisioning.topology import parse_networks
 from gateway.appliance.updates.publisher_lock import CARD_KEY as LOCK
 from gateway.common.auth.passwords import is_name
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
+from gateway.common.settings.groups.collector import OPTIONAL_KEYS, Collectors
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.sources import flat
 from gateway.common.util import typed_toml
 from gateway.common.util.masking import MASK
@@ -287,7 +288,7 @@ def _collector(where: str, row: object) -> Preset:
     if not isinstance(client_id, str) or not client_id:
         raise CardError(f"{where}.client_id = {client_id!r}: expected a client id in quotes")
     options = {key: table[key] for key in OPTIONAL_KEYS if key in table}
-    if product.lower() == "factry" and "client_id" not in table and not options.setdefault("by_login", True):
+    if PRODUCTS[product.lower()].generates_id and "client_id" not in table and not options.setdefault("by_login", True):
         raise CardError(f"{where}.client_id: without by_login, expected the Factry collector's UUID between asterisks")
     for key, value in options.items():
         try:

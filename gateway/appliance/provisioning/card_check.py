@@ -16,10 +16,10 @@ from gateway.appliance.provisioning.card_files import is_name, read_files
 from gateway.appliance.provisioning.effects import Places
 from gateway.appliance.provisioning.network import MANAGEMENT, MQTT
 from gateway.common.settings.groups.collector import is_sparkplug
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.table import TABLE
 from gateway.common.util import typed_toml
 from gateway.common.util.text import TextError
-from gateway.connectors.presets.collector_config import WITHOUT_SPARKPLUG
 
 _SETTINGS = {key.partition(".")[0] for key in TABLE}
 _CARD_ONLY = {
@@ -85,7 +85,7 @@ def warnings(path: Path) -> list[str]:
         f"collector {collector.name}: {collector.product} gets Sparkplug as binary data without metric names; "
         'for JSON, collect "uns/#" instead and set decoded.enabled = true in [settings]'
         for collector in card.collectors
-        if collector.product in WITHOUT_SPARKPLUG
+        if not PRODUCTS[collector.product].decodes_sparkplug
         and any(map(is_sparkplug, collector.topics))
         and not collector.options.get("values")
     ]

@@ -35,6 +35,7 @@ from gateway.common.settings.groups.uplink import with_queue_qos0
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.ports import ports_of
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.rows import with_rows, without_rows
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.common.system.addresses import wired_ports
@@ -275,7 +276,9 @@ def add_collector(places: Places, preset: Preset, stamp: str) -> None:
         prefix = settings.decoded_prefix if chosen.decoded else ""
         topics = decoded_filters(prefix, topics) if prefix else chosen.topics
         keys |= chosen.keys
-        if preset.product == "telegraf" and (settings_gate.is_open() if present is None else present.exact_times):
+        if PRODUCTS[preset.product].takes_points and (
+            settings_gate.is_open() if present is None else present.exact_times
+        ):
             keys.setdefault("exact_times", True)
     if stored is None and settings_gate.is_open():
         delivery = default_delivery(preset.product, topics)

@@ -21,8 +21,9 @@ from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.common.base.stamp import OFF, PAYLOAD
 from gateway.common.errors import NoBrokerError
-from gateway.common.settings.groups.collector import DELIVERY_KEYS, OPTIONS, PRODUCTS, is_sparkplug
+from gateway.common.settings.groups.collector import DELIVERY_KEYS, OPTIONS, is_sparkplug
 from gateway.common.settings.groups.values import Given
+from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_config import CA_COMMAND
 from gateway.manage.operations import collectors, sessions
 from gateway.manage.operations.collectors import DRAIN_RATE, MAX_INFLIGHT
@@ -94,10 +95,11 @@ def add(
     """Start queueing for a program, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
     times = stamp.settings()
-    undated = product == "telegraf" and values is None and not (times or payload) and not all(map(is_sparkplug, topics))
+    has_plain = not all(map(is_sparkplug, topics))
+    undated = PRODUCTS[product].takes_points and values is None and not (times or payload) and has_plain
     can_ask = not cli.as_json and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
     has_chosen = values is not None or times or decoded or keys.get("accept_undated") is not None
-    if product == "factry" and can_ask and not has_chosen and not all(map(is_sparkplug, topics)):
+    if PRODUCTS[product].needs_time_choice and can_ask and not has_chosen and has_plain:
         question = "Add the arrival time to each payload, so that it survives an outage (--timestamp)? [Y/n]"
         if answer(question, "--timestamp").lower() in ("", "y", "yes"):
             times = {"timestamp": PAYLOAD}

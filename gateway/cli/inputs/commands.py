@@ -21,7 +21,7 @@ from gateway.cli.inputs.delivery_text import delivery_rows, poll_text
 from gateway.cli.inputs.options import TagOptions, connection_options, input_options, password_key, tag_of
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.protocols import ENIP, OPCUA
+from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, read_table, write_table
 from gateway.common.status.inputs import Node, Probe, TagValue, input_text
 from gateway.common.util.units import span
@@ -50,10 +50,11 @@ def add(
 ) -> None:
     """Read a PLC, and publish its values on inputs/NAME. Nothing is ever written to it."""
     with _keys(cli, {"name": name, "address": address} | options, password_file, keep=True) as keys:
-        if address.lower().startswith(ENIP) and not (tag_options.tag or tag_options.tags or tag_options.folder):
-            tag_options.folder = ["/"]  # all tags of the controller
+        protocol = PROTOCOLS.get(address.lower().partition(":")[0])
+        if protocol and protocol.default_folder and not (tag_options.tag or tag_options.tags or tag_options.folder):
+            tag_options.folder = [protocol.default_folder]
         _set_tags(keys, tag_options.all_tags(_browser(cli, "", keys), keys))
-        if address.lower().startswith(OPCUA) and not keys.get("trust"):
+        if protocol and protocol.has_certificate and not keys.get("trust"):
             _trusting(keys, lambda: cli.call(inputs.try_, "", without_empty(keys) | {"tags": ""}))
         _report(cli, "added to", cli.call(inputs.add, without_empty(keys)))
 

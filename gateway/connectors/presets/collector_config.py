@@ -6,14 +6,13 @@ from typing import Any, Final
 
 from gateway.common.base.stamp import ISO8601, OFF, PAYLOAD, PROPERTY
 from gateway.common.messages import Message, message
-from gateway.common.settings.groups.collector import PRODUCTS, is_sparkplug
+from gateway.common.settings.groups.collector import is_sparkplug
 from gateway.common.settings.kinds import quoted
+from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_presets import CollectorSpec
 from gateway.connectors.presets.collector_time import javascript, starlark
 
 PAYLOADS: Final = ("json", "number", "text")
-WITHOUT_SPARKPLUG: Final = ("telegraf", "node-red", "redpanda")  # they cannot decode it by themselves
-WITHOUT_MQTT5: Final = ("telegraf", "ignition", "redpanda")
 CA_COMMAND: Final = "forebay cert ca ca.crt"
 NEEDS_CA: Final = "needs_ca"  # the code of the line that tells how to get the CA certificate
 _SYSTEM_TOPICS: Final = ("$SYS/", "$share/")
@@ -46,7 +45,7 @@ def _for_redpanda(text: str) -> str:
 def _time(wanted: CollectorSpec) -> list[str]:
     stamp = wanted.stamp
     if wanted.values is not None:
-        if wanted.product == "telegraf":
+        if PRODUCTS[wanted.product].takes_points:
             return []
         return [
             'Plain payloads are JSON with a list "metrics": name, value, timestamp (UTC ms), quality and unit.',

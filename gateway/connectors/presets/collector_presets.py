@@ -11,12 +11,12 @@ from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.topics import without_share
 from gateway.common.base.value_options import Options
 from gateway.common.settings.groups.bridge import state_topics
-from gateway.common.settings.groups.collector import OPTIONS, WIDEST_WINDOWS, WINDOW, CollectorRule, is_sparkplug
+from gateway.common.settings.groups.collector import OPTIONS, WINDOW, CollectorRule, is_sparkplug
 from gateway.common.settings.groups.timestamps import keys_of
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.row_kinds import parse_table
 
 SESSION_EXPIRY_S_MIN: Final = 7 * 86_400  # of a session that is granted: a weekend and a public holiday
-DRAIN_RATES: Final = {"node-red": 100}  # messages/s for products that would move a backlog into their memory
 
 
 @final
@@ -54,14 +54,13 @@ class CollectorSpec:
 
     @property
     def drains_at(self) -> int:
-        return DRAIN_RATES.get(self.product, 0) if self.drain_rate is None else self.drain_rate
+        return PRODUCTS[self.product].drain_rate if self.drain_rate is None else self.drain_rate
 
     @property
     def window(self) -> int:
         """The most unacknowledged messages that a product which acknowledges in batches gets."""
-        return self.max_inflight or (
-            WIDEST_WINDOWS.get(self.product, WINDOW) if "grow_window" in self.delivery else WINDOW
-        )
+        widest = PRODUCTS[self.product].widest_window if "grow_window" in self.delivery else 0
+        return self.max_inflight or widest or WINDOW
 
     @property
     def session_expiry_s(self) -> int:

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from gateway.common.base.topics import overlap, without_share
 from gateway.common.installation import settings_gate
 from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.table import Settings
 
 KEY: Final = "sparkplug_values"
@@ -30,7 +31,7 @@ def plan(
         return Plan(tuple(topics), {}, False)
     if not (_is_default(settings, product, topics, earlier) if choice is None else choice):
         return Plan(tuple(topics), {}, any(map(is_sparkplug, topics)))
-    return Plan(_with_births(topics), {} if product == "telegraf" else {KEY: True}, False)
+    return Plan(_with_births(topics), {} if PRODUCTS[product].takes_points else {KEY: True}, False)
 
 
 def _is_default(settings: Settings, product: str, topics: Sequence[str], earlier: CollectorRule | None) -> bool:
@@ -40,11 +41,11 @@ def _is_default(settings: Settings, product: str, topics: Sequence[str], earlier
         if any(map(covers_sparkplug, earlier.topics)):
             return earlier.form().sparkplug
     # A program written for 0.4.0 expects decoded topics in place of such a filter. Telegraf's points are the same.
-    if product != "telegraf" and any(map(is_sparkplug, topics)):
+    if not PRODUCTS[product].takes_points and any(map(is_sparkplug, topics)):
         return False
     # Births are kept only for queues in the store, and an earlier release cannot name metrics at delivery.
     in_store = settings.application_log_engine == "sqlite"
-    return in_store and product != "ignition" and settings_gate.is_open()
+    return in_store and not PRODUCTS[product].is_sparkplug_host and settings_gate.is_open()
 
 
 def covers_sparkplug(topic: str) -> bool:

@@ -25,7 +25,7 @@ from gateway.common.problems.findings import (
     WARNING,
 )
 from gateway.common.problems.problem import argument
-from gateway.common.settings.groups.collector import WIDEST_WINDOWS, CollectorRule, is_sparkplug, set_command
+from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
 from gateway.common.util.units import figure
 from gateway.connectors.presets.sparkplug_values import covers_sparkplug
@@ -101,7 +101,7 @@ def _defaults(case: Case, session: Session) -> Iterator[Finding]:
 def _by_login(case: Case, session: Session) -> Iterator[Finding]:
     """Offer it to Factry, whose client id changes when it is installed again."""
     rule = case.rule(session.client_id)
-    if rule is not None and rule.product == "factry" and rule.topics and not rule.by_login:
+    if rule is not None and rule.traits.generates_id and rule.topics and not rule.by_login:
         yield Finding(
             "collector_known_by_id",
             NOTE,
@@ -142,7 +142,7 @@ def _sparkplug_values(case: Case, session: Session) -> Iterator[Finding]:
     rule = case.rule(session.client_id)
     if rule is None or rule.values is None or rule.form().sparkplug or not session.persistent:
         return
-    is_host = rule.product == "ignition" or case.is_direct_host(session.client_id)
+    is_host = rule.traits.is_sparkplug_host or case.is_direct_host(session.client_id)
     if not is_host and any(map(covers_sparkplug, rule.topics)):
         yield Finding(
             "sparkplug_not_values",
@@ -373,7 +373,7 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
     wider = min(max(1000, 4 * session.window), WINDOW_MAX)
     if rule is not None and not rule.grow_window:
         fix = set_command(rule.name, ("grow_window", "max_inflight=0"))
-    elif wider <= session.window or (rule is not None and session.window >= WIDEST_WINDOWS.get(rule.product, wider)):
+    elif wider <= session.window or (rule is not None and session.window >= (rule.traits.widest_window or wider)):
         return "its log, and a smaller batch size or flush interval", COLLECTOR, case.machine(name)
     elif rule is not None:
         fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"
@@ -485,7 +485,7 @@ def check_declared(case: Case) -> Iterator[Finding]:
 def _missing_topics(case: Case, rule: CollectorRule, session: Session, sessions: list[Session]) -> list[str]:
     """A primary host takes its Sparkplug topics from the replay, and the others on a connection of their own."""
     topics = list(rule.topics)
-    if case.direct_hosts and (rule.name in case.direct_hosts or rule.product == "ignition"):
+    if case.direct_hosts and (rule.name in case.direct_hosts or rule.traits.is_sparkplug_host):
         is_host = case.is_direct_host(session.client_id)
         has_other_session = any(not case.is_direct_host(other.client_id) for other in sessions)
         if not is_host:

@@ -23,7 +23,6 @@ from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.bridge import state_topics
 from gateway.common.settings.groups.collector import (
     OPTIONS,
-    PRODUCTS,
     CollectorRule,
     chosen_delivery,
     default_delivery,
@@ -33,9 +32,10 @@ from gateway.common.settings.groups.collector import (
 )
 from gateway.common.settings.groups.timestamps import KEYS, keys_of, stamp_of
 from gateway.common.settings.groups.values import VALUES
+from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.table import Settings
 from gateway.connectors.presets import sparkplug_values
-from gateway.connectors.presets.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
+from gateway.connectors.presets.collector_config import PAYLOADS, client_config
 from gateway.connectors.presets.collector_presets import CollectorSpec, decoded_filters, grant, is_ours, rows
 from gateway.manage.endpoint import endpoint
 from gateway.manage.first_password import warning_of_lockout
@@ -155,16 +155,13 @@ def add(
     _check_payload(payload)
     stamp = _stamp(product, keys)
     options = _options(value_options or values)
-    given = {
-        key: value
-        for key, value in (_point_defaults(product, options is not None) | changed_keys(OPTIONS, keys)).items()
-        if value is not None
-    }
+    given = _point_defaults(product, options is not None) | changed_keys(OPTIONS, keys)
+    given = {key: value for key, value in given.items() if value is not None}
     if options is not None and stamp.place != OFF:
         raise UsageError(_BOTH)
     if not settings_gate.is_open():
         given.pop("accept_undated", None)  # the warning below tells how to choose later
-    if not host_id and not decoded and product == "ignition" and any(map(is_sparkplug, topics)):
+    if not host_id and not decoded and PRODUCTS[product].is_sparkplug_host and any(map(is_sparkplug, topics)):
         host_id = name
     if options is not None and not host_id and not decoded:
         chosen = sparkplug_values.plan(settings, product, topics, keys.get(sparkplug_values.KEY))
@@ -205,32 +202,7 @@ def add(
             f"{settings_gate.UNCONFIRMED}, so {name} lacks some defaults; "
             f"afterwards run: {set_command(name, postponed)}"
         )
-    rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
-    if rule is not None and not rule.application:
-        gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
-    elif rule is not None and rule.username != name:
-        gateway.warn(f"an earlier [[client_type]] row sets the inflight window and drain rate of {name}: move it down")
-    if options is None and product in WITHOUT_SPARKPLUG and any(map(is_sparkplug, filters)):
-        gateway.warn(
-            message(
-                "sparkplug_undecoded",
-                "{product} gets Sparkplug as binary data without metric names; add it with {option[decoded]} for JSON",
-                product=product,
-            )
-        )
-    if wanted.plain_topics and any(
-        collector.name == name and collector.must_choose_times() for collector in gateway.settings.collector
-    ):
-        gateway.warn(
-            message(
-                "collector_undated",
-                "{name} gets no times, so the values of an outage may be dated by their delivery",
-                advice="; choose with forebay collector set {name} --timestamp, --values or --accept-undated",
-                name=name,
-            )
-        )
-    if options is None and product == "factry" and len({is_sparkplug(filter) for filter in filters}) > 1:
-        gateway.warn("a Factry collector reads either Sparkplug or other topics: add one collector for each kind")
+    _warn_of_new(gateway, wanted)
     return {
         "name": name,
         "client_id": wanted.client_id,
@@ -274,7 +246,7 @@ def set_(
         if _options(value_options or values) is not None:
             keys |= dict.fromkeys(KEYS)
         keys["values"] = value_options or values or None
-        if rule.product == "telegraf" and bool(keys["values"]) != (rule.values is not None):
+        if rule.traits.takes_points and bool(keys["values"]) != (rule.values is not None):
             keys = _point_defaults(rule.product, bool(keys["values"])) | keys
             gateway.warn(
                 message(
@@ -425,9 +397,38 @@ def _save_with_user(gateway: Gateway, edit: Edit, wanted: CollectorSpec, secret:
     return saved
 
 
+def _warn_of_new(gateway: Gateway, wanted: CollectorSpec) -> None:
+    """Say what a collector that was just saved will lack."""
+    name, product, filters = wanted.name, wanted.product, wanted.topics
+    rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
+    if rule is not None and not rule.application:
+        gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
+    elif rule is not None and rule.username != name:
+        gateway.warn(f"an earlier [[client_type]] row sets the inflight window and drain rate of {name}: move it down")
+    if wanted.values is None and not PRODUCTS[product].decodes_sparkplug and any(map(is_sparkplug, filters)):
+        gateway.warn(
+            message(
+                "sparkplug_undecoded",
+                "{product} gets Sparkplug as binary data without metric names; add it with {option[decoded]} for JSON",
+                product=product,
+            )
+        )
+    if wanted.plain_topics and (own := COLLECTORS.find(gateway.settings, name)) and own.must_choose_times():
+        gateway.warn(
+            message(
+                "collector_undated",
+                "{name} gets no times, so the values of an outage may be dated by their delivery",
+                advice="; choose with forebay collector set {name} --timestamp, --values or --accept-undated",
+                name=name,
+            )
+        )
+    if wanted.values is None and not PRODUCTS[product].mixes_sparkplug and len(set(map(is_sparkplug, filters))) > 1:
+        gateway.warn("a Factry collector reads either Sparkplug or other topics: add one collector for each kind")
+
+
 def _login_keys(product: str, client_id: str, chosen: bool | None, by_default: bool) -> dict[str, object]:
     """Return the key by which a new collector is known by its login, if it is."""
-    is_needed = product == "factry" and not client_id
+    is_needed = PRODUCTS[product].generates_id and not client_id
     if is_needed and chosen is False:
         raise UsageError(_NEEDS_CLIENT_ID)
     return {"by_login": True} if is_needed or (chosen is None and by_default and settings_gate.is_open()) else {}
@@ -466,7 +467,7 @@ def _require_movable(gateway: Gateway, rule: CollectorRule, client_id: str) -> N
 
 def _point_defaults(product: str, gets_values: bool) -> dict[str, object]:
     """Return the keys for a collector that begins to get values as InfluxDB points."""
-    return {"exact_times": True} if product == "telegraf" and gets_values and settings_gate.is_open() else {}
+    return {"exact_times": True} if PRODUCTS[product].takes_points and gets_values and settings_gate.is_open() else {}
 
 
 def _is_host(settings: Settings, name: str) -> bool:
@@ -482,7 +483,7 @@ def _decoded_prefix(settings: Settings, filters: Sequence[str], enabling: bool =
 
 def _former_filters(settings: Settings, product: str, filters: Sequence[str]) -> tuple[str, ...]:
     """Return the filters that 0.4.0 printed for a collector of values. Telegraf gets the same points on them."""
-    return decoded_filters(settings.decoded_prefix, filters) if product == "telegraf" else ()
+    return decoded_filters(settings.decoded_prefix, filters) if PRODUCTS[product].takes_points else ()
 
 
 def _check_payload(payload: str) -> None:
@@ -554,7 +555,7 @@ def _stamp(product: str, keys: dict[str, str]) -> Stamp:
         stamp = stamp_of(keys)
     except RowError as error:
         raise UsageError(str(RowError(error.path.lstrip("."), error.value, error.expected))) from None
-    if stamp.place == PROPERTY and product in WITHOUT_MQTT5:
+    if stamp.place == PROPERTY and not PRODUCTS[product].has_mqtt5:
         raise UsageError(
             message(
                 "needs_mqtt5",

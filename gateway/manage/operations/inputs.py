@@ -14,8 +14,6 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.messages import message
 from gateway.common.settings.groups.input import InputRow, Inputs
-from gateway.common.settings.plc.modbus_doubts import doubts
-from gateway.common.settings.plc.protocols import FOR_MODBUS
 from gateway.common.settings.plc.tag_table import write_table
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.status.inputs import InputStatus, Probe
@@ -254,7 +252,8 @@ def _refuse_doubts(row: InputRow, before: InputRow | None) -> None:
 
 
 def _doubts(row: InputRow) -> Iterable[str]:
-    return doubts(row.tags, row.tag_defaults) if FOR_MODBUS in row.address.protocol.key_groups else ()
+    doubts = row.address.protocol.doubts
+    return doubts(row.tags, row.tag_defaults) if doubts else ()
 
 
 def _for_file(given: dict[str, Any], row: InputRow) -> dict[str, Any]:

@@ -8,9 +8,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.common.settings.plc import modbus_tags, s7_tags
+from gateway.common.settings.plc import modbus_tags
 from gateway.common.settings.plc.modbus_tags import BITS, BOOL, Point, Span
-from gateway.common.settings.plc.protocols import ENIP, OPCUA, S7
+from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults
 from gateway.manage.tag_import.account import NOTE, QUESTION, Account, Entry
 
@@ -21,27 +21,14 @@ _KEEP_ZEROS: Final = "format the column as text, since a spreadsheet drops the z
 
 def question(account: Account, scheme: str, defaults: TagDefaults) -> None:
     """The entries must be valid."""
-    asked: set[str] = set()
-    if scheme not in (S7, OPCUA, ENIP):
-        asked = _question_bits(account, defaults)
+    protocol = PROTOCOLS[scheme]
+    asked = _question_bits(account, defaults) if protocol.has_registers else set()
     firsts: dict[object, Tag] = {}
     for line, tag in account.entries:
-        first = firsts.setdefault(_place(tag, scheme, defaults), tag)
+        first = firsts.setdefault(protocol.location(tag._replace(scale_register=""), defaults, {}), tag)
         if first is not tag and tag.name not in asked and first.name not in asked:
             cause = f"it has the same address as {first.name!r}: check that both are meant to read {tag.address}"
             account.remark_on_line(NOTE, line, tag.name, cause)
-
-
-def _place(tag: Tag, scheme: str, defaults: TagDefaults) -> object:
-    if scheme == OPCUA:
-        return tag.address
-    if scheme == ENIP:
-        return tag.address.lower().replace(" ", "")
-    if scheme == S7:
-        s7 = s7_tags.point_of(tag)
-        return s7.area, s7.block, s7.start, s7.bit if s7.type.name == s7_tags.BOOL else None
-    point = _modbus_point(tag, defaults)
-    return point.span._replace(length=1), point.bit
 
 
 def _modbus_point(tag: Tag, defaults: TagDefaults) -> Point:

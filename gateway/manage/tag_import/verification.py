@@ -3,9 +3,9 @@
 import re
 from collections import Counter
 
-from gateway.common.settings.plc import enip_tags, modbus_tags, opcua_tags, s7_tags
+from gateway.common.settings.plc import modbus_tags
 from gateway.common.settings.plc.modbus_tags import BITS, BOOL, HOLDING, Point
-from gateway.common.settings.plc.protocols import ENIP, OPCUA, S7
+from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError
 from gateway.manage.tag_import.account import NOTE, UNREADABLE, Account, Entry
 
@@ -29,14 +29,7 @@ def drop_invalid(account: Account, scheme: str, defaults: TagDefaults) -> None:
     by_name = {tag.name: tag for _, tag in entries}
     for line, tag in entries:
         with account.reading(line, tag.name):
-            if scheme == S7:
-                s7_tags.point_of(tag)
-            elif scheme == ENIP:
-                enip_tags.point_of(tag)
-            elif scheme == OPCUA:
-                opcua_tags.places([tag], defaults)
-            else:
-                modbus_tags.point_of(tag, defaults, by_name)
+            PROTOCOLS[scheme].location(tag, defaults, by_name)
             account.add(line, tag)
 
 

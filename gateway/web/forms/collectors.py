@@ -6,6 +6,7 @@ from typing import Final
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, OFF
 from gateway.common.messages import Message
 from gateway.common.settings.groups.collector import DELIVERY_KEYS, DELIVERY_SECTION, OPTIONS
+from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_config import NEEDS_CA
 from gateway.manage.operations import collectors
 from gateway.manage.operations.collectors import PASSWORD, AddedCollector
@@ -15,15 +16,7 @@ from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, Tabl
 from gateway.web.forms.key_fields import key_fields
 from gateway.web.render import Values
 
-_PRODUCTS: Final = (
-    ("telegraf", "Telegraf"),
-    ("ignition", "Ignition"),
-    ("factry", "Factry"),
-    ("node-red", "Node-RED"),
-    ("redpanda", "Redpanda Connect"),
-    ("other", "Another MQTT client"),
-)
-_ENDINGS: Final = {"telegraf": "conf", "redpanda": "yaml"}
+_TITLES: Final = {name: product.title for name, product in PRODUCTS.items()} | {"other": "Another MQTT client"}
 _ON_WHEN_ADDED: Final = (*DELIVERY_KEYS, "by_login")
 _SWITCHES: Final = (*_ON_WHEN_ADDED, "no_tls")
 _TOPICS: Final = Field(
@@ -60,14 +53,15 @@ def _address(job: Job) -> Values:
 
 
 async def _preview(job: Job) -> Content:
-    product = job.given.get("product") or job.start.values.get("product")
-    return await payloads.preview(job, "topics", LINE_VALUES if product == "telegraf" else JSON_VALUES)
+    product = PRODUCTS.get(job.given.get("product") or job.start.values.get("product", ""))
+    return await payloads.preview(job, "topics", LINE_VALUES if product and product.takes_points else JSON_VALUES)
 
 
 def _new(job: Job) -> Values:
     turned_off = {key: False for key in _ON_WHEN_ADDED if not job.given[key]}  # else the operation decides
     others = {key: value for key, value in payloads.others(filled(job.given)).items() if key not in _SWITCHES}
-    if job.given["product"] == "factry" and job.given["payloads"] == OFF:
+    product = PRODUCTS.get(job.given["product"])
+    if product and product.needs_time_choice and job.given["payloads"] == OFF:
         others["accept_undated"] = True  # the form has asked
     return others | turned_off | _format(job) | _address(job)
 
@@ -80,7 +74,7 @@ def _changes(job: Job) -> Values:
 
 
 def _printed(job: Job, product: str, lines: list[str], notes: list[Note], *links: Link) -> Content:
-    file = f"{job.name}.{_ENDINGS.get(product, 'txt')}"
+    file = f"{job.name}.{PRODUCTS[product].config_ending}"
     needs_ca = any(isinstance(line, Message) and line.parts.code == NEEDS_CA for line in lines)
     ca = [link("Download ca.crt", "/ca.crt")] if needs_ca else []
     printed = Printed("Enter this in the program", file, wording.printed(lines))
@@ -130,7 +124,7 @@ ADD: Final = Form(
     back="/destinations",
     operation=collectors.add,
     fields=(
-        Field("product", "Product", CHOICE, preset="telegraf", options=_PRODUCTS, required=True),
+        Field("product", "Product", CHOICE, preset="telegraf", options=tuple(_TITLES.items()), required=True),
         Field("name", "Name", hint="Also its user name, such as historian.", required=True),
         _TOPICS,
         *payloads.FORMAT,

@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.broker.services.inputs.job import missing_among
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.protocols import ENIP, MODBUS, MODBUS_RTU, OPCUA, PROTOCOLS, S7
+from gateway.common.settings.plc.protocols import OPCUA, PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, TagError, checked, read_table, write_table
 from gateway.common.status.inputs import Node, Probe
 from gateway.manage.operations import inputs
@@ -49,13 +49,7 @@ _PROTOCOL: Final = Field(
     CHOICE,
     preset=OPCUA,
     is_saved=False,
-    options=(
-        (OPCUA, "OPC UA"),
-        (MODBUS, "Modbus TCP"),
-        (MODBUS_RTU, "Modbus RTU"),
-        (S7, "Siemens S7"),
-        (ENIP, "Allen-Bradley EtherNet/IP (preview)"),
-    ),
+    options=tuple((scheme, protocol.title) for scheme, protocol in PROTOCOLS.items()),
 )
 _ADDRESS_HINT: Final = "Such as 10.0.0.5 or plc.local:4840; for a serial port, /dev/ttyUSB0."
 _KEY_FIELDS: Final = key_fields(

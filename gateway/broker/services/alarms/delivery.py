@@ -179,8 +179,8 @@ class DeliveryWatch:
         health, key = self._progress[rule.name].sample(own, now), Key(catalogue.COLLECTOR_STALLED.alarm, rule.name)
         if after_ms and (health.stuck_ms >= after_ms or (key in active and not health.has_progressed)):
             cause = "its database may be down or reject the values"
-            if rule.product == "telegraf":
-                cause += "; it is a Telegraf, whose versions 1.32 to 1.37 need a restart after an outage"
+            if hint := rule.traits.stall_hint:
+                cause += f"; {hint}"
             stuck_ms = max(health.stuck_ms, after_ms)
             yield catalogue.COLLECTOR_STALLED.found(rule.name, duration=span(stuck_ms), cause=cause).lasting(stuck_ms)
 

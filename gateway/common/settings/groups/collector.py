@@ -17,12 +17,11 @@ from gateway.common.settings.groups import timestamps
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.kinds import Boolean, String, Strings, one_of
 from gateway.common.settings.presentation import FormField, Option
+from gateway.common.settings.products import PRODUCTS, Product
 from gateway.common.settings.row_kinds import Rows, bare_key, keys_of, parse_table, row_key, show_table, table_of
 
-PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
-BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
+BATCHING: Final = tuple(name for name, product in PRODUCTS.items() if product.acknowledges_batches)
 WINDOW: Final = 1000  # inflight messages for them
-WIDEST_WINDOWS: Final = {"telegraf": 10_000}  # its default metric_buffer_limit, above which it drops metrics
 DELIVERY_KEYS: Final = ("queue_qos0", "keep_queue", "grow_window")  # see ``Collector``; on in a new declaration
 DELIVERY_SECTION: Final = "Delivery"  # of its forms
 
@@ -34,7 +33,7 @@ class CollectorRule:
 
     name: str = bare_key(String("a name in quotes", bool))
     client_id: str = bare_key(String("a pattern with * and ?", bool))
-    product: str = bare_key(String(one_of(PRODUCTS), lambda word: word in PRODUCTS))
+    product: str = bare_key(String(one_of(tuple(PRODUCTS)), lambda word: word in PRODUCTS))
     topics: tuple[str, ...] = bare_key(
         Strings("a list of topic filters", lambda topic: check_filter(without_share(topic), 0), frozen=True)
     )
@@ -115,12 +114,16 @@ class CollectorRule:
     )
 
     @property
+    def traits(self) -> Product:
+        return PRODUCTS[self.product]
+
+    @property
     def stamp(self) -> Stamp:
         return Stamp(self.timestamp, self.timestamp_field, self.timestamp_format)
 
     def form(self) -> Stamp:
         """Return the form in which it gets messages."""
-        if self.product == "telegraf" and self.values is not None:
+        if self.traits.takes_points and self.values is not None:
             return line_values(self.values, self.name, self.exact_times)
         return with_values(self.stamp, self.values, JSON_VALUES, self.sparkplug_values)
 
@@ -128,7 +131,7 @@ class CollectorRule:
         """Tell whether Factry gets plain payloads without times, although nobody has chosen that."""
         has_plain = not all(is_sparkplug(without_share(topic)) for topic in self.topics)
         has_chosen = self.accept_undated or self.values is not None or self.timestamp != NO_STAMP.place
-        return self.product == "factry" and has_plain and not has_chosen
+        return self.traits.needs_time_choice and has_plain and not has_chosen
 
     def delivery(self) -> frozenset[str]:
         """Return the ``DELIVERY_KEYS`` that are on."""
@@ -142,7 +145,7 @@ class CollectorRule:
         """The topics to queue for this collector. Sparkplug is excluded for Ignition, which reads it with a clean
         session.
         """
-        return tuple(topic for topic in self.topics if not (self.product == "ignition" and is_sparkplug(topic)))
+        return tuple(topic for topic in self.topics if not (self.traits.is_sparkplug_host and is_sparkplug(topic)))
 
 
 FIELDS: Final = keys_of(CollectorRule)
@@ -157,19 +160,21 @@ def is_sparkplug(topic: str) -> bool:
 
 def host_topics(rules: Iterable[CollectorRule], host_id: str) -> tuple[str, ...]:
     """Return the Sparkplug topics that are declared for the directly connected primary host."""
-    own = [rule for rule in rules if rule.name == host_id or rule.product == "ignition"]
+    own = [rule for rule in rules if rule.name == host_id or rule.traits.is_sparkplug_host]
     return tuple(filter(is_sparkplug, (topic for rule in own for topic in rule.topics)))
 
 
 def default_delivery(product: str, topics: Iterable[str], is_host: bool = False) -> frozenset[str]:
     """Return the ``DELIVERY_KEYS`` of a new declaration. A Sparkplug host application needs a clean session."""
-    needs_clean = is_host or (product == "ignition" and any(map(is_sparkplug, topics)))
+    needs_clean = is_host or (PRODUCTS[product].is_sparkplug_host and any(map(is_sparkplug, topics)))
     return frozenset(key for key in DELIVERY_KEYS if not (needs_clean and key == "keep_queue"))
 
 
 def has_one_client(product: str, topics: Iterable[str], is_host: bool = False) -> bool:
     """Tell whether a new collector can be known by its login. Others may connect several clients with it."""
-    return product != "ignition" and not is_host and not any(topic.startswith(SHARE) for topic in topics)
+    return (
+        not PRODUCTS[product].is_sparkplug_host and not is_host and not any(topic.startswith(SHARE) for topic in topics)
+    )
 
 
 def chosen_delivery(otherwise: frozenset[str], choices: Mapping[str, object]) -> frozenset[str]:
@@ -222,9 +227,9 @@ class CollectorSettings:
                 rule.keep_queue,
                 rule.grow_window,
                 window if rule.name in batching - own_window else UNSET,
-                WIDEST_WINDOWS.get(rule.product, 0),
+                rule.traits.widest_window,
                 by_login=rule.by_login,
-                generates_id=rule.product == "factry",
+                generates_id=rule.traits.generates_id,
             )
             for rule in self.collector
         ]

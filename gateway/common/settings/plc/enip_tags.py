@@ -4,7 +4,7 @@ The controller states the type of each value in its answer, so a tag needs no ty
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.scaling import Scaling, scaling_of
@@ -37,6 +37,11 @@ class Point(NamedTuple):
     name: str
     scaling: Scaling
     unit: str
+
+
+def location(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Hashable:
+    point_of(tag)
+    return tag.address.lower().replace(" ", "")
 
 
 def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:

@@ -2,7 +2,7 @@
 
 import re
 import struct
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.scaling import Scaling, scaling_of
@@ -113,6 +113,11 @@ class _Place(NamedTuple):
     table: str
     start: int
     bit: int | None
+
+
+def location(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Hashable:
+    point = point_of(tag, defaults, by_name)
+    return point.span._replace(length=1), point.bit
 
 
 def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:

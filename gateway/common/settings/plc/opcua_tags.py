@@ -1,13 +1,18 @@
 """Check the tags of an OPC UA input."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final
 
 from gateway.common.settings.plc.scaling import scaling_of
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError
 
 _NODE_ID: Final = re.compile(r"(ns=[0-9]{1,5};|nsu=[^;]+;)?(i=[0-9]{1,10}|s=.+|g=[0-9A-Fa-f-]{36}|b=[A-Za-z0-9+/=]+)")
+
+
+def location(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Hashable:
+    places([tag], defaults)
+    return tag.address
 
 
 def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:

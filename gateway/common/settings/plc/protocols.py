@@ -1,10 +1,10 @@
 """The protocols that an input can speak, by the scheme of its address."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from gateway.common.settings.plc import enip_tags, modbus_tags, opcua_tags, s7_tags
+from gateway.common.settings.plc import enip_tags, modbus_doubts, modbus_tags, opcua_tags, s7_tags
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults
 from gateway.common.util.hostname import is_host
 
@@ -24,46 +24,85 @@ FOR_RACKS: Final = "S7 and EtherNet/IP"
 
 
 class Protocol(NamedTuple):
+    title: str
     port: int
     key_groups: tuple[str, ...]
     # Says for each tag where it is read, in the protocol's terms. Raises TagError.
     places: Callable[[Sequence[Tag], TagDefaults], list[str]]
+    # Checks one tag among the others, and returns what is equal for tags that read the same. Raises TagError.
+    location: Callable[[Tag, TagDefaults, Mapping[str, Tag]], Hashable]
     reader: str  # a module of gateway.connectors.inputs with the function ``open_device``
     libraries: tuple[str, ...]
     process_mib: int  # the RAM that an input needs
     keeps_history: bool = False  # the PLC can hand over the values of the input's downtime
     has_path: bool = False  # in its address, after the host
     has_serial_ports: bool = False
+    has_certificate: bool = False  # which the owner must trust
+    has_registers: bool = False  # an address may look like a number, such as 40001.10
+    doubts: Callable[[Sequence[Tag], TagDefaults], Iterable[str]] | None = None  # about tags with two readings
+    default_folder: str = ""  # that a new input reads if it is given no tag
     default_slot: int = 0
     since: str = ""  # the release that added it; see ``settings_gate``
 
 
+_MODBUS_TCP: Final = Protocol(
+    "Modbus TCP",
+    502,
+    (FOR_POLLING, FOR_MODBUS),
+    modbus_tags.places,
+    modbus_tags.location,
+    "modbus.reader",
+    ("pymodbus",),
+    35,
+    has_registers=True,
+    doubts=modbus_doubts.doubts,
+)
 PROTOCOLS: Final = {
     OPCUA: Protocol(
-        4840, (FOR_OPCUA,), opcua_tags.places, "opcua.device", ("asyncua",), 80, keeps_history=True, has_path=True
+        "OPC UA",
+        4840,
+        (FOR_OPCUA,),
+        opcua_tags.places,
+        opcua_tags.location,
+        "opcua.device",
+        ("asyncua",),
+        80,
+        keeps_history=True,
+        has_path=True,
+        has_certificate=True,
     ),
-    MODBUS: Protocol(502, (FOR_POLLING, FOR_MODBUS), modbus_tags.places, "modbus.reader", ("pymodbus",), 35),
-    MODBUS_RTU: Protocol(
-        502,
-        (FOR_POLLING, FOR_MODBUS, FOR_SERIAL),
-        modbus_tags.places,
-        "modbus.reader",
-        ("pymodbus", "serial"),
-        35,
+    MODBUS: _MODBUS_TCP,
+    MODBUS_RTU: _MODBUS_TCP._replace(
+        title="Modbus RTU",
+        key_groups=(FOR_POLLING, FOR_MODBUS, FOR_SERIAL),
+        libraries=("pymodbus", "serial"),
         has_serial_ports=True,
         since="0.5.0",
     ),
     S7: Protocol(
+        "Siemens S7",
         102,
         (FOR_POLLING, FOR_RACKS, FOR_S7),
         s7_tags.places,
+        s7_tags.location,
         "s7.reader",
         ("snap7",),
         40,
         default_slot=1,
         since="0.5.0",
     ),
-    ENIP: Protocol(44818, (FOR_POLLING, FOR_RACKS), enip_tags.places, "enip.reader", ("pylogix",), 35, since="0.7.0"),
+    ENIP: Protocol(
+        "Allen-Bradley EtherNet/IP (preview)",
+        44818,
+        (FOR_POLLING, FOR_RACKS),
+        enip_tags.places,
+        enip_tags.location,
+        "enip.reader",
+        ("pylogix",),
+        35,
+        default_folder="/",
+        since="0.7.0",
+    ),
 }
 
 

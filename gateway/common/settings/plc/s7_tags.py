@@ -1,7 +1,7 @@
 """Find the bytes and the encoding of a Siemens S7 tag, which has an address and a type as TIA Portal writes them."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.scaling import Scaling, scaling_of
@@ -84,6 +84,11 @@ class Point(NamedTuple):
 
 def is_address(text: str) -> bool:
     return _ADDRESS.fullmatch(text.upper()) is not None
+
+
+def location(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Hashable:
+    point = point_of(tag)
+    return point.area, point.block, point.start, point.bit if point.type.name == BOOL else None
 
 
 def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:

@@ -10,7 +10,7 @@ import yaml
 
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.settings.groups.bridge import state_topics
-from gateway.common.settings.groups.collector import PRODUCTS
+from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_config import client_config
 from gateway.connectors.presets.collector_presets import (
     CollectorSpec,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.common.settings.groups.collector import PRODUCTS
+from gateway.common.settings.products import PRODUCTS
 from gateway.manage.doctor.products import QOS, is_generated, product_of, stem
 
 
