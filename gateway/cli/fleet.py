@@ -43,6 +43,7 @@ OWN_FILES: Final = {
     "input browse": "out",
     "output show": "out",
     "collector add": "out",
+    "collector set": "out",
     "collector show": "out",
     "logs": "out",
 }

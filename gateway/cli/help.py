@@ -4,8 +4,8 @@ from typing import Final
 
 HELP_OPTIONS: Final = ["--help", "-h"]  # in an MQTT client, -h remains the host
 START_HERE: Final = (
-    "Start here: forebay demo shows what it does. Then forebay run --local starts a gateway with its web UI on this "
-    "machine, and forebay init sets one up for a network."
+    "Start here: forebay demo shows what it does. Then flash a card, log in, connect machines and deliver values. "
+    "Without a card, forebay run --local starts a gateway right here, and forebay init sets one up for a network."
 )
 GUESSES: Final = {
     "start": "forebay run starts the gateway, and forebay service install makes it start at boot",
@@ -36,6 +36,7 @@ GUESSES: Final = {
 """Words that are no commands, with the advice for each."""
 ALIASES: Final = {
     ("device", "add"): ("user", "add", "--role", "device"),
+    ("flash",): ("image", "flash"),
     ("health",): ("status",),
     ("republish",): ("sparkplug", "republish"),
 }
@@ -47,26 +48,17 @@ Usage: forebay device add NAME [OPTIONS]
 
 To list, rename or retire devices, use forebay source. To read a PLC, use forebay input."""
 COLLECTOR_VERBS: Final = ("add", "set", "list", "show", "remove")
-EVERYDAY: Final = (
-    "demo",
-    "init",
-    "run",
-    "login",
-    "status",
-    "doctor",
-    "report",
-    "resend",
-    "history",
-    "notify",
-    "source",
-    "input",
-    "output",
-    "collector",
-    "user",
-    "backup",
-)
-"""The commands that ``forebay --help`` lists."""
-ALL_COMMANDS: Final = "forebay --help-all lists all commands, such as config, uplink, cert, pub and update."
+FIRST_PAGE: Final = {
+    "1. Flash a card, or run it here": ("flash", "demo", "init", "run"),
+    "2. Log in": ("login",),
+    "3. Connect machines": ("input", "user", "sparkplug", "source"),
+    "4. Deliver values": ("output", "collector", "uplink", "mapping"),
+    "5. Watch": ("status", "doctor", "report", "history", "notify"),
+    "6. Change and repair": ("config", "resend", "backup", "update"),
+}
+"""The commands and aliases that ``forebay --help`` lists, in the order in which a user needs them."""
+EVERYDAY: Final = {name: title for title, names in FIRST_PAGE.items() for name in names}
+ALL_COMMANDS: Final = "forebay --help-all lists all commands, such as cert, pub, audit and restore."
 
 GROUPS: Final = {
     "Run and configure": ("demo", "init", "run", "config", "service", "web"),
@@ -79,7 +71,6 @@ GROUPS: Final = {
         "history",
         "alarms",
         "notify",
-        "source",
         "sessions",
         "queue",
         "safe-mode",
@@ -87,7 +78,7 @@ GROUPS: Final = {
         "support-bundle",
     ),
     "Publish and subscribe": ("pub", "sub", "values", "collect", "consume"),
-    "Connect other systems": ("input", "output", "collector", "uplink", "mapping", "sparkplug", "profile"),
+    "Connect other systems": ("input", "source", "output", "collector", "uplink", "mapping", "sparkplug", "profile"),
     "Security": ("user", "acl", "cert", "token", "audit"),
     "Storage and backup": ("size", "backup", "restore"),
     "Appliance": ("image", "update", "network", "pair", "time", "reboot", "restart", "board", "appliance"),

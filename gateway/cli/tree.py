@@ -1,5 +1,6 @@
 """The root command group. It imports a command's module only when the command is used."""
 
+import copy
 import importlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, final
@@ -110,7 +111,18 @@ class Commands(TyperGroup):
             self._is_brief = False
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return [name for name in self.commands if name in EVERYDAY or not self._is_brief]
+        return list(EVERYDAY if self._is_brief else self.commands)
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        if not self._is_brief:
+            return super().get_command(ctx, cmd_name)
+        command: Any = self
+        for word in ALIASES.get((cmd_name,), (cmd_name,)):
+            if isinstance(command, TyperGroup):  # the stand-in for a group that needs Linux is none
+                command = command.commands[word]
+        listed = copy.copy(command)
+        listed.name, listed.rich_help_panel = cmd_name, EVERYDAY[cmd_name]
+        return listed
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         for alias, words in ALIASES.items():

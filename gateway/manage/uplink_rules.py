@@ -48,6 +48,14 @@ def with_filters(old: list[RuleTable], changed: Mapping[str, list[str]], prefix:
     return rules
 
 
+def with_both_ways(old: list[RuleTable], filters: list[str]) -> list[RuleTable]:
+    """Return the rules with new local filters for BOTH. A filter that stays keeps its prefixes and its QoS."""
+    one_way = [rule for rule in old if rule["direction"] != BOTH and local_filter(rule) not in filters]
+    known = {local_filter(rule): rule | {"direction": BOTH} for rule in old}
+    models = [rule for rule in old if rule["direction"] == BOTH] or old
+    return one_way + [known.get(filter) or _new_rule(BOTH, filter, models, "") for filter in dict.fromkeys(filters)]
+
+
 def with_live_first(rules: Sequence[Mapping[str, object]], is_on: bool) -> list[dict[str, object]]:
     """Return the tables of rules, with ``live_first`` switched for all that send."""
     plain = [{key: value for key, value in rule.items() if key != "live_first"} for rule in rules]

@@ -1,6 +1,7 @@
 """Derive the options of a command from the keys of a row, such as ``[[input]]``."""
 
 import inspect
+import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -39,6 +40,15 @@ def key_options(keys: Mapping[str, Key], *, changes: bool = False, typed: bool =
 def without_empty(keys: Keys) -> Keys:
     """Return the keys of a new row, which has no default to restore."""
     return {name: value for name, value in keys.items() if value is not None}
+
+
+def key_rows(keys: Keys) -> list[tuple[str, str]]:
+    """Return the rows that show keys in a table, without the name."""
+    return [
+        (name, value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
+        for name, value in keys.items()
+        if name != "name"
+    ]
 
 
 def files_in(keys: Keys) -> dict[str, Path | None]:

@@ -1,16 +1,18 @@
-"""The options with which ``collector add`` and ``uplink add`` pass on the arrival time."""
+"""The options with which collectors and uplinks get the arrival time."""
 
 from typing import Annotated, NamedTuple
 
 import typer
 
 from gateway.cli.common.options import UsageError
-from gateway.common.base.stamp import ISO8601, NO_STAMP, PAYLOAD, PROPERTY, UNIX_MS
+from gateway.common.base.stamp import ISO8601, NO_STAMP, OFF, PAYLOAD, PROPERTY, UNIX_MS
 from gateway.common.settings.groups.timestamps import FIELD, keys_of
 
 _PROPERTY_HELP = "Send the arrival time as the MQTT 5 user property forebay-received."
 _FIELD_HELP = "Name of the payload field; the default is timestamp."
 _FORMAT_HELP = f"Format of that field: {UNIX_MS} (default) or {ISO8601}."
+
+NoTimestampOption = Annotated[bool, typer.Option("--no-timestamp", help="Send no arrival time.")]
 
 
 class TimestampOptions(NamedTuple):
@@ -37,3 +39,15 @@ class TimestampOptions(NamedTuple):
         except ValueError:
             raise UsageError(f"--timestamp-field {field}: expected {FIELD.allowed}") from None
         return keys_of(NO_STAMP._replace(place=PAYLOAD, field=field or NO_STAMP.field, format=format or UNIX_MS))
+
+    def changes(self, turn_off: bool) -> dict[str, str]:
+        """Return the keys that are given for an existing row, even those with a default value."""
+        place = self.settings().get("timestamp")
+        if place and turn_off:
+            raise UsageError("--no-timestamp: expected no other timestamp option")
+        given = {
+            "timestamp": OFF if turn_off else place,
+            "timestamp_field": self.field,
+            "timestamp_format": self.format,
+        }
+        return {key: value for key, value in given.items() if value}

@@ -52,6 +52,13 @@ def options_of(values: Given | None) -> Options | None:
     return VALUES.parse(False if values is None else values)
 
 
+def merged_values(stored: object, given: Given) -> Given | None:
+    """Return the new key ``values`` of a row. Options that are not given stay, and --no-values removes the key."""
+    if given and isinstance(stored, dict):
+        return stored | given if isinstance(given, dict) else stored
+    return given or None
+
+
 def _parameter(name: str, kind: object, option: object, default: object) -> inspect.Parameter:
     return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option])
 

@@ -11,15 +11,16 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.destination_state import state_or_none, state_rows
 from gateway.cli.common.key_options import Keys, key_options, without_empty
-from gateway.cli.common.options import UsageError
-from gateway.cli.common.out_option import with_out
+from gateway.cli.common.out_option import OutOptions, with_out
 from gateway.cli.common.target import for_target, is_remote
-from gateway.cli.common.terminal import answer, print_error, stdout, table
-from gateway.cli.common.timestamp_options import TimestampOptions
+from gateway.cli.common.terminal import answer, print_error, shown, stdout, table
+from gateway.cli.common.timestamp_options import NoTimestampOption, TimestampOptions
 from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
-from gateway.common.base.stamp import OFF, PAYLOAD
+from gateway.common.base.destinations import COLLECTOR, DestinationId
+from gateway.common.base.stamp import PAYLOAD
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.groups.collector import DELIVERY_KEYS, OPTIONS, is_sparkplug
 from gateway.common.settings.groups.values import Given
@@ -43,6 +44,9 @@ Payload = Annotated[
 ]
 Tls = Annotated[
     bool | None, typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener.")
+]
+Decoded = Annotated[
+    bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
 ]
 DrainRate = Annotated[
     int | None,
@@ -75,9 +79,7 @@ def add(
     stand_in: Annotated[
         bool, typer.Option("--stand-in", help="Report this primary host online while it is offline.")
     ] = False,
-    decoded: Annotated[
-        bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
-    ] = False,
+    decoded: Decoded = False,
     payload: Payload = "",
     tls: Tls = None,
     max_inflight: Annotated[
@@ -146,7 +148,9 @@ def add(
 @with_value_options(_VALUES_HELP)
 @with_options(TimestampOptions)
 @with_options(key_options(OPTIONS, changes=True))
+@with_options(OutOptions)
 def set_collector(
+    file: OutOptions,
     keys: Keys,
     stamp: TimestampOptions,
     cli: Invocation,
@@ -160,28 +164,46 @@ def set_collector(
     ] = None,
     drain_rate: DrainRate = None,
     client_id: Annotated[str, typer.Option("--client-id", help="Its new client id, or a pattern with * and ?.")] = "",
-    no_timestamp: Annotated[bool, typer.Option("--no-timestamp", help="Send no arrival time.")] = False,
+    no_timestamp: NoTimestampOption = False,
+    host_id: Annotated[str, typer.Option(metavar="ID", help="Make it the Sparkplug primary host with this id.")] = "",
+    stand_in: Annotated[bool | None, typer.Option(help="Report this primary host online while it is offline.")] = None,
+    decoded: Decoded = False,
+    outage: OutageOption = "",
+    host: Host = "",
+    port: Port = None,
+    tls: Tls = None,
+    payload: Payload = "",
     values: Given | None = None,
 ) -> None:
-    """Change a destination. Its queue and password stay."""
-    place = stamp.settings().get("timestamp")
-    if place and no_timestamp:
-        raise UsageError("--no-timestamp: expected no other timestamp option")
-    saved = cli.call(
-        collectors.set_,
-        name,
-        topics or None,
-        max_inflight,
-        drain_rate,
-        values=None if values is None else bool(values),
-        value_options=_value_options(values),
-        client_id=client_id,
-        timestamp=OFF if no_timestamp else place,
-        timestamp_field=stamp.field or None,
-        timestamp_format=stamp.format or None,
-        **{key: OPTIONS[key].cleared if value is None else value for key, value in keys.items()},
-    )
-    cli.say(f"{name}: changed; {for_target(f'forebay collector show {name}')} prints its configuration", **saved)
+    """Change a destination. Its queue and password stay.
+
+    With --host, --port, --tls, --payload or --out, it prints the program's new configuration. They are not stored.
+    """
+    given = {
+        "topics": topics or None,
+        "max_inflight": max_inflight,
+        "drain_rate": drain_rate,
+        "values": None if values is None else bool(values),
+        "value_options": _value_options(values),
+        "client_id": client_id or None,
+        "outage_s": seconds_of("--outage", outage) if outage else None,
+        "host_id": host_id or None,
+        "stand_in": stand_in,
+        "decoded": decoded or None,
+    }
+    changes = without_empty(given) | stamp.changes(no_timestamp)
+    changes |= {key: OPTIONS[key].cleared if value is None else value for key, value in keys.items()}
+    if not (host or port or payload or file.out or tls is not None):
+        saved = cli.call(collectors.set_, name, **changes)
+        cli.say(f"{name}: changed; {for_target(f'forebay collector show {name}')} prints its configuration", **saved)
+        return
+    with file.redirected():
+        found = cli.call(collectors.show, name, host, port, tls, payload or "json")  # refuses wrong options first
+        if changes:
+            cli.call(collectors.set_, name, **changes)
+            typer.echo(f"{shown(name)}: changed", err=True)
+            found = cli.call(collectors.show, name, host, port, tls, payload or "json")
+        _print_configuration(cli, found)
 
 
 @command(app)
@@ -189,14 +211,23 @@ def set_collector(
 def show(
     cli: Invocation, name: str, host: Host = "", port: Port = None, tls: Tls = None, payload: Payload = "json"
 ) -> None:
-    """Print a program's configuration again, without its password."""
-    shown = cli.call(collectors.show, name, host, port, tls, payload)
-    shown["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in shown["set"]]
-    if cli.printed_json(shown):
+    """Print a program's configuration again, without its password. Its state goes to stderr."""
+    found = cli.call(collectors.show, name, host, port, tls, payload)
+    state = state_or_none(cli, DestinationId(COLLECTOR, name))
+    _print_configuration(cli, found, status=state)
+    if not cli.as_json:
+        for label, text in state_rows(state):
+            typer.echo(f"# {label}: {shown(text)}", err=True)
+
+
+def _print_configuration(cli: Invocation, found: collectors.ShownCollector, **for_json: object) -> None:
+    found["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in found["set"]]
+    if cli.printed_json({**found, **for_json}):
         return
-    typer.echo(f"# destination {name}: {', '.join(f'{key} = {json.dumps(key in shown)}' for key in DELIVERY_KEYS)}")
+    delivery = ", ".join(f"{key} = {json.dumps(key in found)}" for key in DELIVERY_KEYS)
+    typer.echo(f"# destination {found['name']}: {delivery}")
     typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
-    for line in shown["set"]:
+    for line in found["set"]:
         typer.echo(line)
 
 

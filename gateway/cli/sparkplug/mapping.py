@@ -10,10 +10,10 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
-from gateway.cli.common.key_options import Keys, key_options, without_empty
+from gateway.cli.common.key_options import Keys, key_options, key_rows, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
-from gateway.cli.common.value_options import with_value_options
+from gateway.cli.common.value_options import merged_values, with_value_options
 from gateway.cli.monitor.status import mapping_summary
 from gateway.common.base.destinations import MAPPING_ID, dead_queue_of
 from gateway.common.errors import UsageError
@@ -27,6 +27,7 @@ app = typer.Typer(
 
 _LIMITS = ("silence", "max_nodes", "max_metrics")  # they do not apply to one sample
 _VALUES_HELP = "Read tags with their own names, times and qualities (default), or name each JSON field by its path."
+NameArgument = Annotated[str, typer.Argument(help="Name of the mapping.")]
 TypesOption = Annotated[
     list[str] | None,
     typer.Option("--type", metavar="METRIC=TYPE", help=f"Fix a datatype: {', '.join(TYPES)}; may be repeated."),
@@ -39,7 +40,7 @@ TypesOption = Annotated[
 def add(
     options: Keys,
     cli: Invocation,
-    name: Annotated[str, typer.Argument(help="Name of the mapping.")],
+    name: NameArgument,
     types: TypesOption = None,
     values: Given | None = None,
 ) -> None:
@@ -48,6 +49,39 @@ def add(
     added = cli.call(mappings.add, keys)
     since = "now on" if added["running"] else "the gateway's next start"
     cli.say(f"{added['file']}: mapping {name} added; it maps {shown(options['topic'])} from {since}", **added)
+
+
+@command(app, "set")
+@with_value_options(_VALUES_HELP)
+@with_options(key_options(FIELDS, changes=True))
+def set_mapping(
+    options: Keys, cli: Invocation, name: NameArgument, types: TypesOption = None, values: Given | None = None
+) -> None:
+    """Change a mapping. --type replaces all fixed datatypes. '' restores a default."""
+    if types:
+        options["types"] = _fixed_types([pair for pair in types if pair])
+    if values is not None:
+        options["values"] = merged_values(cli.call(mappings.show, name)["settings"].get("values"), values)
+    if not options:
+        raise UsageError("nothing to change: expected an option such as --topic or --device")
+    cli.say(f"{shown(name)}: changed", **cli.call(mappings.set_, name, options))
+
+
+@command(app)
+def show(cli: Invocation, name: NameArgument) -> None:
+    """Show a mapping's state, counters and settings."""
+    found = cli.call(mappings.show, name)
+    if cli.printed_json(found):
+        return
+    status = found["status"]
+    rows: list[tuple[str, object]] = [("state", status["state"].replace("_", " ") if status else "not running")]
+    if status and status["error"]:
+        rows.append(("cause", status["error"]))
+    for use in status["mappings"] if status else ():
+        rows += [(key, use.get(key)) for key in ("nodes", "metrics", "mapped", "refused")]
+        if use["last_refusal"]:
+            rows.append(("last refused", use["last_refusal"]))
+    stdout().print(table(None, [*rows, *key_rows(found["settings"])]))
 
 
 @command(app, "list")
@@ -80,7 +114,7 @@ def list_mappings(cli: Invocation) -> None:
 
 
 @command(app)
-def remove(cli: Invocation, name: Annotated[str, typer.Argument(help="Name of the mapping.")]) -> None:
+def remove(cli: Invocation, name: NameArgument) -> None:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten."""
     cli.say(f"{shown(name)}: removed", **cli.call(mappings.remove, name))
 
@@ -88,7 +122,7 @@ def remove(cli: Invocation, name: Annotated[str, typer.Argument(help="Name of th
 @command(app)
 def forget(
     cli: Invocation,
-    name: Annotated[str, typer.Argument(help="Name of the mapping.")],
+    name: NameArgument,
     older_than: Annotated[
         str, typer.Option(metavar="DURATION", help="Forget the metrics without a value for so long.")
     ] = mappings.STALE_AFTER,
@@ -155,8 +189,11 @@ def _show(result: mappings.Sample) -> None:
 
 def _keys(options: Keys, types: list[str] | None, values: Given | None) -> Keys:
     """Return the options that were given as the keys of a ``[[mapping]]``."""
-    for pair in types or ():
+    return without_empty(options | {"types": _fixed_types(types or []), "values": values})
+
+
+def _fixed_types(types: list[str]) -> dict[str, str] | None:
+    for pair in types:
         if "=" not in pair:
             raise UsageError(f"--type {pair}: expected METRIC=TYPE, such as temperature=Double")
-    fixed = {name: word for name, _, word in (pair.rpartition("=") for pair in types or ())} or None
-    return without_empty(options | {"types": fixed, "values": values})
+    return {name: word for name, _, word in (pair.rpartition("=") for pair in types)} or None

@@ -9,18 +9,21 @@ from gateway.cli.common.key_options import Keys, files_in, key_options, without_
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import shown
-from gateway.cli.common.timestamp_options import TimestampOptions
+from gateway.cli.common.timestamp_options import NoTimestampOption, TimestampOptions
 from gateway.cli.common.uploads import uploaded
-from gateway.cli.common.value_options import with_value_options
+from gateway.cli.common.value_options import merged_values, with_value_options
 from gateway.common.base.uplink_config import IN, OUT
+from gateway.common.settings.groups import timestamps
 from gateway.common.settings.groups.replay import KEYS
 from gateway.common.settings.groups.uplink import FIELDS, FULL_SPEED_NEEDS
 from gateway.common.settings.groups.values import Given
 from gateway.common.settings.uplink_presets import publish_prefix
 from gateway.manage.operations import uplinks
-from gateway.manage.uplink_rules import with_filters, with_live_first
+from gateway.manage.uplink_rules import with_both_ways, with_filters, with_live_first
 
 SPARKPLUG = "sparkplug."  # the prefix of its keys in --set
+_VALUES_HELP = "Send named, dated values as JSON, in place of the payloads."
+_VALUES_OR_TIMESTAMP = "--values and --timestamp exclude each other: values have their times"
 
 Filters = list[str] | None
 SetsOption = Annotated[
@@ -34,7 +37,7 @@ LiveFirstOption = Annotated[
 
 
 @command()
-@with_value_options("Send named, dated values as JSON, in place of the payloads.")
+@with_value_options(_VALUES_HELP)
 @with_options(TimestampOptions)
 @with_options(key_options(FIELDS))
 def add(
@@ -73,7 +76,7 @@ def add(
     others = without_empty(keys) | stamp.settings() | _others(sets or [])
     if values:
         if "timestamp" in others:
-            raise UsageError("--values and --timestamp exclude each other: values have their times")
+            raise UsageError(_VALUES_OR_TIMESTAMP)
         others["values"] = values
     device = str(others.get("client_id", ""))
     required = publish_prefix(str(others.get("preset", "")), device) if device else ""
@@ -110,9 +113,12 @@ def add(
 
 
 @command()
+@with_value_options(_VALUES_HELP)
+@with_options(TimestampOptions)
 @with_options(key_options(FIELDS, changes=True))
 def set_uplink(
     keys: Keys,
+    stamp: TimestampOptions,
     cli: Invocation,
     name: str,
     addresses: Annotated[
@@ -120,29 +126,55 @@ def set_uplink(
     ] = None,
     out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Replace the topics to send.")] = None,
     inward: Annotated[Filters, typer.Option("--in", metavar="FILTER", help="Replace the topics to receive.")] = None,
+    both: Annotated[Filters, typer.Option("--both", metavar="FILTER", help="Replace the two-way topics.")] = None,
+    sparkplug: Annotated[bool | None, typer.Option(help="Forward Sparkplug edge nodes.")] = None,
+    primary_host: Annotated[
+        str | None, typer.Option(metavar="ID", help="Send Sparkplug only while this host is online; '' = always.")
+    ] = None,
+    local_prefix: Annotated[str | None, typer.Option(help="Topic prefix on the local broker, for all rules.")] = None,
     remote_prefix: Annotated[str | None, typer.Option(help="Topic prefix on the remote broker, for all rules.")] = None,
     qos: Annotated[int | None, typer.Option(min=0, max=2, help="Maximum QoS, for all rules.")] = None,
     live_first: LiveFirstOption = None,
     password_file: PasswordFileOption = None,
     sets: SetsOption = None,
     discard: Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")] = False,
+    no_timestamp: NoTimestampOption = False,
+    values: Given | None = None,
 ) -> None:
     """Change a broker's settings. Its queue stays."""
     keys |= _others(sets or [])
+    keys |= stamp.changes(no_timestamp)
+    if values and stamp.settings():
+        raise UsageError(_VALUES_OR_TIMESTAMP)
+    if values or no_timestamp:
+        keys |= dict.fromkeys(timestamps.KEYS)
+    if values is not None:
+        keys["values"] = merged_values(cli.call(uplinks.show, name).get("values"), values)
     if addresses:
         keys["addresses"] = addresses
     if password_file is not None or keys.get("user"):
         user = keys.get("user") or cli.call(uplinks.show, name).get("user")
         if password := password_of(user, password_file):
             keys |= {"password": password.decode(errors="surrogateescape"), "password_file": None}
-    of_all_rules = without_empty({"remote_prefix": remote_prefix, "qos": qos})
-    if out or inward or of_all_rules or live_first is not None:
+    of_all_rules = without_empty({"local_prefix": local_prefix, "remote_prefix": remote_prefix, "qos": qos})
+    if out or inward or both or of_all_rules or live_first is not None:
         old = cli.call(uplinks.show, name)
         wanted = {way: [one for one in filters if one] for way, filters in ((OUT, out), (IN, inward)) if filters}
         prefix = publish_prefix(old.get("preset", ""), old.get("client_id", ""))
-        rules = [rule | of_all_rules for rule in with_filters(old.get("rules", []), wanted, prefix)]
+        rules = old.get("rules", [])
+        if local_prefix is not None:  # the given filters come after it, as in a new uplink
+            rules = [rule | {"local_prefix": ""} for rule in rules]
+        rules = with_filters(rules, wanted, prefix)
+        if both:
+            rules = with_both_ways(rules, [one for one in both if one])
+        rules = [rule | of_all_rules for rule in rules]
         keys["rules"] = (rules if live_first is None else with_live_first(rules, live_first)) or None
-    if table := _sparkplug_table(sets or []):
+    table = _sparkplug_table(sets or []) | without_empty({"primary_host": primary_host})
+    if sparkplug is False:
+        if table:
+            raise UsageError("--primary-host and --set sparkplug.KEY do not apply with --no-sparkplug")
+        keys["sparkplug"] = None
+    elif sparkplug or table:
         stored = cli.call(uplinks.show, name).get("sparkplug")
         keys["sparkplug"] = stored | table if isinstance(stored, dict) else table
     if not keys:

@@ -8,12 +8,15 @@ from rich.console import Console
 
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.destination_state import state_or_none, state_rows
+from gateway.cli.common.key_options import key_rows
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, table
 from gateway.cli.uplink.add import add, set_uplink
 from gateway.cli.uplink.admit import admit
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
+from gateway.common.base.destinations import UPLINK, DestinationId
 from gateway.common.errors import RefusedError
 from gateway.common.settings.uplink_presets import PRESETS
 from gateway.common.status.sparkplug import ReplayRow
@@ -103,6 +106,15 @@ def list_uplinks(cli: Invocation) -> None:
             lines.append(_sparkplug_cells(sparkplug))
     numbers = ("queued", "bytes waiting", "in flight", "rate", "empty in", "dropped")
     stdout().print(table(("name", "state", "address", *numbers, "error"), lines, right=numbers))
+
+
+@command(app)
+def show(cli: Invocation, name: NameArgument) -> None:
+    """Show a broker's state and settings."""
+    settings = cli.call(uplinks.show, name)
+    state = state_or_none(cli, DestinationId(UPLINK, name))
+    if not cli.printed_json({"name": name, "status": state, "settings": settings}):
+        stdout().print(table(None, [*state_rows(state), *key_rows(settings)]))
 
 
 def _cells(row: ListedUplink) -> list[str]:

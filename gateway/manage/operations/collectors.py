@@ -227,6 +227,10 @@ def set_(
     values: bool | None = None,
     value_options: dict[str, object] | None = None,
     client_id: str = "",
+    outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] | None = None,
+    host_id: str = "",
+    stand_in: bool | None = None,
+    decoded: bool = False,
     **arguments: Any,
 ) -> Saved:
     """Change what is given in a collector's declaration. Its queue and password stay.
@@ -234,18 +238,69 @@ def set_(
     `topics` replace the declared ones. The collector may still read the former ones, which its queue may hold.
     With a new `client_id`, the queue goes to the client that has it.
     A `max_inflight` of 0 restores the default. `values` or `value_options` replace all earlier options for values.
+    `outage_s`, `host_id`, `stand_in` and `decoded` are as for adding.
     """
     settings = gateway.settings
     rule = COLLECTORS.named(settings, name)
     _require_free(settings, name, arguments.get("failover_client_id") or "", "failover_client_id")
-    id_keys = _id_keys(gateway, rule, client_id)
-    keys = changed_keys(OPTIONS, arguments) | id_keys
+    expiry = _id_keys(gateway, rule, client_id)
+    keys = _option_keys(gateway, rule, value_options or values, arguments) | expiry
+    former_host_id = settings.primary_host_id if _is_host(settings, name) else ""
+    gets_values = bool(keys.get("values", rule.values)) and not (host_id or former_host_id)
+    if topics is not None:
+        _check_topics(topics)
+    filters = tuple(topics or rule.topics)
+    if gets_values and not decoded and (topics or "values" in keys):
+        chosen = sparkplug_values.plan(settings, rule.product, filters, arguments.get(sparkplug_values.KEY), rule)
+        filters, keys, decoded = chosen.topics, keys | chosen.keys, chosen.decoded
+    filters, changes = decoded_topics(gateway, list(filters)) if decoded else (filters, {})
+    if topics or decoded or filters != rule.topics:
+        keys["topics"] = list(filters)
+    wanted = CollectorSpec(
+        rule.product,
+        name,
+        rule.client_id,
+        filters,
+        outage_s=outage_s or 0,
+        host_id=host_id or former_host_id,
+        decoded_prefix=_decoded_prefix(settings, filters, decoded),
+        also_readable=_former_filters(settings, rule.product, filters) if gets_values else (),
+    )
+    if host_id or stand_in:
+        changes |= _host_settings(gateway, wanted, bool(stand_in), former_host_id)
+    if stand_in is False and former_host_id:
+        changes["primary_host.stand_in"] = None
+    if host_id and not former_host_id:  # a host needs a clean session, and may connect several clients
+        keys = dict.fromkeys(("keep_queue", "by_login")) | keys
+    if outage_s:
+        expiry["seconds"] = wanted.session_expiry_s
+    limits: dict[str, object] = {} if max_inflight is None else {"max_inflight": max_inflight or None}
+    if drain_rate is not None:
+        limits["drain_rate"] = drain_rate
+    if not (keys or limits or expiry or changes):
+        raise UsageError(
+            message("no_change", "{name}: nothing to change", advice="; see forebay collector set --help", name=name)
+        )
+    edit = Edit(gateway, changes).change(COLLECTORS, name, keys)
+    _change_other_rows(edit, rule, limits, expiry)
+    if former := [topic for topic in rule.topics if topic not in filters]:
+        gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
+    access = Access(settings.access_file)
+    is_restricted = any(other.username == name for other in access.rules)  # a first rule would deny it everything else
+    if is_restricted and ("topics" in keys or host_id):
+        return edit.save(prepare=lambda: grant(access, wanted))
+    return edit.save()
+
+
+def _option_keys(gateway: Gateway, rule: CollectorRule, values: object, arguments: dict[str, Any]) -> dict[str, object]:
+    """Return the optional keys that change. Values and a timestamp exclude each other."""
+    keys = changed_keys(OPTIONS, arguments)
     if given := {key: arguments[key] for key in KEYS if arguments.get(key) is not None}:
         keys |= dict.fromkeys(KEYS) | keys_of(_stamp(rule.product, keys_of(rule.stamp) | given))
-    if values is not None or value_options:
-        if _options(value_options or values) is not None:
+    if values is not None:
+        if _options(values) is not None:
             keys |= dict.fromkeys(KEYS)
-        keys["values"] = value_options or values or None
+        keys["values"] = values or None
         if rule.traits.takes_points and bool(keys["values"]) != (rule.values is not None):
             keys = _point_defaults(rule.product, bool(keys["values"])) | keys
             gateway.warn(
@@ -253,54 +308,23 @@ def set_(
                     "collector_outdated",
                     "Telegraf needs other settings now",
                     advice=": stop it until it has those of forebay collector show {name}",
-                    name=name,
+                    name=rule.name,
                 )
             )
     if arguments.get("timestamp") not in (None, OFF) and keys.get("values", rule.values):
         raise UsageError(_BOTH)
-    if topics is not None:
-        _check_topics(topics)
-    decoding: dict[str, object] = {}
-    wanted = topics or (list(rule.topics) if "values" in keys else [])
-    if keys.get("values", rule.values) and not _is_host(settings, name):
-        chosen = sparkplug_values.plan(settings, rule.product, wanted, arguments.get(sparkplug_values.KEY), rule)
-        filters, decoding = decoded_topics(gateway, wanted) if chosen.decoded else (chosen.topics, {})
-        keys |= chosen.keys
-        topics = topics if list(filters) == wanted else list(filters)
-    if topics is not None:
-        keys["topics"] = topics
-    limits: dict[str, object] = {} if max_inflight is None else {"max_inflight": max_inflight or None}
-    if drain_rate is not None:
-        limits["drain_rate"] = drain_rate
-    if not keys and not limits:
-        raise UsageError(
-            message("no_change", "{name}: nothing to change", advice="; see forebay collector set --help", name=name)
-        )
-    ours = is_ours(name, rule.client_id)
-    edit = Edit(gateway, decoding).change(COLLECTORS, name, keys)
+    return keys
+
+
+def _change_other_rows(edit: Edit, rule: CollectorRule, limits: dict[str, object], expiry: dict[str, object]) -> None:
+    """Change a collector's [[client_type]] and [[min_session_expiry]]. A handwritten collector may lack them."""
+    ours = is_ours(rule.name, rule.client_id)
     if limits and not any(map(ours["client_type"], edit.rows("client_type"))):
-        edit.add_rows({"client_type": [{"username": name, "type": "application"}]})
+        edit.add_rows({"client_type": [{"username": rule.name, "type": "application"}]})
+    if "seconds" in expiry and not any(map(ours["min_session_expiry"], edit.rows("min_session_expiry"))):
+        edit.add_rows({"min_session_expiry": [{"client_id": rule.client_id}]})
     edit.change_rows("client_type", ours["client_type"], limits)
-    edit.change_rows("min_session_expiry", ours["min_session_expiry"], id_keys)
-    if topics is None:
-        return edit.save()
-    if former := [topic for topic in rule.topics if topic not in topics]:
-        gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
-    access = Access(settings.access_file)
-    if not any(other.username == name for other in access.rules):  # a first rule would deny it everything else
-        return edit.save()
-    host_id = settings.primary_host_id if _is_host(settings, name) else ""
-    gets_values = keys.get("values", rule.values) and not host_id
-    spec = CollectorSpec(
-        rule.product,
-        name,
-        rule.client_id,
-        tuple(topics),
-        host_id=host_id,
-        decoded_prefix=_decoded_prefix(settings, topics, bool(decoding)),
-        also_readable=_former_filters(settings, rule.product, topics) if gets_values else (),
-    )
-    return edit.save(prepare=lambda: grant(access, spec))
+    edit.change_rows("min_session_expiry", ours["min_session_expiry"], expiry)
 
 
 @operation("GET", "/collectors/show", ADMIN)
@@ -591,7 +615,7 @@ def decoding_settings(gateway: Gateway) -> dict[str, object]:
     return {"decoded.enabled": True}
 
 
-def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool) -> dict[str, object]:
+def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool, former_id: str = "") -> dict[str, object]:
     """Return the settings that give a primary host the data it has missed."""
     settings = gateway.settings
     if not wanted.host_id:
@@ -615,7 +639,7 @@ def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool) -> d
         raise UsageError(_needs_sparkplug("host_id"))
     if not settings.bridge_enabled:
         gateway.warn(f"{wanted.name} gets no outage data, because bridge.enabled = false")
-    elif settings.primary_host_id not in ("", wanted.host_id):
+    elif settings.primary_host_id not in ("", former_id, wanted.host_id):
         gateway.warn(f"{wanted.name} gets no outage data, because the primary host is {settings.primary_host_id}")
     else:
         return {"primary_host.id": wanted.host_id, **({"primary_host.stand_in": True} if stand_in else {})}

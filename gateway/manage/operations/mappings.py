@@ -27,6 +27,12 @@ class MappingList(TypedDict):
     status: MappingStatus | None
 
 
+class ShownMapping(TypedDict):
+    name: str
+    settings: dict[str, Any]  # the keys of its [[mapping]] that differ from their defaults
+    status: MappingStatus | None  # of the service; its list of mappings has only this one
+
+
 class AddedMapping(TypedDict):
     name: str
     file: str
@@ -64,6 +70,15 @@ def list_(gateway: Gateway) -> MappingList:
     with contextlib.suppress(NoBrokerError):
         status = gateway.ask(commands.status).get("mapping")
     return {"mappings": [defaults | row.as_table() for row in gateway.settings.mapping], "status": status}
+
+
+@operation("GET", "/mappings/show", READ_ONLY)
+def show(gateway: Gateway, name: str) -> ShownMapping:
+    """Return a mapping's settings. `status` has its state and counters, or is null if no mapping is running."""
+    row, status = MAPPINGS.named(gateway.settings, name), list_.function(gateway)["status"]
+    if status:
+        status["mappings"] = [use for use in status["mappings"] if use["name"] == name]
+    return {"name": name, "settings": row.as_table(), "status": status}
 
 
 @operation("POST", "/mappings", ADMIN)

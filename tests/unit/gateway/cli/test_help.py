@@ -24,7 +24,8 @@ def test_every_command_is_in_exactly_one_help_group(forebay: Forebay) -> None:
 
 def test_help_lists_only_the_everyday_commands(forebay: Forebay) -> None:
     out = forebay("--help").out
-    assert set(re.findall(r"^[│|] ([a-z][a-z-]+)  ", out, re.MULTILINE)) == set(EVERYDAY)
+    assert re.findall(r"^[│|] ([a-z][a-z-]+)  ", out, re.MULTILINE) == list(EVERYDAY)
+    assert "Usage: forebay image flash" in forebay("flash", "--help").out
     assert "--help-all" in out
 
 

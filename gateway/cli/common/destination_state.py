@@ -1,0 +1,30 @@
+"""The state of one destination, for the ``show`` commands."""
+
+import contextlib
+
+from gateway.cli.common.command import Invocation
+from gateway.common.base.destinations import DestinationId
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.destination_states import DestinationState
+from gateway.manage.operations import destinations
+
+
+def state_or_none(cli: Invocation, wanted: DestinationId) -> DestinationState | None:
+    """Return None if the gateway is not running, or is of a release that has no such states."""
+    with contextlib.suppress(NoBrokerError, RefusedError, UsageError):
+        for state in cli.call(destinations.list_):
+            if DestinationId(state["kind"], state["name"]) == wanted:
+                return state
+    return None
+
+
+def state_rows(state: DestinationState | None) -> list[tuple[str, str]]:
+    if state is None:
+        return [("state", "unknown, since no running gateway reports it")]
+    rows = {
+        "state": state["state"],
+        "cause": state["cause"],
+        "next step": state["next_step"],
+        "queued": f"{state['queued']} messages",
+    }
+    return [(label, text) for label, text in rows.items() if text]
