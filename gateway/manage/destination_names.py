@@ -2,31 +2,15 @@
 
 from collections.abc import Iterable
 
-from gateway.common.base.destinations import describe, is_replay, output_name, replay_id, uplink_name
+from gateway.common.base.destinations import describe, is_replay
 from gateway.common.base.name_patterns import is_plain, matches
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.table import Settings
-from gateway.common.status.sources import NamedDestination
-from gateway.manage.destination_states import COLLECTOR, HOST, OUTPUT, SUBSCRIBER, UPLINK
 
 
 def label_of(client_id: str, settings: Settings) -> str:
     """Return the name for a table or a sentence: "historian", "broker central" or "Sparkplug host scada"."""
     return label_among(client_id, settings.collector, settings.primary_host_id)
-
-
-def kind_and_name(client_id: str, settings: Settings) -> NamedDestination:
-    """Describe a queue's destination in words that never change."""
-    if client_id == replay_id(""):
-        return {"kind": HOST, "name": settings.primary_host_id}
-    if uplink_name(client_id) or is_replay(client_id):
-        return {"kind": UPLINK, "name": describe(client_id).name}
-    if output := output_name(client_id):
-        return {"kind": OUTPUT, "name": output}
-    for rule in settings.collector:
-        if matches(client_id, rule.client_id):
-            return {"kind": COLLECTOR, "name": rule.name}
-    return {"kind": SUBSCRIBER, "name": client_id}
 
 
 def label_among(client_id: str, collectors: Iterable[CollectorRule], host_id: str) -> str:

@@ -7,7 +7,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, TypedDict
 
 from gateway.common.base.commands import is_from_host
-from gateway.common.base.destinations import ENGINE, GROUP, SESSION, dead_queue_of, kind_of, uplink_id
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    ENGINE,
+    GROUP,
+    OUTPUT,
+    SESSION,
+    SPARKPLUG_HOST,
+    SUBSCRIBER,
+    UPLINK,
+    DestinationId,
+    destination_of,
+    kind_of,
+    uplink_id,
+)
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.name_patterns import matches
 from gateway.common.problems import states
@@ -21,13 +34,6 @@ from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.sparkplug import ReplayRow
 from gateway.common.status.uplinks import UPLINK_UP, uplink_state
 from gateway.manage import queued
-
-# The kinds of destination
-COLLECTOR: Final = "collector"
-OUTPUT: Final = "output"
-UPLINK: Final = "uplink"
-HOST: Final = "sparkplug_host"
-SUBSCRIBER: Final = "subscriber"
 
 CONNECTED: Final = "connected"
 NOT_RUNNING: Final = "not running"
@@ -55,22 +61,19 @@ class Destination(NamedTuple):
     sessions: Sequence[SessionRow] = ()
     host: ReplayRow | None = None  # its Sparkplug queue
 
-    def subjects(self) -> set[str]:
-        """Return the names under which the problems know it."""
-        queues = [session["client_id"] for session in self.sessions]
-        names = [self.name]
-        if self.host is not None:
-            queues.append(self.host["session"])
-            names.append(self.host["primary_host"] or self.name)
-        if self.kind == UPLINK:
-            queues.append(uplink_id(self.name))
-        return {*names, *queues, *map(dead_queue_of, (self.name, *queues))}
+    def includes(self, other: DestinationId) -> bool:
+        """Tell whether that is this destination, its Sparkplug host, or a client of it."""
+        if other.kind == SPARKPLUG_HOST and self.host is not None:
+            return other.name == self.host["primary_host"] or other == destination_of(self.host["session"])
+        if other.kind == SUBSCRIBER:
+            is_its_login = self.kind == COLLECTOR and other.name == self.name
+            return is_its_login or any(session["client_id"] == other.name for session in self.sessions)
+        return other == DestinationId(self.kind, self.name)
 
 
 def state_of(destination: Destination, reasons: Iterable[Reason]) -> DestinationState:
     """``reasons`` are all those of the health, unabridged."""
-    subjects = destination.subjects()
-    own = [reason for reason in reasons if reason["subject"] in subjects and _is_of_destination(reason)]
+    own = [reason for reason in reasons if _is_about(reason, destination)]
     own.sort(key=lambda reason: _ORDER.get(reason["problem"], len(_ORDER)))
     waiting = sum(map(queued.in_session, destination.sessions))
     return {
@@ -86,9 +89,11 @@ def state_of(destination: Destination, reasons: Iterable[Reason]) -> Destination
     }
 
 
-def _is_of_destination(reason: Reason) -> bool:
-    """A source may have the same name."""
-    return reason["problem"] in states.OF_DESTINATIONS or PROBLEMS[reason["problem"]].alarm not in states.OF_SOURCES
+def _is_about(reason: Reason, destination: Destination) -> bool:
+    if "destination" in reason:
+        return destination.includes(DestinationId(**reason["destination"]))
+    is_of_source = PROBLEMS[reason["problem"]].alarm in states.OF_SOURCES  # which may have the name of a client
+    return not is_of_source and destination.includes(DestinationId(SUBSCRIBER, reason["subject"]))
 
 
 def _word(reason: Reason, activity: str) -> str:
@@ -117,7 +122,9 @@ def find_destinations(settings: Settings, status: Status | None, sessions: Itera
     ]
     for host in local_hosts:
         if not any(destination.host is host for destination in found):
-            found.append(Destination(host["primary_host"] or "", HOST, "Sparkplug host", _activity([], host), (), host))
+            found.append(
+                Destination(host["primary_host"] or "", SPARKPLUG_HOST, "Sparkplug host", _activity([], host), (), host)
+            )
     assigned = {session["client_id"] for destination in found for session in destination.sessions}
     others = [one for one in clients if one["client_id"] not in assigned and one["persistent"] and is_reader(one)]
     return found + [Destination(one["client_id"], SUBSCRIBER, "MQTT client", _activity([one]), [one]) for one in others]

@@ -11,6 +11,13 @@ from markupsafe import Markup
 
 from gateway.common.auth.tokens import FILE as TOKENS
 from gateway.common.auth.tokens import READ_ONLY, Tokens
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    OUTPUT,
+    SPARKPLUG_HOST,
+    SUBSCRIBER,
+    UPLINK,
+)
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
 from gateway.common.settings.table import Settings
@@ -19,7 +26,6 @@ from gateway.common.status.sources import CLIENT, DEVICE, EXPECTED, INPUT, NODE,
 from gateway.common.util.log import Log
 from gateway.common.util.times import utc_ms
 from gateway.common.util.units import count
-from gateway.manage import destination_states
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import Profile
 from gateway.manage.doctor import doubts, sample_review
@@ -334,10 +340,10 @@ async def _destinations(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     judged = await state.judged(wanted.waits)
     found = await plant.destinations(now, judged.reasons if judged else ())
     lists = {
-        "collectors": found.rows(destination_states.COLLECTOR),
-        "outputs": found.rows(destination_states.OUTPUT),
-        "uplinks": found.rows(destination_states.UPLINK),
-        "others": found.rows(destination_states.HOST, destination_states.SUBSCRIBER),
+        "collectors": found.rows(COLLECTOR),
+        "outputs": found.rows(OUTPUT),
+        "uplinks": found.rows(UPLINK),
+        "others": found.rows(SPARKPLUG_HOST, SUBSCRIBER),
         "mappings": list(destinations.mappings(await state.saved.last_valid(), now and now.get("mapping"))),
         "dead_letters": destinations.dead_letters((await plant.queues()).sessions),
     }

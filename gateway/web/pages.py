@@ -12,11 +12,15 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from gateway.appliance.provisioning import setup_code
 from gateway.broker.net.login_lockout import BusyError
 from gateway.common.auth.policy import ADMIN
+from gateway.common.base.destinations import (
+    OUTPUT,
+    DestinationId,
+    destination_of,
+)
 from gateway.common.control import commands
 from gateway.common.installation.audit_log import REFUSED
 from gateway.common.system.clock import read_clocks
 from gateway.manage import queued
-from gateway.manage.destination_states import OUTPUT
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Operation
 from gateway.manage.operations import history_export, nodes, report, sessions
@@ -200,7 +204,8 @@ class PageHandlers:
         name, kind = request.query_params.get("name", ""), request.query_params.get("kind", "")
         report = self._state.poll.report
         known = [one.destination for one in (await self._state.plant.destinations(report and report["status"])).shown]
-        matching = [one for one in known if name in one.subjects() and kind in ("", one.kind)]
+        wanted = DestinationId(kind, name) if kind else destination_of(name)
+        matching = [one for one in known if one.includes(wanted) or (not kind and one.name == name)]
         if not matching:
             return self.message(visitor, "Destination", "/destinations", f'There is no destination "{name}".', 404)
         found, below = next((one for one in matching if one.name == name), matching[0]), ""

@@ -32,7 +32,13 @@ from gateway.broker.core.session.internal import ensure_session, set_subscriptio
 from gateway.broker.core.session.lifecycle import disconnect, end_session
 from gateway.broker.core.session.subscribe import subscribe
 from gateway.common.base.acl import Permissions
-from gateway.common.base.destinations import COLLECTOR_PREFIX, DEAD_PREFIX, dead_queue_of, source_of
+from gateway.common.base.destinations import (
+    collector_source,
+    collector_user,
+    dead_queue_of,
+    describe,
+    source_of,
+)
 from gateway.common.base.identity import quoted
 from gateway.common.base.limits import NEVER
 from gateway.mqtt.packets import V5, Filter
@@ -118,10 +124,11 @@ class DeadLetterKind(Kind):
 def source_session(core: Core, dead_queue: str) -> Session | None:
     """Return the session whose dead letters a queue holds. A collector goes by its name, as its id can change."""
     source = source_of(dead_queue)
-    if not source.startswith(COLLECTOR_PREFIX):
+    user = collector_user(source)
+    if not user:
         return core.sessions.get(source)
     for session in core.collectors:
-        if session.user == source.removeprefix(COLLECTOR_PREFIX):
+        if session.user == user:
             return session
     return None
 
@@ -140,7 +147,7 @@ def dead_topic_of(core: Core, dead_queue: str) -> str:
 
 def mark_of(dead_queue: str) -> bytes:
     """Return the user property that marks a published dead letter."""
-    return encode_pair(b"uplink", dead_queue.removeprefix(DEAD_PREFIX).encode())
+    return encode_pair(b"uplink", describe(dead_queue).name.encode())
 
 
 def may_read(core: Core, dead_queue: str, permissions: Permissions | None) -> bool:
@@ -166,7 +173,7 @@ def publish(core: Core, now: i64) -> None:
         if policy.dead_topic:
             letter.copy = copy_to_topic(core, letter.session, delivery.message, letter.why, now)
         elif policy.keeps_dead_letters:
-            source = letter.session.client_id if policy.internal else COLLECTOR_PREFIX + letter.session.user
+            source = letter.session.client_id if policy.internal else collector_source(letter.session.user)
             is_exact = policy.gets_values and not policy.internal
             letter.copy = copy_privately(core, source, delivery.message, delivery.retain, letter.why, now, is_exact)
         if letter.copy is None:

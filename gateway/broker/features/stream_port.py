@@ -32,7 +32,11 @@ from gateway.broker.core.session.lifecycle import end_session
 from gateway.broker.core.sparkplug.origin import stored_origin
 from gateway.broker.core.status import report
 from gateway.broker.features.uplink import queues
-from gateway.common.base.destinations import DEAD_PREFIX, STREAM_PREFIX
+from gateway.common.base.destinations import (
+    dead_queue_of,
+    stream_id,
+    stream_name,
+)
 from gateway.common.base.ingest_properties import is_late
 from gateway.common.status.drop_reasons import REFUSED
 from gateway.common.status.sessions import SessionRow
@@ -118,39 +122,39 @@ class StreamPort:
     def open(self, name: str, filters: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
         """Create or update a stream; return True if it is new."""
         core = self._core
-        new = STREAM_PREFIX + name not in core.sessions
+        new = stream_id(name) not in core.sessions
         core.has_streams = True
-        _policy(ensure_session(core, STREAM_PREFIX + name)).configure(filters, max_bytes, max_age_s, now)
+        _policy(ensure_session(core, stream_id(name))).configure(filters, max_bytes, max_age_s, now)
         return new
 
     def rename(self, old: str, new: str, now: int) -> None:
         """Move a stream and its dead letters to an unused name. Open it again afterwards."""
-        queues.rename(self._core, STREAM_PREFIX, old, new, now)
-        queues.rename(self._core, DEAD_PREFIX + STREAM_PREFIX, old, new, now)
+        queues.rename(self._core, stream_id(old), stream_id(new), now)
+        queues.rename(self._core, dead_queue_of(stream_id(old)), dead_queue_of(stream_id(new)), now)
 
     def names(self) -> list[str]:
         """List the streams, including those that are no longer configured."""
-        return [name[len(STREAM_PREFIX) :] for name, session in self._core.sessions.items() if session.policy.reads_log]
+        return [stream_name(name) for name, session in self._core.sessions.items() if session.policy.reads_log]
 
     def exists(self, name: str) -> bool:
-        return STREAM_PREFIX + name in self._core.sessions
+        return stream_id(name) in self._core.sessions
 
     def takes(self, name: str, topic: str) -> bool:
         """Tell whether a stream subscribes to a topic."""
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         return session is not None and any(
             subscription.sid == session.sid for subscription in self._core.subscriptions.match(topic)
         )
 
     def lost(self, name: str) -> int:
         """Count the messages that the quota, a limit or an operator has dropped from the stream; -1 = no stream."""
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         if session is None:
             return -1
         return sum([count for reason, count in self._core.counters.drops(session.sid).items() if reason != REFUSED])
 
     def queued(self, name: str) -> int:
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         return 0 if session is None else session.backlog_length()
 
     def awaits_clock(self) -> bool:
@@ -160,7 +164,7 @@ class StreamPort:
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. If it is empty, delete it and return True."""
         core = self._core
-        session = core.sessions.get(STREAM_PREFIX + name)
+        session = core.sessions.get(stream_id(name))
         if session is None:
             return True
         _policy(session).settings = None
@@ -235,7 +239,7 @@ class StreamPort:
     def release(self, name: str, offset: int, now: int) -> None:
         """Acknowledge the messages up to an offset, in whole segments."""
         core = self._core
-        session = core.sessions.get(STREAM_PREFIX + name)
+        session = core.sessions.get(stream_id(name))
         backlog = None if session is None else session.backlog
         if session is None or backlog is None:
             return
@@ -252,7 +256,7 @@ class StreamPort:
 
     def refused(self, name: str, topic: str = "", utc_ms: int = 0, is_dead_letter: bool = False) -> None:
         """Count a message that the service could not forward. It is released together with the forwarded messages."""
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         if session is not None:
             outcomes.drop_taken(
                 self._core, session, REFUSED, topic.encode(), utc_ms, is_dead_letter, _policy(session).total
@@ -261,7 +265,7 @@ class StreamPort:
 
     def row(self, name: str, now: int) -> SessionRow | None:
         """Return the stream's row of ``forebay sessions``."""
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         return None if session is None else report.session_row(self._core, session, now)
 
     def hurry(self, now: int) -> None:
@@ -341,7 +345,7 @@ class StreamPort:
         return must_wake
 
     def _backlog(self, name: str) -> Backlog | None:
-        session = self._core.sessions.get(STREAM_PREFIX + name)
+        session = self._core.sessions.get(stream_id(name))
         return None if session is None else session.backlog
 
     def _after(self, backlog: Backlog, offset: int) -> list[Segment]:

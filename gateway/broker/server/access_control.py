@@ -10,7 +10,7 @@ from gateway.broker.net.throttle import Failures, host_of
 from gateway.broker.net.tls import TlsError
 from gateway.broker.server.realms import UserFiles
 from gateway.common.auth.hash_worker import HashWorkers
-from gateway.common.base.destinations import OUTPUT_PREFIX
+from gateway.common.base.destinations import output_name
 from gateway.common.base.identity import PASSWORD
 from gateway.common.base.limits import GATEWAY_ID, Limits
 from gateway.common.settings.groups.input import USER_PREFIX
@@ -112,7 +112,8 @@ class AccessControl:
                     session is not None
                     and not client.policy.connects_out
                     and client.auth_method == PASSWORD
-                    and not session.user.startswith((USER_PREFIX, OUTPUT_PREFIX))  # these need no password file
+                    and not session.user.startswith(USER_PREFIX)  # inputs and outputs need no password file
+                    and not output_name(session.user)
                     and self._admission.logins(client).verify is None
                 ):
                     router.disconnect(client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")

@@ -1,7 +1,7 @@
 """Describe a destination from its client id: its kind, its name for people and its dead-letter queue.
 
-Every destination is a session. The gateway's own have reserved client ids, which start with ``$``. Code outside the
-core does not build or take apart such ids; it calls the functions here. A new kind is one row of ``_RESERVED``.
+Every destination is a session. The gateway's own have reserved client ids, which start with ``$``. Other code
+does not build or take apart such ids; it calls the functions here. A new kind is one row of ``_RESERVED``.
 """
 
 from typing import Final, NamedTuple, final
@@ -92,6 +92,29 @@ def owner_of(dead_queue: str) -> Description:
     return describe(source_of(dead_queue).removeprefix(COLLECTOR_PREFIX))
 
 
+def destination_of(client_id: str) -> DestinationId:
+    """Return the destination of a queue, as far as its id tells. The gateway's own Sparkplug host then has no name,
+    and a collector's session is a SUBSCRIBER; ``Settings.destination_of`` knows both.
+    """
+    if kind_of(client_id) == DEAD_LETTERS:
+        source = source_of(client_id)
+        user = collector_user(source)
+        return destination_of_user(user) if user else destination_of(source)
+    if client_id == HOST_STREAM_ID:
+        return DestinationId(SPARKPLUG_HOST, "")
+    if uplink := uplink_of_queue(client_id):
+        return DestinationId(UPLINK, uplink)
+    if output := output_name(client_id):
+        return DestinationId(OUTPUT, output)
+    return DestinationId(SUBSCRIBER, client_id)
+
+
+def destination_of_user(user: str) -> DestinationId:
+    """Return the output or collector that logs in with this name."""
+    output = output_name(user)
+    return DestinationId(OUTPUT, output) if output else DestinationId(COLLECTOR, user)
+
+
 def _reserved_by(client_id: str) -> _Reserved | None:
     if not client_id.startswith("$"):
         return None
@@ -141,6 +164,25 @@ def replay_id(uplink: str) -> str:
 
 def stream_id(name: str) -> str:
     return STREAM_PREFIX + name
+
+
+def stream_name(client_id: str) -> str:
+    return client_id.removeprefix(STREAM_PREFIX)
+
+
+def collector_source(user: str) -> str:
+    """Return what stands for a collector as the source of dead letters, since its client id can change."""
+    return COLLECTOR_PREFIX + user
+
+
+def collector_user(source: str) -> str:
+    """The inverse of collector_source(); "" for any other source."""
+    return source[len(COLLECTOR_PREFIX) :] if source.startswith(COLLECTOR_PREFIX) else ""
+
+
+def uplink_of_queue(client_id: str) -> str:
+    """The inverse of queues_of_uplink(); "" for any other session."""
+    return client_id[len(REPLAY_PREFIX) :] if client_id.startswith(REPLAY_PREFIX) else uplink_name(client_id)
 
 
 def queues_of_uplink(name: str) -> list[str]:

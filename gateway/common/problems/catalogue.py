@@ -16,6 +16,7 @@ import functools
 from collections.abc import Mapping
 from typing import Any, Final
 
+from gateway.common.base import destinations
 from gateway.common.problems.findings import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -226,6 +227,7 @@ _not_queued: Final = functools.partial(
 )
 COLLECTOR_LOSES_QOS0: Final = _not_queued(
     name="collector_loses_qos0",
+    about=destinations.COLLECTOR,
     message="the destination {subject} has lost QoS 0 messages; to queue them: {command}",
     step="`{command}`",
     general_step="run `forebay collector set NAME --queue-qos0`",
@@ -233,6 +235,7 @@ COLLECTOR_LOSES_QOS0: Final = _not_queued(
 )
 COLLECTOR_DISCARDS_QUEUE: Final = _not_queued(
     name="collector_discards_queue",
+    about=destinations.COLLECTOR,
     message="the destination {subject} has discarded at least {count} messages with a clean session; to keep its "
     "queue: {command}",
     step="`{command}`",
@@ -241,6 +244,7 @@ COLLECTOR_DISCARDS_QUEUE: Final = _not_queued(
 )
 COLLECTOR_LOSES_TOPICS: Final = _not_queued(
     name="collector_loses_topics",
+    about=destinations.COLLECTOR,
     message="the destination {subject} loses the messages of {topics}, because it has no subscription to them; to "
     "queue them: {command}",
     step="`{command}`",
@@ -702,6 +706,7 @@ DUPLICATE_NODE_ID: Final = _surveyed(
 
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
+    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
@@ -720,6 +725,7 @@ COLLECTOR_OFFLINE: Final = Problem(
 )
 COLLECTOR_UNDRAINED: Final = Problem(
     name="collector_undrained",
+    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
@@ -740,6 +746,7 @@ COLLECTOR_UNDRAINED: Final = Problem(
 )
 COLLECTOR_REPLACED: Final = Problem(
     name="collector_replaced",
+    about=destinations.COLLECTOR,
     quiet_s=900,
     message="the client {client_id} from {host} has replaced {former} as the destination {subject}, and gets its "
     "{count} queued messages",
@@ -756,6 +763,7 @@ COLLECTOR_REPLACED: Final = Problem(
 )
 OUTPUT_FAILING: Final = Problem(
     name="output_failing",
+    about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the database {subject} cannot store values, so they wait on the gateway " + NOTHING_LOST + ": {reason}",
@@ -769,6 +777,7 @@ OUTPUT_FAILING: Final = Problem(
 )
 OUTPUT_PAUSED: Final = Problem(
     name="output_paused",
+    about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the database {subject} is paused, so its values wait on the gateway " + NOTHING_LOST,
@@ -780,6 +789,7 @@ OUTPUT_PAUSED: Final = Problem(
 )
 OUTPUT_UPKEEP: Final = Problem(
     name="output_upkeep",
+    about=destinations.OUTPUT,
     delay_s=6 * 3600,  # a dump holds its locks for long
     message="the database {subject} stores values, but {reason}",
     step="end long transactions in the database, and let its administrator grant the rights that "
@@ -791,6 +801,7 @@ OUTPUT_UPKEEP: Final = Problem(
 )
 OUTPUT_UNVERIFIED: Final = Problem(
     name="output_unverified",
+    about=destinations.OUTPUT,
     delay_s=SETTLE_S,
     message="the database {subject} stores values, but {reason}",
     step="let its login also read the database; or, to do without that check: `forebay output set {arg} "
@@ -803,6 +814,7 @@ OUTPUT_UNVERIFIED: Final = Problem(
 )
 OUTPUT_REPAIRED: Final = Problem(
     name="output_repaired",
+    about=destinations.OUTPUT,
     level=OK,
     message="the database {subject} had lost rows, and the gateway has resent {resent}",
     step="if nobody has restored the database or switched its server, find out why it lost them",
@@ -813,6 +825,7 @@ OUTPUT_REPAIRED: Final = Problem(
 )
 COLLECTOR_STALLED: Final = Problem(
     name="collector_stalled",
+    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
@@ -831,6 +844,7 @@ COLLECTOR_STALLED: Final = Problem(
 )
 COLLECTOR_SKIPS: Final = Problem(
     name="collector_skips",
+    about=destinations.COLLECTOR,
     delay_s=60,
     message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
     step="read the log of the destination's program, since its database may reject these values",
@@ -842,6 +856,7 @@ COLLECTOR_SKIPS: Final = Problem(
 )
 COLLECTOR_UNDATED: Final = Problem(
     name="collector_undated",
+    about=destinations.COLLECTOR,
     message="the destination {subject} got {count} messages late and without a time, so their rows may have the time "
     "of delivery",
     step="add the arrival time: `forebay collector set {arg} --timestamp`; or, if that is not needed: `forebay "
@@ -866,12 +881,14 @@ _behind: Final = functools.partial(
 )
 COLLECTOR_BEHIND: Final = _behind(
     name="collector_behind",
+    about=destinations.COLLECTOR,
     message="the destination {subject} falls further and further behind, with {queued} messages queued: {cause}",
     step="check the load of the destination's program and its database, its drain rate and its max_inflight",
     begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
 )
 COLLECTOR_WINDOW_FULL: Final = _behind(
     name="collector_window_full",
+    about=destinations.COLLECTOR,
     message="the destination {subject} falls further and further behind, with {queued} messages queued: its "
     "inflight window is full; to widen it: {command}",
     step="`{command}`",
@@ -894,6 +911,7 @@ REPUBLISH_BEHIND: Final = _behind(
 )
 MESSAGES_WAITING: Final = Problem(
     name="messages_waiting",
+    about=destinations.COLLECTOR,
     health_code="subscription_missing",
     alarm_name="messages_waiting",
     message="{count} messages wait for the destination {subject}, but its subscriptions or ACL rules do not match "
@@ -916,6 +934,7 @@ MESSAGES_WAITING: Final = Problem(
 )
 ENGINE_AWAITS_SUBSCRIPTION: Final = Problem(
     name="engine_awaits_subscription",
+    about=destinations.COLLECTOR,
     health_code="subscription_missing",
     alarm_name="messages_waiting",
     message="the destination {subject} gets nothing from NATS or Kafka until it subscribes to all its topics: "
@@ -972,6 +991,7 @@ SUBSCRIPTION_QOS0: Final = _surveyed(
 )
 COLLECTOR_MISSING: Final = _surveyed(
     name="collector_missing",
+    about=destinations.COLLECTOR,
     level=FAILING,
     message="the destination {subject} has never connected, so nothing is queued for it",
     step="connect it as {client_id}",
@@ -1125,6 +1145,7 @@ SPARKPLUG_HOST_UNBUFFERED: Final = _surveyed(
 )
 REPLAY_ERROR: Final = _surveyed(
     name="replay_error",
+    about=destinations.SPARKPLUG_HOST,
     message="primary host {subject} does not get all Sparkplug data: {cause}",
     step="its subscriptions and ACL rules, or give the destination {subject} only the topics that it needs",
     general_step="correct its subscriptions and ACL rules, or give that destination only the topics that it needs",
@@ -1134,6 +1155,7 @@ REPLAY_ERROR: Final = _surveyed(
 )
 REPLAY_STALLED: Final = Problem(
     name="replay_stalled",
+    about=destinations.SPARKPLUG_HOST,
     message="the Sparkplug host {subject} is online, but gets none of the messages that wait for it: {cause}",
     step="let the host publish its online STATE with the retain flag, and check the permissions and connection "
     "limits of its broker",
@@ -1144,6 +1166,7 @@ REPLAY_STALLED: Final = Problem(
 )
 SPARKPLUG_TOPIC_RENAMED: Final = Problem(
     name="sparkplug_topic_renamed",
+    about=destinations.UPLINK,
     message="the broker {subject} renames the STATE topic of the Sparkplug host {host} to {topic}, as RabbitMQ does, "
     "so the host's messages wait on the gateway",
     step="connect the host to another broker, or directly to the gateway. To keep RabbitMQ, set "
@@ -1298,6 +1321,7 @@ DISK_FREE: Final = _surveyed(
 
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
+    about=destinations.UPLINK,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
@@ -1313,6 +1337,7 @@ UPLINK_OFFLINE: Final = Problem(
 )
 UPLINK_PAUSED: Final = Problem(
     name="uplink_paused",
+    about=destinations.UPLINK,
     health_code="uplink_offline",
     alarm_name="uplink_paused",
     delay_s=OFFLINE_AFTER,
@@ -1328,6 +1353,7 @@ UPLINK_PAUSED: Final = Problem(
 )
 UPLINK_TAKEN_OVER: Final = Problem(
     name="uplink_taken_over",
+    about=destinations.UPLINK,
     message="the destination {subject} keeps being disconnected as {client_id}: {cause}",
     step="client_id here, and in gateways with a copy of these settings or this data folder",
     general_step="give the destination a `client_id` of its own, also on gateways with a copy of these settings "
@@ -1342,6 +1368,7 @@ UPLINK_TAKEN_OVER: Final = Problem(
 )
 UPLINK_ORPHANED: Final = Problem(
     name="uplink_orphaned",
+    about=destinations.UPLINK,
     alarm_name="queue_orphaned",
     message="nothing sends the queue of the former destination {subject}: {cause}",
     step="`forebay uplink list` shows how to move or drop it",
@@ -1356,6 +1383,7 @@ UPLINK_ORPHANED: Final = Problem(
 _PERMISSIONS: Final = "the user's publish and subscribe permissions on the remote broker"
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
+    about=destinations.UPLINK,
     level=FAILING,
     only_delays=True,
     message="the broker {subject} accepts no messages, so they wait on the gateway " + NOTHING_LOST + ": {cause}",
@@ -1369,6 +1397,7 @@ UPLINK_REJECTED: Final = _surveyed(
 )
 UPLINK_DENIED: Final = _surveyed(
     name="uplink_denied",
+    about=destinations.UPLINK,
     level=FAILING,
     message="the broker {subject} denied the gateway a subscription to {topic}",
     step=_PERMISSIONS,
@@ -1379,6 +1408,7 @@ UPLINK_DENIED: Final = _surveyed(
 )
 UPLINK_HEARTBEAT: Final = _surveyed(
     name="uplink_heartbeat",
+    about=destinations.UPLINK,
     message="the broker {subject} is connected, but the heartbeat does not come back",
     step=_PERMISSIONS + ", and that broker's own bridge; a heartbeat interval of 0 turns the check off",
     general_step="on the remote broker, let its user publish and subscribe to the heartbeat topic; or set `heartbeat "

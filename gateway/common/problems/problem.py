@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, final
 
+from gateway.common.base.destinations import COLLECTOR, SUBSCRIBER, DestinationId, destination_of, destination_of_user
 from gateway.common.problems.findings import ERROR, GATEWAY
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.health import ATTENTION, Reason
@@ -71,6 +72,7 @@ class Problem:
     alarm_message: str = ""  # replaces the message after the delay; ``{lasted}`` is the time so far
     recovery: str = ""  # the text of the recovery notice. It can use only ``{subject}``.
     only_delays: bool = False  # values wait in a queue, and none is lost
+    about: str = ""  # the kind of destination whose name is the subject; a case's field ``about`` replaces it
     link: Link = EXPLAIN
     diagnosis: Diagnosis | None = None  # if doctor shows it
     surveyed: bool = False  # its check is too costly for the broker's event loop, and runs in the health survey
@@ -124,6 +126,15 @@ class Found(NamedTuple):
     def key(self) -> Key:
         return Key(self.problem.alarm, self.subject)
 
+    @property
+    def destination(self) -> DestinationId | None:
+        """The destination that it is about. None if the subject is a plain client id, or anything else."""
+        kind = self.fields.get("about", self.problem.about)
+        if kind == COLLECTOR:  # the checks of collectors also watch outputs
+            return destination_of_user(self.subject)
+        found = DestinationId(kind, self.subject) if kind else destination_of(self.subject)
+        return None if found.kind == SUBSCRIBER else found
+
     def lasting(self, lasted_ms: int) -> "Found":
         return self._replace(lasted_ms=lasted_ms)
 
@@ -146,6 +157,8 @@ class Found(NamedTuple):
         }
         if self.detail:
             reason["headline"], reason["detail"] = self.headline, self.detail
+        if destination := self.destination:
+            reason["destination"] = {"kind": destination.kind, "name": destination.name}
         return reason
 
     def as_row(self) -> ProblemRow:

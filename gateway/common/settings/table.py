@@ -14,8 +14,18 @@ from pathlib import Path
 from typing import Any, final
 
 from gateway.common.base.acl import Acl
-from gateway.common.base.destinations import COLLECTOR, OUTPUT, UPLINK, DestinationId, uplink_id
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    OUTPUT,
+    SPARKPLUG_HOST,
+    SUBSCRIBER,
+    UPLINK,
+    DestinationId,
+    destination_of,
+    uplink_id,
+)
 from gateway.common.base.limits import Limits
+from gateway.common.base.name_patterns import matches
 from gateway.common.base.topics import overlap
 from gateway.common.settings.entry import PREFIX, Entry, RowError, entries_of, invalid_key, shown
 from gateway.common.settings.groups.alarms import AlarmSettings
@@ -127,6 +137,16 @@ class Settings(
             *(DestinationId(OUTPUT, row.name) for row in self.output),
             *(DestinationId(UPLINK, row.name) for row in self.uplink),
         ]
+
+    def destination_of(self, client_id: str) -> DestinationId:
+        """Return the destination that a queue belongs to."""
+        found = destination_of(client_id)
+        if found.kind == SPARKPLUG_HOST:
+            return DestinationId(SPARKPLUG_HOST, self.primary_host_id)
+        for rule in self.collector if found.kind == SUBSCRIBER else ():
+            if matches(client_id, rule.client_id):
+                return DestinationId(COLLECTOR, rule.name)
+        return found
 
     def shares_commits(self, is_new_store: bool) -> bool:
         """``is_new_store``: it was created by a release that shares commits by default on such a machine."""

@@ -10,6 +10,11 @@ OK: Final = "ok"
 VERDICTS: Final = (FAILING, ATTENTION, OK)  # the worst first
 
 
+class NamedDestination(TypedDict):
+    kind: str  # collector, output, uplink, sparkplug_host or subscriber
+    name: str
+
+
 class Reason(TypedDict):
     level: str
     code: str  # see docs/reference/problems.md
@@ -20,6 +25,7 @@ class Reason(TypedDict):
     fields: dict[str, Any]  # the parameters of the text
     headline: NotRequired[str]  # the two parts of the text, if it ends with a cause
     detail: NotRequired[str]
+    destination: NotRequired[NamedDestination]  # that the subject stands for, unless that is a plain client id
 
 
 def headline_of(reason: Reason) -> str:

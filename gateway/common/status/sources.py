@@ -3,7 +3,7 @@
 from typing import Final, NotRequired, TypedDict
 
 from gateway.common.status.alarms import AlarmRow
-from gateway.common.status.health import Reason
+from gateway.common.status.health import NamedDestination, Reason
 from gateway.common.status.report import GapRow, InterruptionRow
 
 # The kinds of source. The first three were added by an operator.
@@ -71,11 +71,6 @@ class SourceSummary(TypedDict):
     last_seen: int | None
     certificate_expires: int | None
     refusals: list[RefusalRow]  # of the last 24 hours, the latest first
-
-
-class NamedDestination(TypedDict):
-    kind: str  # collector, output, uplink, sparkplug_host or subscriber
-    name: str
 
 
 class SourceDetails(SourceSummary):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from gateway.common.base.acl import covers, overlaps_denial
-from gateway.common.base.destinations import OUTPUT_PREFIX, describe, output_name, uplink_name
+from gateway.common.base.destinations import describe, output_name, uplink_name
 from gateway.common.base.limits import WINDOW_MAX
 from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
@@ -119,8 +119,8 @@ def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
     rule = case.rule(session.client_id)
     if rule is None or rule.exact_times:
         return
-    if rule.client_id.startswith(OUTPUT_PREFIX):
-        command = f"forebay output set {rule.client_id.removeprefix(OUTPUT_PREFIX)} --exact-times"
+    if output := output_name(rule.client_id):
+        command = f"forebay output set {output} --exact-times"
     elif rule.form().place == LINE_VALUES:
         command = set_command(rule.name, ["exact_times"])
     else:

@@ -29,7 +29,7 @@ from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.sources import SourceDetails, SourceOverview, SourceSummary
 from gateway.common.system.clock import read_clocks
-from gateway.manage.destination_names import kind_and_name, label_of
+from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.key_arguments import key_arguments
 from gateway.manage.operation import operation
@@ -124,7 +124,9 @@ def details_of(gateway: Gateway, source: SourceSummary) -> SourceDetails:
             settings = report.current_settings(gateway)
             queues = list(_queues(gateway, settings, source["topics"]))
             details["destinations"] = [label_of(queue, settings) for queue in queues]
-            details["delivers_to"] = [kind_and_name(queue, settings) for queue in queues]
+            details["delivers_to"] = [
+                {"kind": kind, "name": name} for kind, name in map(settings.destination_of, queues)
+            ]
             details["gaps"], details["interruptions"] = found["gaps"], found["interruptions"]
     return details
 

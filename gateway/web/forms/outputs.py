@@ -3,10 +3,12 @@
 import dataclasses
 from typing import Final
 
+from gateway.common.base.destinations import (
+    OUTPUT,
+)
 from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, SECRETS, TYPES
 from gateway.common.util.units import count
-from gateway.manage.destination_states import OUTPUT
 from gateway.manage.operations import outputs
 from gateway.manage.operations.outputs import ChangedOutput, OutputTest
 from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError

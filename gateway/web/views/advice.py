@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from typing import Final
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.problem import Link
@@ -69,6 +69,9 @@ def is_past_loss(reasons: Sequence[Reason]) -> bool:
 
 def reason_of(reason: Reason, is_admin: bool) -> Values:
     link = PROBLEMS[reason["problem"]].link
+    href = href_of(link.href, reason["subject"], reason["fields"])
+    if href.startswith("/destination?") and "destination" in reason:  # others may have the same name
+        href += "&" + urlencode({"kind": reason["destination"]["kind"]})
     return {
         "level": LEVELS[reason["level"]],
         "text": sentence(headline_of(reason), reason["problem"]),
@@ -76,7 +79,7 @@ def reason_of(reason: Reason, is_admin: bool) -> Values:
         "step": step_of(link, reason["fields"]) or reason["next_step"],
         "manual": manual.for_problem(reason["problem"]),
         "label": link.label,
-        "href": href_of(link.href, reason["subject"], reason["fields"]) if is_admin or not link.needs_admin else "",
+        "href": href if is_admin or not link.needs_admin else "",
     }
 
 

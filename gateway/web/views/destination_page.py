@@ -3,6 +3,11 @@
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    OUTPUT,
+    UPLINK,
+)
 from gateway.common.problems import catalogue, states
 from gateway.common.settings.groups.output import TYPES, OutputRow
 from gateway.common.status import failures
@@ -13,7 +18,7 @@ from gateway.common.status.uplinks import UplinkStatus, wait_text
 from gateway.common.util.units import span
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.commission.database_growth import growth_of, layout_of
-from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, WORKING, Destination, DestinationState
+from gateway.manage.destination_states import WORKING, Destination, DestinationState
 from gateway.web.render import Values
 from gateway.web.views import advice, replays
 from gateway.web.views.destinations import Shown

@@ -3,7 +3,17 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, GROUP, SESSION, UPLINK, kind_of, owner_of
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    DEAD_LETTERS,
+    ENGINE,
+    GROUP,
+    OUTPUT,
+    SESSION,
+    UPLINK,
+    kind_of,
+    owner_of,
+)
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.drop_reasons import drop_reason
@@ -75,7 +85,7 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
     if host is not None:
         queues.append(Queue(host["session"], replays.title(host) if own else ""))
     facts = [("dropped", count(dropped))] if dropped else []
-    if destination.kind == destination_states.UPLINK and state["queued"]:  # its queue often has a limit of its own
+    if destination.kind == UPLINK and state["queued"]:  # its queue often has a limit of its own
         facts.insert(0, ("queue size", size(sum(session["queue_bytes"] for session in own))))
     is_idle = state["level"] == OK and state["state"] not in WORKING
     return Row(
@@ -97,13 +107,13 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
 def _detail(destination: Destination, settings: Settings, status: Status | None) -> str:
     """Return its topics or its address."""
     name = destination.name
-    if destination.kind == destination_states.COLLECTOR:
+    if destination.kind == COLLECTOR:
         return next(", ".join(rule.topics) for rule in settings.collector if rule.name == name)
-    if destination.kind == destination_states.OUTPUT:
+    if destination.kind == OUTPUT:
         output = next(row for row in settings.output if row.name == name)
         running = [row for row in status.get("outputs", []) if row["name"] == name] if status else []
         return f"{', '.join(output.topics)} to {output.url}" + "".join(map(output_remarks, running))
-    if destination.kind == destination_states.UPLINK:
+    if destination.kind == UPLINK:
         uplinks = [row for row in status["uplinks"] if row["name"] == name] if status else []
         return "".join(row["address"] or ", ".join(row["addresses"]) for row in uplinks)
     filters = [subscription["filter"] for own in destination.sessions for subscription in subscriptions_of(own)]

@@ -43,7 +43,9 @@ from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import kind_of_disconnect
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.commands import COMMANDS
-from gateway.common.base.destinations import UPLINK_PREFIX
+from gateway.common.base.destinations import (
+    uplink_id,
+)
 from gateway.common.base.limits import Limits
 from gateway.common.base.loop_prevention import ORIGIN
 from gateway.common.base.stamp import REQUEST
@@ -159,7 +161,7 @@ def on_connack(core: Core, connection: Connection, remote: Remote, packet: Packe
     if remote.connack_awaiting_handover is not None:
         handover.on_early(core, connection, remote, packet, now)
         return
-    session = core.sessions.get(UPLINK_PREFIX + remote.login.uplink)
+    session = core.sessions.get(uplink_id(remote.login.uplink))
     if remote.connack_awaiting_probe is not None and session is not None:
         remote.buffered_packets.append(packet)
         if session_probe.is_over(remote):
@@ -362,7 +364,7 @@ def closed(core: Core, connection: Connection, remote: Remote, now: i64) -> Conn
     """
     uplinks = uplinks_of(core)
     name = remote.login.uplink
-    session = core.sessions.get(UPLINK_PREFIX + name)
+    session = core.sessions.get(uplink_id(name))
     if session is not None and not connection.connected and remote.connack_awaiting_handover is None:
         remote_session.unanswered(core, session, remote, now)
     successor: Connection | None = None

@@ -20,7 +20,13 @@ from gateway.broker.features.uplink.peer import remote_of
 from gateway.broker.features.uplink.policy import UplinkPolicy, set_up
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import cause_of
-from gateway.common.base.destinations import DEAD_PREFIX, REPLAY_PREFIX, UPLINK_PREFIX
+from gateway.common.base.destinations import (
+    dead_queue_of,
+    replay_id,
+    uplink_id,
+    uplink_name,
+    uplink_of_queue,
+)
 from gateway.common.base.loop_prevention import Origin
 from gateway.common.base.uplink_config import Activity, Event, Login, Uplink
 from gateway.common.status.uplinks import OrphanSession, UplinkSession
@@ -51,15 +57,15 @@ class UplinkPort:
                 retire(core, session, now)
         for uplink in uplinks:
             set_up(core, uplink, now)
-        owners = {queues.owner_of(client_id) for client_id in core.sessions}
+        owners = {uplink_of_queue(client_id) for client_id in core.sessions}
         self._retired = sorted(owners - {uplink.name for uplink in uplinks} - {""})
 
     def orphans(self, now: int) -> dict[str, OrphanSession]:
         """Return a session row for each former uplink that has a backlog in its queue or its Sparkplug replay."""
         found: dict[str, OrphanSession] = {}
         for name in self._retired:
-            own = self._core.sessions.get(UPLINK_PREFIX + name)
-            replay = self._core.sessions.get(REPLAY_PREFIX + name)
+            own = self._core.sessions.get(uplink_id(name))
+            replay = self._core.sessions.get(replay_id(name))
             replay_backlog = replay.backlog_length() if replay is not None else 0
             session = own if own is not None and own.backlog_length() else (replay if replay_backlog else None)
             if session is not None:
@@ -73,14 +79,14 @@ class UplinkPort:
     def rename(self, old: str, new: str, now: int) -> None:
         """Move an uplink's queue and dead letters to an unused name; call just before configure()."""
         handshake.close_all(self._core, old, "renamed", now)
-        queues.rename(self._core, UPLINK_PREFIX, old, new, now)
-        queues.rename(self._core, DEAD_PREFIX, old, new, now)
+        queues.rename(self._core, uplink_id(old), uplink_id(new), now)
+        queues.rename(self._core, dead_queue_of(uplink_id(old)), dead_queue_of(uplink_id(new)), now)
 
     def move(self, orphan: str, heir: str, now: int) -> str:
         """Start moving the backlog of a former uplink to the end of a current one's queue; return why not, or ""."""
         core = self._core
-        old = core.sessions.get(UPLINK_PREFIX + orphan)
-        new = core.sessions.get(UPLINK_PREFIX + heir)
+        old = core.sessions.get(uplink_id(orphan))
+        new = core.sessions.get(uplink_id(heir))
         uplinks = uplinks_of(core)
         if old is None or uplinks.of(old) is not None:
             return f"{orphan} is not an orphaned queue"
@@ -93,7 +99,7 @@ class UplinkPort:
     def dial(self, link: object, peer: str, login: Login, now: int) -> Connection:
         """Send CONNECT on an open transport, closing any previous one. Raises KeyError for an unknown uplink."""
         core = self._core
-        session = core.sessions[UPLINK_PREFIX + login.uplink]
+        session = core.sessions[uplink_id(login.uplink)]
         if uplinks_of(core).of(session) is None:
             raise KeyError(login.uplink)
         return handshake.dial(core, link, peer, session, login, now)
@@ -131,7 +137,7 @@ class UplinkPort:
 
     def activity(self, name: str) -> Activity:
         core = self._core
-        session = core.sessions.get(UPLINK_PREFIX + name)
+        session = core.sessions.get(uplink_id(name))
         if session is None:
             return Activity()
         progress = uplinks_of(core).progress_of(session)
@@ -176,7 +182,7 @@ class UplinkPort:
     def row(self, name: str, now: int) -> UplinkSession | None:
         """Return the session's row of ``forebay sessions`` plus the uplink's fields; None for an unknown uplink."""
         core = self._core
-        session = core.sessions.get(UPLINK_PREFIX + name)
+        session = core.sessions.get(uplink_id(name))
         uplinks = uplinks_of(core)
         if session is None or uplinks.of(session) is None:
             return None
@@ -184,7 +190,7 @@ class UplinkPort:
         remote = remote_of(connection) if connection is not None else None
         progress = uplinks.progress_of(session)
         sessions = uplinks.sessions.get(session.sid)
-        dead = core.sessions.get(DEAD_PREFIX + name)
+        dead = core.sessions.get(dead_queue_of(uplink_id(name)))
         blocked = ack_timeout.stall_text(core, session, now)
         why = progress.failure_reason if progress.stuck_since else ""
         return {
@@ -206,7 +212,7 @@ class UplinkPort:
             "possible_duplicates": sessions.duplicates if sessions is not None else 0,
             "too_large": uplinks.too_large.get(name, 0),
             "dead_topic": session.policy.dead_topic or None,
-            "dead_session": DEAD_PREFIX + name
+            "dead_session": dead_queue_of(uplink_id(name))
             if session.policy.dead_topic or session.policy.keeps_dead_letters
             else None,
             "dead_letters": dead.backlog_length() if dead is not None else 0,
@@ -215,7 +221,7 @@ class UplinkPort:
 
 def retire(core: Core, session: Session, now: i64) -> None:
     """Stop an uplink that is no longer configured."""
-    name = session.client_id[len(UPLINK_PREFIX) :]
+    name = uplink_name(session.client_id)
     handshake.close_all(core, name, "no longer configured", now)
     uplinks = uplinks_of(core)
     uplinks.configured.pop(session.sid, None)

@@ -14,31 +14,25 @@ from gateway.broker.core.session.lifecycle import disconnect
 from gateway.broker.features.uplink import remote_session
 from gateway.broker.features.uplink.progress import Progress
 from gateway.broker.features.uplink.state import RemoteSessions, uplinks_of
-from gateway.common.base.destinations import DEAD_PREFIX, REPLAY_PREFIX, UPLINK_PREFIX
+from gateway.common.base.destinations import (
+    dead_queue_of,
+)
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 
-def owner_of(client_id: str) -> str:
-    """Return the name of the uplink whose backlog a session holds, "" for any other session."""
-    for prefix in (UPLINK_PREFIX, REPLAY_PREFIX):
-        if client_id.startswith(prefix):
-            return client_id[len(prefix) :]
-    return ""
-
-
-def rename(core: Core, prefix: str, old: str, new: str, now: i64) -> None:
+def rename(core: Core, old: str, new: str, now: i64) -> None:
     """Rename a session, unless the new name is taken."""
-    session = core.sessions.get(prefix + old)
-    if session is None or prefix + new in core.sessions or not session.durable:
+    session = core.sessions.get(old)
+    if session is None or new in core.sessions or not session.durable:
         return
     if session.connection is not None:
         disconnect(core, session.connection, ADMINISTRATIVE_ACTION, now, "the uplink was renamed")
     uplinks = uplinks_of(core)
     progress = uplinks.progress.pop(session.client_id, None)
     if progress is not None:
-        uplinks.progress[prefix + new] = progress
+        uplinks.progress[new] = progress
     core.sessions.pop(session.client_id, None)
-    session.client_id = prefix + new
+    session.client_id = new
     core.sessions[session.client_id] = session
     core.subscriptions.generation += 1  # invalidates the cached routes
     core.store_session(session, session.expires_at)
@@ -59,4 +53,4 @@ def prepare_move(core: Core, orphan: Session, successor: Session, now: i64) -> N
         successor_sessions.leave_open(sessions.last_address, abandoned)
         successor_sessions.doubted = True  # the next connection releases them
         remote_session.save(core)
-    rename(core, DEAD_PREFIX, owner_of(orphan.client_id), owner_of(successor.client_id), now)
+    rename(core, dead_queue_of(orphan.client_id), dead_queue_of(successor.client_id), now)

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from gateway.broker.services.alarms import faults, flash_life
 from gateway.broker.services.alarms.collectors import CollectorSession
 from gateway.common.auth.certificates import WARN_S
-from gateway.common.base.destinations import dead_queue_of, describe, output_name, uplink_id
+from gateway.common.base.destinations import SPARKPLUG_HOST, UPLINK, dead_queue_of, describe, output_name, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.problems.remedies import remedy_for
@@ -111,7 +111,7 @@ def _offline_receivers(seen: Observed) -> Iterator[Found]:
             yield catalogue.SPARKPLUG_TOPIC_RENAMED.found(row["uplink"] or "", host=host, topic=topic)
         elif row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
             if row["primary_host"]:
-                found = catalogue.COLLECTOR_OFFLINE.found(row["primary_host"])
+                found = catalogue.COLLECTOR_OFFLINE.found(row["primary_host"], about=SPARKPLUG_HOST)
             else:
                 found = catalogue.UPLINK_OFFLINE.found(
                     row["uplink"] or "",
@@ -151,7 +151,8 @@ def _sparkplug(status: Status) -> Iterator[Found]:
         is_explained = row.get("error") and not row["uplink"]  # by REPLAY_ERROR
         if row.get("stalled_s", 0) >= STALLED_S and not is_explained:
             cause = row.get("error") or ""
-            yield catalogue.REPLAY_STALLED.found(row["primary_host"] or row["uplink"] or "", cause=cause)
+            about = SPARKPLUG_HOST if row["primary_host"] else UPLINK
+            yield catalogue.REPLAY_STALLED.found(row["primary_host"] or row["uplink"] or "", cause=cause, about=about)
     yield from map(catalogue.NODE_WITHOUT_BIRTH.found, status.get("nodes_without_birth", ()))
     if "sparkplug_qos" in status:
         yield from map(catalogue.NODE_QOS_LOWERED.found, status["sparkplug_qos"]["lowered"])

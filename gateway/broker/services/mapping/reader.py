@@ -30,7 +30,7 @@ from gateway.broker.services.mapping.nodes import Message, Node, Source
 from gateway.broker.services.mapping.steps import Steps, T, finish
 from gateway.broker.services.unwritten import Unwritten
 from gateway.broker.services.worker import Worker
-from gateway.common.base.destinations import MAPPING_ID, POSITION_KEYS, STREAM_PREFIX
+from gateway.common.base.destinations import MAPPING_ID, POSITION_KEYS, stream_name
 from gateway.common.settings.groups.mapping import MappingRow
 from gateway.common.status.sparkplug import MappingStatus
 from sparkplug._cache.stored_message import Origin, Record
@@ -39,7 +39,7 @@ from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.model import PayloadError
 from sparkplug.topic import NAMESPACE, NodeId
 
-STREAM: Final = MAPPING_ID.removeprefix(STREAM_PREFIX)
+STREAM: Final = stream_name(MAPPING_ID)
 POSITION_KEY: Final = POSITION_KEYS[MAPPING_ID]  # rows of the state table
 SAVED_KEY: Final = "mapping saved"  # written after the last values, to learn when they are on disk
 

@@ -142,7 +142,7 @@ def table_named(name: str) -> str:
     return _TABLES.get(plain(name).removesuffix("s"), "")
 
 
-def point_of(tag: Tag, defaults: TagDefaults, by_name: dict[str, Tag]) -> Point:
+def point_of(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Point:
     place = _place(tag.address, tag.table, defaults.first_address)
     type_name, size = _type(tag.type.lower(), is_bit=place.table in BITS or place.bit is not None)
     if tag.unit_id and not (re.fullmatch("[0-9]{1,3}", tag.unit_id) and int(tag.unit_id) < 256):

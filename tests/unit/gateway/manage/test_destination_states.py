@@ -2,16 +2,43 @@
 
 import pytest
 
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    OUTPUT,
+    SPARKPLUG_HOST,
+    UPLINK,
+)
 from gateway.common.problems import catalogue, states
-from gateway.manage.destination_states import COLLECTOR, OUTPUT, UPLINK, Destination, state_of
+from gateway.common.problems.problem import Found
+from gateway.manage.destination_states import Destination, state_of
 from tests.unit.gateway.web.reports import session
 
 DATABASE = Destination("db", OUTPUT, "PostgreSQL", "connected", [session("output:db")])
 DOWN = catalogue.OUTPUT_FAILING.found("db", reason="Connection refused", fix="start it", command="").as_reason()
 
 
-def reason(problem, subject):
-    return {**DOWN, "problem": problem.name, "level": problem.level, "subject": subject, "text": problem.name}
+def reason(problem, subject, **fields):
+    return Found(problem, subject, problem.name, "", fields).as_reason()
+
+
+@pytest.mark.parametrize(
+    ("found", "kind"),
+    [
+        (reason(catalogue.UPLINK_PAUSED, "db"), UPLINK),
+        (reason(catalogue.GAP, "$sparkplug/uplink/db"), UPLINK),
+        (reason(catalogue.COLLECTOR_OFFLINE, "db", about=SPARKPLUG_HOST), UPLINK),
+        (reason(catalogue.OUTPUT_PAUSED, "db"), OUTPUT),
+        (reason(catalogue.COLLECTOR_BEHIND, "output:db"), OUTPUT),
+        (reason(catalogue.COLLECTOR_OFFLINE, "db"), COLLECTOR),
+        (reason(catalogue.LOGIN_REFUSED, "db"), COLLECTOR),
+        (reason(catalogue.DEAD_LETTERS, "$dead/$collector/db"), COLLECTOR),
+    ],
+)
+def test_destinations_that_share_a_name_do_not_share_a_problem(found, kind):
+    host = {"session": "$sparkplug/uplink/db", "primary_host": "db", "backlog": 0}
+    uplink = Destination("db", UPLINK, "MQTT broker", "forwarding", host=host)
+    collector = Destination("db", COLLECTOR, "Telegraf", "connected", [session("id")])
+    assert [one.kind for one in (DATABASE, uplink, collector) if state_of(one, [found])["reasons"]] == [kind]
 
 
 def test_without_a_problem_the_state_is_the_activity():

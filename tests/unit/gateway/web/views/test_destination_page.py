@@ -3,8 +3,11 @@
 import pytest
 
 from gateway.broker.services.alarms import faults
+from gateway.common.base.destinations import (
+    UPLINK,
+)
 from gateway.common.problems import catalogue
-from gateway.manage.destination_states import UPLINK, Destination, state_of
+from gateway.manage.destination_states import Destination, state_of
 from gateway.web.views import destination_page
 from gateway.web.views.destinations import Shown
 from gateway.web.views.rows import WARN, Row
