@@ -88,7 +88,7 @@ def test_the_labels_in_the_guide_exist_in_the_web_ui() -> None:
     folders = ("gateway/web", "gateway/common/problems")
     files = [path for folder in folders for path in (REPO / folder).rglob("*")]
     source = "".join(path.read_text() for path in files if path.suffix in (".py", ".html", ".js"))
-    source += " ".join(field.label for form in FORMS for field in form.fields)
+    source += " ".join(f"{field.label} {field.options}" for form in FORMS for field in form.fields)
     written = {label for page in GUIDE for label in re.findall(r"\*\*(.+?)\*\*", " ".join(prose(page).split()))}
     labels = {label for label in written if label[-1] not in ".,:?"} - {"bold"}
     assert len(labels) > 50
