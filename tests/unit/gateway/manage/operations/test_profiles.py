@@ -47,6 +47,7 @@ def test_a_new_probe_replaces_the_earlier_one_and_keeps_its_upgrade_command(gate
             "stores": False,
             "fallback": "ingest",
             "own": True,
+            "probed": True,
             "path": stored["path"],
             "by": ("topic",),
         }
