@@ -12,7 +12,6 @@ from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.common.settings.table import Settings
-from gateway.common.system.child_process import ChildProcess
 
 CHECK_S: Final = 1.0
 SILENT_MS, HUNG_MS = 15_000, 60_000  # without a report, until a process counts as down, and is killed
@@ -27,10 +26,28 @@ class Named(Protocol):
 R = TypeVar("R", bound=Named)
 
 
+class Process(Protocol):
+    """A ``ChildProcess``, or a row's part in a process that several rows share."""
+
+    name: str
+
+    @property
+    def pid(self) -> int | None: ...
+
+    @property
+    def error(self) -> str: ...
+
+    def start(self) -> None: ...
+
+    def kill(self, reason: str) -> None: ...
+
+    async def stop(self, number: int) -> None: ...
+
+
 class Child(Generic[R]):
     """The process of one row. Times are monotonic ms."""
 
-    def __init__(self, row: R, process: ChildProcess, now: int) -> None:
+    def __init__(self, row: R, process: Process, now: int) -> None:
         self.row, self.process = row, process
         self.heard = self.working = now  # its last report, and the last one in which it was connected
         self.is_stale = False  # its process is being replaced
@@ -85,6 +102,11 @@ class Supervisor(Service, Generic[R, C]):
         self._task = self._task or asyncio.create_task(self._supervise())
         self._changed.set()
 
+    def replace(self, child: C) -> None:
+        """Stop a child and call ``start`` again, although its row has not changed."""
+        child.is_stale = True
+        self._changed.set()
+
     def stop(self) -> None:
         self._stopped = True
         self._changed.set()
@@ -121,7 +143,9 @@ class Supervisor(Service, Generic[R, C]):
 
     async def _apply(self, rows: dict[str, R]) -> None:
         """End the old processes before any new one starts, so that a row never has two connections to its server."""
-        ending = {name: child for name, child in self.children.items() if rows.get(name) is not child.row}
+        ending = {
+            name: child for name, child in self.children.items() if child.is_stale or rows.get(name) is not child.row
+        }
         for child in ending.values():
             child.is_stale = True
         removed = set() if self._stopped else self.children.keys() - rows.keys()
@@ -135,7 +159,7 @@ class Supervisor(Service, Generic[R, C]):
             del self.children[name]
             self.on_removed(name)
         for name, row in rows.items():
-            if (old := self.children.get(name)) is None or old.row is not row:
+            if (old := self.children.get(name)) is None or name in ending:
                 self.children[name] = self.start(row, old)
 
     def _check(self) -> None:

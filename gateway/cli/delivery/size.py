@@ -1,5 +1,6 @@
 """``forebay size``: limits, disk, RAM, flash and drain time for an outage."""
 
+import contextlib
 import dataclasses
 import json
 import time
@@ -17,10 +18,13 @@ from gateway.cli.config.edit import print_outcome
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.common.auth.passwords import AuthError
 from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.installation.memory_need import Plc, inputs_bytes
 from gateway.common.settings.groups.board import ACCEPTED_LIFE_YEARS
 from gateway.common.settings.groups.collector import BATCHING
+from gateway.common.settings.groups.input import INPUTS_MAX
 from gateway.common.settings.groups.output import INFLUXDB, TYPES
 from gateway.common.settings.kinds import Size
+from gateway.common.settings.plc.protocols import PROTOCOLS, Address, parse_address
 from gateway.common.status.broker import Status
 from gateway.common.status.store import OFFLINE_RECEIVER
 from gateway.common.system.boards import CLASSES, NONE, Board
@@ -49,6 +53,7 @@ _SIZE: Final = Size(1)
 _BUNDLE_BYTES: Final = 768 << 20  # that the default quota sets aside, mostly for an update
 _PAYLOAD: Final = 100.0
 _SPARKPLUG_PAYLOAD: Final = 1250.0  # 30 named metrics
+_PLC_TAGS: Final = 200
 _TAG_BYTES: Final = 100.0  # in the message of a PLC that the gateway reads
 _SPARKPLUG_METRIC_BYTES: Final = 40.0  # with its name
 
@@ -74,6 +79,15 @@ def size_command(
     burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
     sessions: Annotated[int, typer.Option("--sessions", min=1, help="Destinations that receive every message.")] = 1,
     connections: Annotated[int, typer.Option("--connections", min=1, help="Concurrent connections.")] = 20,
+    plcs: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--plcs",
+            metavar="PROTOCOL=N",
+            help="PLCs that the gateway reads, such as modbus=50 or opc.tcp=2; repeatable "
+            "(default: those of the running gateway).",
+        ),
+    ] = None,
     outage: OutageOption = "8h",
     away: Annotated[
         float, typer.Option("--away", min=0, max=365, help="Days per year that destinations are offline.")
@@ -165,6 +179,7 @@ def size_command(
         batching = _has_batching_destination(gateway, notes)
     status = _status(gateway)
     pacing = status["store"].get("pacing") if status and where.name == own else None
+    read_plcs = _planned_plcs(plcs, tags or _PLC_TAGS) if plcs else _running_plcs(status)
     load = Load(
         rate=rate,
         payload=payload,
@@ -183,6 +198,8 @@ def size_command(
         has_output=status is None or bool(status.get("outputs")),
         shared=pacing is None or pacing.get("shared", False),
         btrfs=host.get("file_system") == "btrfs" if btrfs is None else btrfs,
+        plcs=len(read_plcs),
+        plcs_ram=inputs_bytes(read_plcs),
     )
     stored = None
     if measure:
@@ -253,6 +270,27 @@ def _has_batching_destination(gateway: Target, notes: dict[str, str]) -> bool:
         named = ", ".join(f"{collector['name']} ({collector['product']})" for collector in late)
         notes["batching"] = f"assumed for {named}"
     return bool(late)
+
+
+def _planned_plcs(options: list[str], tag_count: int) -> list[Plc]:
+    plcs: list[Plc] = []
+    for option in options:
+        scheme, _, count = option.partition("=")
+        if scheme not in PROTOCOLS or not count.isdecimal():
+            raise UsageError(f"--plcs {option}: expected one of {', '.join(PROTOCOLS)} with a number, as in modbus=50")
+        if len(plcs) + float(count) > INPUTS_MAX:
+            raise UsageError(f"--plcs {option}: a gateway reads at most {INPUTS_MAX} PLCs")
+        host = "" if PROTOCOLS[scheme].has_serial_ports else "plc"  # a serial port needs more
+        plcs += [Plc(Address(scheme, host, 0, ""), tag_count)] * int(count)
+    return plcs
+
+
+def _running_plcs(status: Status | None) -> list[Plc]:
+    plcs = []
+    for row in status.get("inputs", []) if status else []:
+        with contextlib.suppress(ValueError):  # a later release may have further protocols
+            plcs.append(Plc(parse_address(row["address"]), row["tags"]))
+    return plcs
 
 
 def _default_payload(tags: int | None, is_sparkplug: bool) -> float:
@@ -363,6 +401,8 @@ def _warnings(load: Load, board: Board, sized: Sized, accepted_years: int) -> li
             f"{shown_size(sized.default_quota)} and leaves {shown_size(left)} free. {cost} "
             "Use a larger disk or plan for a shorter outage."
         )
+    if load.plcs and not sized.fits and size(dataclasses.replace(load, plcs_ram=0), board).fits:
+        found.append(f"The board has too little RAM for {load.plcs} PLCs. Use a larger board or a second gateway.")
     if sized.drain_s is None:
         found.append("The queue never drains: the destination is not faster than the sources (--drain).")
     return found
@@ -390,7 +430,8 @@ def _lines(
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
         ("appliance disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
-        ("RAM", f"{shown_size(round(sized.ram))} for the broker, plus 40 to 80 MiB for each PLC and database"),
+        ("RAM", f"{shown_size(round(sized.ram))} for the broker, plus 60 MiB for each database"),
+        ("  for PLCs", f"{shown_size(load.plcs_ram)} for {load.plcs}" if load.plcs else "none; count them with --plcs"),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s"),
         ("  with the drain", f"{sized.written_per_message:.0f} bytes a message"),
         ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
@@ -406,6 +447,6 @@ def _lines(
         ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, values_per_s)),
         ("InfluxDB grows", growth.growth_text(TYPES[INFLUXDB].value_bytes, values_per_s)),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
-        ("fits", yes if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),
+        ("fits", yes if sized.fits else "no: needs a larger disk or board, a shorter outage or fewer messages"),
         *(("WARNING", warning) for warning in warnings),
     ]

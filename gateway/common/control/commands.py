@@ -422,6 +422,11 @@ def input_missed(*, name: str, missed: tuple[str, int, int]) -> bool:
 
 
 @form_of("input")
+def input_ended(*, member: int, error: str) -> bool:
+    """Report that an input in a shared process has failed or, without an error, has stopped as ordered."""
+
+
+@form_of("input")
 def input_tag_values(*, name: str, tag_values: dict[str, str]) -> bool:
     """Publish the payloads of an input's tag topics."""
 

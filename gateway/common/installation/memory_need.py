@@ -2,16 +2,38 @@
 
 import os
 import sys
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
 
-from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.groups.input import InputRow, shared_reader
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.settings.plc.protocols import Address
 from gateway.common.system.container import LIMIT_BYTES_MIN, memory_limit
 
 _GATEWAY_BYTES: Final = 128 << 20  # of the broker and the web process, without short-lived processes
 _OUTPUT_BYTES: Final = 60 << 20  # whatever its backlog
 _SYSTEM_BYTES: Final = 96 << 20  # of the operating system, outside a container
+_MEMBER_BYTES: Final = 1 << 20  # of each further input in a shared process, with its part in the other processes
+_TAG_BYTES: Final = 5 << 10  # of each tag of such an input
+
+
+class Plc(NamedTuple):
+    address: Address
+    tag_count: int
+
+
+def inputs_bytes(plcs: Iterable[Plc]) -> int:
+    """Return the RAM to allow for reading these PLCs."""
+    total = 0
+    started: set[str | None] = set()
+    for address, tag_count in plcs:
+        reader = shared_reader(address)
+        if reader is not None and reader in started:
+            total += _MEMBER_BYTES + tag_count * _TAG_BYTES
+        else:
+            total += address.protocol.process_mib << 20
+        started.add(reader)
+    return total
 
 
 def missing_memory(inputs: Sequence[InputRow], outputs: Sequence[OutputRow]) -> str:
@@ -19,7 +41,7 @@ def missing_memory(inputs: Sequence[InputRow], outputs: Sequence[OutputRow]) -> 
     if sys.platform != "linux":  # the settings are meant for another machine
         return ""
     limit, machine = memory_limit(), os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    processes = sum(row.address.protocol.process_mib << 20 for row in inputs) + len(outputs) * _OUTPUT_BYTES
+    processes = inputs_bytes(Plc(row.address, len(row.tags)) for row in inputs) + len(outputs) * _OUTPUT_BYTES
     need = processes + (LIMIT_BYTES_MIN if limit else _GATEWAY_BYTES + _SYSTEM_BYTES)
     if not processes or need <= (limit or machine):
         return ""

@@ -14,7 +14,7 @@ from gateway.common.installation import slots
 from gateway.common.messages import message
 from gateway.common.settings.groups import syslog
 from gateway.common.settings.groups.alarms import NOTIFICATION_KEYS
-from gateway.common.settings.groups.input import new_values
+from gateway.common.settings.groups.input import EARLIER_INPUTS_MAX, new_values
 from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import GROUPS, SettingsError
 
@@ -81,7 +81,10 @@ def new_keys(text: str) -> frozenset[str]:
 
 def _new_input_values(inputs: object) -> set[str]:
     tables = inputs if isinstance(inputs, list) else []
-    return {value for table in tables if isinstance(table, dict) for value in new_values(table)}
+    found = {value for table in tables if isinstance(table, dict) for value in new_values(table)}
+    if len(tables) > EARLIER_INPUTS_MAX:
+        found.add(f"more than {EARLIER_INPUTS_MAX} inputs")
+    return found
 
 
 def _new_row_keys() -> set[str]:

@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 from asyncio.subprocess import PIPE, Process
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from gateway.common.system.container import memory_limit
@@ -28,20 +29,31 @@ class ChildProcess:
     """Runs ``command`` until stopped; all methods run on the event loop.
 
     The process gets ``greeting`` on its standard input. It should end when that input does: then it does not outlive a
-    broker that was killed.
+    broker that was killed. It inherits ``descriptors``. ``on_exit`` is called whenever it ends without ``stop``.
     """
 
-    def __init__(self, name: str, command: list[str], log: Log, greeting: bytes = b"") -> None:
+    def __init__(
+        self,
+        name: str,
+        command: list[str],
+        log: Log,
+        greeting: bytes | Callable[[], bytes] = b"",
+        *,
+        descriptors: Sequence[int] = (),
+        on_exit: Callable[[], None] = lambda: None,
+    ) -> None:
         self.name = name
         self.error = ""  # why the last process ended
         self._killed_because = ""
         self._greeting = greeting
+        self._descriptors, self._on_exit = descriptors, on_exit
         self._command = command
         self._log = log
         self._process: Process | None = None
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
+        self.error = ""
         self._task = asyncio.get_running_loop().create_task(self._keep())
 
     @property
@@ -49,6 +61,12 @@ class ChildProcess:
         """The process id, or None while the process is not running."""
         process = self._process
         return process.pid if process is not None and process.returncode is None else None
+
+    def send(self, data: bytes) -> None:
+        """Write to the standard input, if the process is running. A later process gets only the greeting."""
+        stdin = None if self._process is None else self._process.stdin
+        if self.pid is not None and stdin is not None and not stdin.is_closing():
+            stdin.write(data)
 
     def send_signal(self, number: int) -> None:
         if self._process is not None and self._process.returncode is None:
@@ -87,9 +105,11 @@ class ChildProcess:
             try:
                 # Ctrl-C is for the broker, so the child leaves its process group before Python starts. uvloop lacks
                 # process_group, and in a session of its own Linux would give the child a full share of a core.
-                self._process = await asyncio.create_subprocess_exec(*self._command, stdin=PIPE, preexec_fn=os.setpgrp)
+                self._process = await asyncio.create_subprocess_exec(
+                    *self._command, stdin=PIPE, preexec_fn=os.setpgrp, pass_fds=self._descriptors
+                )
                 assert self._process.stdin is not None
-                self._process.stdin.write(self._greeting)
+                self._process.stdin.write(self._greeting() if callable(self._greeting) else self._greeting)
                 status = await self._process.wait()
                 why = f"exited with status {status}"
                 if self._killed_because:
@@ -103,5 +123,6 @@ class ChildProcess:
             if loop.time() - began >= LASTED_S:
                 again_s = RESTART_S
             self._log.noise(self.name, f"{self.name} {why}; restarting in {again_s:.0f} s", "warning")
+            self._on_exit()
             await asyncio.sleep(again_s)
             again_s = min(2 * again_s, AGAIN_S_MAX)

@@ -1,4 +1,7 @@
-"""The process of one input. Its parent writes a pickled ``Job`` to its standard input, and keeps that open."""
+"""The process of one input, or of all that share a protocol.
+
+Its parent writes a pickled ``Job`` or ``SharedJob`` to its standard input, and keeps that open.
+"""
 
 import asyncio
 import gc
@@ -9,10 +12,11 @@ import signal
 import sys
 
 from gateway.broker.net.control_stream import BrokerLostError
-from gateway.broker.services.inputs.job import Job
+from gateway.broker.services.inputs.job import Job, SharedJob
 from gateway.common.system.child_process import yield_to_broker
-from gateway.common.system.process import GC_THRESHOLDS
-from gateway.connectors.inputs.runner import Runner, probe
+from gateway.common.system.process import GC_THRESHOLDS, leave
+from gateway.connectors.inputs.runner import Runner, import_reader, probe
+from gateway.connectors.inputs.shared import run_shared
 
 
 async def _run(job: Job) -> None:
@@ -32,9 +36,24 @@ async def _run(job: Job) -> None:
     await runner.run(job.control_socket)
 
 
+async def _run_shared(job: SharedJob) -> None:
+    """Exit without waiting for the threads, which a hung PLC may hold."""
+    import_reader(job.reader)
+    gc.freeze()
+    try:
+        await run_shared(job)
+    except BrokerLostError as lost:
+        print(f"inputs: {lost}", file=sys.stderr)
+    leave(0)
+
+
 def main() -> None:
-    job: Job = pickle.load(sys.stdin.buffer)
+    job: Job | SharedJob = pickle.load(sys.stdin.buffer)
     logging.disable()  # the libraries log every failed attempt, and asyncua logs whole requests
+    if isinstance(job, SharedJob):
+        yield_to_broker()
+        asyncio.run(_run_shared(job))
+        return
     if job.control_socket is None:
         print(json.dumps(asyncio.run(probe(job.row, job.data_dir, job.node, job.recursive))))
         return

@@ -1,9 +1,10 @@
 """An input's two connections to the broker's control socket: one for MQTT, and one for its reports.
 
-Neither is opened again. If one ends, so does the process, and the broker starts another.
+Neither is opened again. If one ends, so does the input's ``Runner``, and another is started.
 """
 
 import asyncio
+import contextlib
 import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -43,10 +44,13 @@ class BrokerLink:
         self._bytes_max, self._keep_alive_s = BYTES_MAX, _KEEP_ALIVE_S
         self._mqtt: SmallClient
         self._control: ControlStream
+        self._opened = contextlib.ExitStack()
 
     async def open(self, path: Path) -> None:
         self._control = await ControlStream.open(path)
+        self._opened.callback(self._control.close)
         self._mqtt = await open_mqtt(path)
+        self._opened.callback(self._mqtt.close)
         name = self._row.user_name
         try:
             answer = await self._mqtt.connect(Connect(V5, name, True, _KEEP_ALIVE_S, name))
@@ -56,6 +60,9 @@ class BrokerLink:
             raise BrokerLostError("the broker refused the connection")
         self._bytes_max = min(BYTES_MAX, answer.properties.maximum_packet_size - _HEADER_BYTES)
         self._keep_alive_s = min(max(answer.properties.server_keep_alive, 0) or _KEEP_ALIVE_S, _KEEP_ALIVE_S)
+
+    def close(self) -> None:
+        self._opened.close()
 
     async def keep_alive(self) -> None:
         try:

@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import importlib
+import weakref
 from itertools import islice
 from pathlib import Path
+from types import ModuleType
 from typing import Any, Final, final
 
 from gateway.broker.net.control import ControlProtocol, ControlServer
@@ -34,9 +36,14 @@ from gateway.connectors.inputs.repeats import RepeatingSink
 REPORT_S: Final = 1.0  # the longest interval between two reports to the broker
 BLOCKED_S: Final = 10.0  # of waiting for the broker, after which the input reports that it is blocked
 STOP_WAIT_S: Final = 3.0  # for the broker's signal, after the connection to it has ended
+CANCEL_AGAIN_S: Final = 0.5
 RETRY_S, RETRY_S_MAX = 0.5, 10.0
 QUICK_RETRIES: Final = 30  # without backoff, after a PLC was lost, since its session and queues may last only seconds
 _TEXT_CHARS_MAX: Final = 600  # keeps a report within the control socket's limit
+
+
+def import_reader(name: str) -> ModuleType:
+    return importlib.import_module(f"gateway.connectors.inputs.{name}")
 
 
 def device_of(row: InputRow, data_dir: Path, resumes: bool, since: int = 0) -> Device:
@@ -44,7 +51,7 @@ def device_of(row: InputRow, data_dir: Path, resumes: bool, since: int = 0) -> D
 
     With ``resumes``, it continues from its saved state. ``since`` is when the input last worked, in UTC ms, or 0.
     """
-    reader = importlib.import_module(f"gateway.connectors.inputs.{row.address.protocol.reader}")
+    reader = import_reader(row.address.protocol.reader)
     device: Device = reader.open_device(row, data_dir, resumes, since)
     return device
 
@@ -118,6 +125,7 @@ class Runner:
         self._changed = asyncio.Event()  # set, and replaced, whenever a state is entered
         self._retry = asyncio.Event()  # ends the pause before the next attempt to connect
         self._stopped = asyncio.Event()
+        self._tasks: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()  # that must end before the input has
 
     def stop(self, is_removed: bool) -> None:
         self._is_removed |= is_removed
@@ -129,12 +137,21 @@ class Runner:
         await asyncio.wait([work, stopped], return_when=asyncio.FIRST_COMPLETED)
         # The broker disconnects a removed input before it stops it, and only then may the PLC's session be closed.
         await asyncio.wait([stopped], timeout=STOP_WAIT_S)
-        work.cancel()
+        self._tasks.update([work, stopped])
         try:
+            await self._cancel_tasks()
             with contextlib.suppress(asyncio.CancelledError):
                 await work
         finally:
+            self._link.close()
             await self._device.disconnect(self._is_removed)
+
+    async def _cancel_tasks(self) -> None:
+        """The libraries can swallow a cancellation, and so can ``wait_for`` in Python 3.11."""
+        while running := [task for task in self._tasks if not task.done()]:
+            for task in running:
+                task.cancel()
+            await asyncio.wait(running, timeout=CANCEL_AGAIN_S)
 
     async def _work(self, control_socket: Path) -> None:
         with contextlib.ExitStack() as stack:
@@ -143,12 +160,11 @@ class Runner:
                 path = socket_of(self._data_dir, self._row.name)
                 stack.callback((await ControlServer.start(path, self._request)).close)
             await self._link.open(control_socket)
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._report())
-                tasks.create_task(self._read())
-                tasks.create_task(self._link.keep_alive())
-                if self._repeats is not None:
-                    tasks.create_task(self._repeat(self._repeats))
+            jobs = [self._report(), self._read(), self._link.keep_alive()]
+            if self._repeats is not None:
+                jobs.append(self._repeat(self._repeats))
+            async with asyncio.TaskGroup() as group:
+                self._tasks.update(map(group.create_task, jobs))
 
     async def _repeat(self, repeats: RepeatingSink) -> None:
         """Publish unchanged values again when they are due, but only right after the PLC has answered."""
@@ -220,10 +236,15 @@ class Runner:
         if "latest" in request:  # for the live values; the PLC is not asked
             samples = list(islice(self._link.latest.values(), request["latest"]))
             return payload_of(samples).decode() if samples else ""
-        return asyncio.create_task(self._probe(request["node"], request["recursive"]))
+        task = asyncio.create_task(self._probe(request["node"], request["recursive"]))
+        self._tasks.add(task)
+        return task
 
     async def _probe(self, node: str | None, recursive: bool) -> Probe:
-        if self._state != CONNECTED:
-            self._retry.set()
-            await self._changed.wait()
-        return _failure(self._error) if self._error else await _answer(self._row, self._device, node, recursive)
+        try:
+            if self._state != CONNECTED:
+                self._retry.set()
+                await self._changed.wait()
+            return _failure(self._error) if self._error else await _answer(self._row, self._device, node, recursive)
+        except asyncio.CancelledError:  # the process may live on, so the caller would wait in vain
+            return {"error": "the input was stopped meanwhile: try again"}

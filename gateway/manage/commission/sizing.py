@@ -97,6 +97,8 @@ class Load:
     has_output: bool = False  # one of the collectors is an output to a database
     shared: bool = True  # store.share_commits; without it, commits are paced in the long run
     btrfs: bool = False  # the data folder is on btrfs, not on ext4 or XFS
+    plcs: int = 0  # that the gateway reads
+    plcs_ram: int = 0  # which that takes beside the broker
 
 
 @final
@@ -245,7 +247,7 @@ def size(load: Load, board: Board, measured_s: float | None = None) -> Sized:
             "store.max_bytes": f"{quota_mib}MiB",
             "mqtt.max_waiting_bytes": f"{board.ram_bytes // 8 // MIB}MiB",
         },
-        fits=budget <= board.disk_bytes and ram_bytes(load, together) <= board.ram_bytes * 0.6,
+        fits=budget <= board.disk_bytes and ram_bytes(load, together) + load.plcs_ram <= board.ram_bytes * 0.6,
     )
 
 

@@ -105,7 +105,7 @@ def use_stand_ins(channel: int) -> None:
 
     def start(*words, **options):
         if module_of(words) == WEB:
-            return real_start(*stand_in, *words, pass_fds=[channel], **options)
+            return real_start(*stand_in, *words, **options | {"pass_fds": [channel]})
         return real_start(*words, **options)
 
     def run_to_end(words, **options):

@@ -1,4 +1,4 @@
-"""Start and supervise one process for each input, and record its gaps.
+"""Start and supervise the processes of the inputs, and record their gaps.
 
 Start with ``service``. The process that reads the PLC is in ``gateway.connectors.inputs``.
 """

@@ -26,6 +26,24 @@ class Job(NamedTuple):
     clock_unset_until: int = 0  # boot time in ms until which the gateway may be waiting for its clock
 
 
+class SharedJob(NamedTuple):
+    """The process runs the inputs that the following orders name."""
+
+    reader: str  # of their protocol
+    control_socket: Path
+    marker_descriptor: int  # of its ``StepMarker``
+
+
+class StartOrder(NamedTuple):
+    member: int  # a number that is never used again
+    job: Job
+
+
+class StopOrder(NamedTuple):
+    member: int
+    is_removed: bool  # from the settings, and not just changed
+
+
 def missing_library(row: InputRow) -> str:
     """Return what to install for an input, or "". The library is not imported."""
     return missing_among(row.address.protocol.libraries)

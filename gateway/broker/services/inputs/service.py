@@ -1,12 +1,16 @@
-"""Run a process for each input, and pass what it reports to the status and the completeness report.
+"""Run each input in a process, and pass what it reports to the status and the completeness report.
 
 An input reads one PLC. ``Supervisor`` starts and restarts the processes, and calls the ``on_`` methods here. A lapse is
 an interruption of an input that is still going on; a gap is a period whose values an input knows that it has missed.
+
+The polled inputs of a protocol share a process. An input that disturbs the others there is isolated in its own.
 """
 
 import asyncio
 import contextlib
+import functools
 import pickle
+from collections.abc import Mapping
 from typing import Final, final
 
 from gateway.broker.features.arrival_port import ArrivalPort
@@ -15,9 +19,10 @@ from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, await_commit
 from gateway.broker.services.inputs import earlier_s7, shortfalls
 from gateway.broker.services.inputs.job import COMMAND, Job, missing_library
-from gateway.broker.services.supervisor import Child, Supervisor
+from gateway.broker.services.inputs.shared_process import Member, SharedProcess
+from gateway.broker.services.supervisor import Child, Process, Supervisor
 from gateway.common.base.topics import matches
-from gateway.common.settings.groups.input import USER_PREFIX, InputRow
+from gateway.common.settings.groups.input import USER_PREFIX, InputRow, shared_reader
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import (
     CONNECTED,
@@ -42,6 +47,8 @@ from gateway.common.status.report import (
 from gateway.common.system.child_process import ChildProcess
 from gateway.common.system.clock import boottime_ms
 
+ISOLATED_MAX: Final = 8  # if more inputs seem to disturb, the machine is overloaded, and more processes would not help
+
 _STARTING: Final[Progress] = {
     "state": STARTING,
     "error": None,
@@ -55,11 +62,12 @@ _STARTING: Final[Progress] = {
 
 @final
 class _Input(Child[InputRow]):
-    def __init__(self, row: InputRow, process: ChildProcess, now: int) -> None:
+    def __init__(self, row: InputRow, process: Process, now: int) -> None:
         super().__init__(row, process, now)
         self.progress = _STARTING
         self.has_worked = False  # it has been connected to its PLC, perhaps in an earlier process
         self.has_new_destination = False  # which lacks the values that do not change
+        self.is_isolated = False  # until its settings change
         self.gaps = 0
         self.clock_unset_until = 0  # as in its Job
         self.reported_at = now  # the report has its shortfalls up to here; monotonic ms
@@ -77,7 +85,8 @@ class Inputs(Supervisor[InputRow, _Input]):
 
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
-        self._tag_topics: dict[str, dict[str, str]] = {}  # by the names of the input and of the tag
+        self._tag_topics: dict[str, Mapping[str, str]] = {}  # by the names of the input and of the tag
+        self._shared: dict[str, SharedProcess] = {}  # by the reader of their protocol
         if context.recorder is not None:
             context.recorder.on_subscribed = self._on_subscribed
 
@@ -89,6 +98,11 @@ class Inputs(Supervisor[InputRow, _Input]):
         for topic in before.difference(*(topics.values() for topics in self._tag_topics.values())):
             self.context.turn.router.port(StreamPort).forget_latest(topic)
 
+    async def finish(self) -> None:
+        await super().finish()
+        while self._shared:
+            self._shared.popitem()[1].close()
+
     def rows(self) -> list[InputRow]:
         return self.settings.input
 
@@ -99,9 +113,23 @@ class Inputs(Supervisor[InputRow, _Input]):
                 (self.settings.data_dir / FOLDER / f"{name}{suffix}").unlink()
 
     def on_checked(self) -> None:
+        self._isolate_disturbers()
         self._record_lapses()
         if self.context.recorder is not None:  # the broker may notice the end of a connection only after ``on_removed``
             self.context.recorder.clients_retired(self._is_removed)
+
+    def _isolate_disturbers(self) -> None:
+        for shared in self._shared.values():
+            shared.look_for_block()
+        for child in self.children.values():
+            if child.is_stale or not isinstance(child.process, Member) or not child.process.disturbs_others():
+                continue
+            if sum(other.is_isolated for other in self.children.values()) < ISOLATED_MAX:
+                self.context.log.warning(
+                    f"input {child.row.name} keeps ending or blocking a shared process, and gets a process of its own"
+                )
+                child.is_isolated = True
+                self.replace(child)
 
     def _is_removed(self, client_id: str) -> bool:
         return client_id.startswith(USER_PREFIX) and client_id.removeprefix(USER_PREFIX) not in self.children
@@ -115,7 +143,9 @@ class Inputs(Supervisor[InputRow, _Input]):
         wait_ms = self.context.turn.router.port(ArrivalPort).clock_wait_ms(now)
         if wait_ms and not row.address.protocol.keeps_history:
             job = job._replace(clock_unset_until=boottime_ms() + wait_ms)
-        new = _Input(row, ChildProcess(f"input {row.name}", COMMAND, self.context.log, pickle.dumps(job)), now)
+        is_isolated = old is not None and old.is_isolated and old.row == row
+        new = _Input(row, self._process_for(job, is_isolated), now)
+        new.is_isolated = is_isolated
         new.clock_unset_until = job.clock_unset_until
         new.has_worked = bool(since)
         if old is not None:
@@ -125,6 +155,21 @@ class Inputs(Supervisor[InputRow, _Input]):
         else:
             new.process.start()
         return new
+
+    def _process_for(self, job: Job, is_isolated: bool) -> Process:
+        context, row, reader = self.context, job.row, shared_reader(job.row.address)
+        if is_isolated or reader is None or missing_library(row):
+            return ChildProcess(f"input {row.name}", COMMAND, context.log, pickle.dumps(job))
+        if reader not in self._shared:
+            self._shared[reader] = SharedProcess(reader, self.settings.control_socket, context.log, context.turn.now)
+        return Member(self._shared[reader], job, functools.partial(self._on_member_down, row.name))
+
+    def _on_member_down(self, name: str, error: str) -> None:
+        """Record the interruption at once, since the input may be back before the next check."""
+        child = self.children[name]
+        child.heard = self.context.turn.now()
+        self.mark_down(child, error)
+        self._changed.set()
 
     def mark_down(self, child: _Input, error: str) -> None:
         self._take(child, child.progress | {"state": DISCONNECTED, "error": error})
@@ -215,6 +260,10 @@ class Inputs(Supervisor[InputRow, _Input]):
 
         The answer to its progress tells whether it has a new destination. That to a gap comes when it is on disk.
         """
+        if "member" in request:
+            for shared in self._shared.values():
+                shared.note_ended(request["member"], request["error"])
+            return True
         child = self.reporter(request)
         if "tag_values" in request:
             self._publish_tags(child.row.name, request["tag_values"])

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -40,7 +41,8 @@ AUTO: Final = "auto"
 BASIC: Final = "basic"
 OP: Final = "op"
 PG: Final = "pg"
-INPUTS_MAX: Final = 64
+INPUTS_MAX: Final = 256  # so many polled PLCs fit into a Pi 4 with 1 GB
+EARLIER_INPUTS_MAX: Final = 64  # 0.7.0 refuses more
 USER_PREFIX: Final = "input:"  # the password file cannot hold a name with a colon
 
 _OTHER_SECTION: Final = "Topic and timeout"
@@ -109,6 +111,21 @@ class _Tags(Kind):
 
 def _unusable(path: str, error: TagError) -> RowError:
     return RowError(path, "...", f"usable tags, but {error}")
+
+
+def shared_reader(address: Address) -> str | None:
+    """Return the reader whose process an input shares with others, or None if the input needs its own process.
+
+    A serial port can block in its driver. An OPC UA input blocks while it syncs its state or decodes a large answer.
+    """
+    if address.is_serial or address.protocol.keeps_history:
+        return None
+    return address.protocol.reader
+
+
+@functools.lru_cache(INPUTS_MAX)
+def _tag_topics(prefix: str, names: tuple[str, ...]) -> Mapping[str, str]:
+    return {name: f"{prefix}/{metric_levels(name, 0)}" for name in names}
 
 
 def tsap_number(text: str) -> int:
@@ -382,11 +399,11 @@ class InputRow:
     def cpu_slot(self) -> int:
         return self.address.protocol.default_slot if self.slot is None else self.slot
 
-    def topics_of_tags(self) -> dict[str, str]:
+    def topics_of_tags(self) -> Mapping[str, str]:
         """Return the topic of each tag by its name, if the tags have their own topics."""
         if not self.tag_topics:
             return {}
-        return {tag.name: f"{self.tag_topics}/{metric_levels(tag.name, 0)}" for tag in self.tags}
+        return _tag_topics(self.tag_topics, tuple(tag.name for tag in self.tags))
 
     def deadbands(self) -> dict[str, float]:
         """Return the deadband of each tag that has one, by its name."""
@@ -409,12 +426,23 @@ class Inputs(Rows[InputRow]):
     keys = FIELDS
     unique = "name"
 
+    def __init__(self) -> None:
+        self._last_parsed: dict[str, InputRow] = {}  # by the repr of its table, which tells 1 from true and 1.0
+
     def parse(self, value: object) -> list[InputRow]:
-        if isinstance(value, list) and len(value) > INPUTS_MAX:
+        """Only the tables that differ from those of the last call are parsed, since tags take long."""
+        if not isinstance(value, list) or len(value) > INPUTS_MAX:
             raise ValueError
-        return list(super().parse(value))
+        rows = list(super().parse(value))
+        _check_tag_topics(rows)
+        if rows:  # each load also parses the empty default
+            self._last_parsed = dict(zip(map(repr, value), rows, strict=True))
+        return rows
 
     def row(self, given: Mapping[str, object], at: str) -> InputRow:
+        return self._last_parsed.get(repr(given)) or self._new_row(given, at)
+
+    def _new_row(self, given: Mapping[str, object], at: str) -> InputRow:
         row = parse_table(InputRow, FIELDS, given, at)
         for key in given:
             key_group = FIELDS[key].only_for
@@ -439,18 +467,22 @@ class Inputs(Rows[InputRow]):
     def check_pair(self, earlier: InputRow, row: InputRow, at: str) -> None:
         if earlier.topic == row.topic:
             raise RowError(f"{at}.topic", row.topic, "a topic that no other input has")
-        if earlier.tag_topics or row.tag_topics:
-            topics = {earlier.topic, *earlier.topics_of_tags().values()}
-            if shared := topics.intersection([row.topic, *row.topics_of_tags().values()]):
-                raise RowError(
-                    f"{at}.tag_topics", row.tag_topics, f"topics of its own, but {earlier.name} has {min(shared)}"
-                )
         if row.address.is_serial and earlier.address == row.address:
             expected = f"a port that no other input has: add this unit's tags to {earlier.name}, with their unit_id"
             raise RowError(f"{at}.address", str(row.address), expected)
 
     def show_row(self, row: InputRow) -> str:
         return show_table(FIELDS, row, topic=_default_topic(row))
+
+
+def _check_tag_topics(rows: list[InputRow]) -> None:
+    owners: dict[str, str] = {}  # the name of each topic's input
+    for number, row in enumerate(rows, 1):
+        topics = [row.topic, *row.topics_of_tags().values()]
+        if taken := min(owners.keys() & topics, default=""):
+            expected = f"topics of its own, but {owners[taken]} has {taken}"
+            raise RowError(f"[{number}].tag_topics", row.tag_topics, expected)
+        owners |= dict.fromkeys(topics, row.name)
 
 
 def _default_topic(row: InputRow) -> str:

@@ -8,6 +8,7 @@ import asyncio
 import functools
 import gc
 import importlib
+import itertools
 import os
 import signal
 import sys
@@ -46,6 +47,7 @@ def follow_skips(folder: Path) -> None:
     supervisor = _module("broker.services.supervisor")
     supervisor.SILENT_MS = supervisor.HUNG_MS = supervisor.START_MS = 2 * SKIP_MS_MAX
     _module("connectors.outputs.__main__").loop_factory = lambda: asyncio.new_event_loop  # uvloop has its own clock
+    _module("broker.services.inputs.shared_process").BLOCK_MS = 2 * SKIP_MS_MAX
     _module("connectors.outputs.runner").KEEP_ALIVE_S = _KEEP_ALIVE_S
     _module("connectors.inputs.broker_link")._KEEP_ALIVE_S = _KEEP_ALIVE_S
     _module("broker.services.alarms.service").run_process = functools.partial(_ask_for_survey, folder / SURVEY_SOCKET)
@@ -65,7 +67,7 @@ async def _ask_for_survey(path: Path, _settings: object) -> str:
 
 async def _start_child(start_program, *command, **options):
     if command[-1].startswith("gateway.connectors."):
-        return _ForkedChild(command[-1])
+        return _ForkedChild(command[-1], options["pass_fds"])
     return await start_program(*command, **options)
 
 
@@ -81,14 +83,14 @@ class _WakingPolicy(asyncio.DefaultEventLoopPolicy):
 class _ForkedChild:
     """As much of ``asyncio.subprocess.Process`` as the broker uses."""
 
-    def __init__(self, package: str) -> None:
+    def __init__(self, package: str, inherited) -> None:
         reading, self._writing = os.pipe()
         self.pid = os.fork()
         if not self.pid:
-            _run_as_child(package, reading)
+            _run_as_child(package, reading, inherited)
         os.close(reading)
         self.returncode: int | None = None
-        self.stdin = SimpleNamespace(write=functools.partial(os.write, self._writing))
+        self.stdin = SimpleNamespace(write=functools.partial(os.write, self._writing), is_closing=lambda: False)
         self._ended, self._pidfd = asyncio.Event(), os.pidfd_open(self.pid)
         asyncio.get_running_loop().add_reader(self._pidfd, self._reap)
 
@@ -110,14 +112,15 @@ class _ForkedChild:
         self.send_signal(signal.SIGKILL)
 
 
-def _run_as_child(package: str, stdin: int) -> None:
+def _run_as_child(package: str, stdin: int, inherited) -> None:
     try:
         gc.freeze()  # the broker's objects must not close descriptors whose numbers are used again
         signal.set_wakeup_fd(-1)
         for number in (signal.SIGTERM, signal.SIGHUP, WAKE):
             signal.signal(number, signal.SIG_DFL)
         os.dup2(stdin, 0)
-        os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+        for below, above in itertools.pairwise([2, *sorted(inherited), os.sysconf("SC_OPEN_MAX")]):
+            os.closerange(below + 1, above)
         sys.stdin = os.fdopen(0, closefd=False)
         importlib.import_module(f"{package}.__main__").main()
     except BaseException:

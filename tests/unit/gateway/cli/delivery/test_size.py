@@ -288,3 +288,18 @@ def test_measured_sparkplug_decides_the_defaults_for_mapping_and_host(monkeypatc
     for mapping in ([], [1]):
         load = json.loads(estimate("--measure 1s --json", mapping=mapping, replays=[1]).out)["load"]
         assert (load["mapped"], load["replayed"]) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("plcs", "code", "words"),
+    [
+        ("modbus=256", 0, "MiB for 256"),
+        ("opc.tcp=30", 1, "too little RAM"),
+        ("modbus=257", 2, "at most 256"),
+        ("50", 2, "modbus=50"),
+    ],
+)
+def test_plcs_count_in_the_memory(forebay: Forebay, plcs: str, code: int, words: str) -> None:
+    result = forebay("size", "--rate", "5", "--board", "pi-4", "--plcs", plcs)
+    assert result.code == code
+    assert words in result.out + result.err

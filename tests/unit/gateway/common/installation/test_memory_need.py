@@ -5,6 +5,7 @@ import pytest
 from gateway.common.installation import memory_need
 from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.groups.output import Outputs
+from gateway.common.settings.plc.protocols import parse_address
 
 
 @pytest.mark.parametrize(
@@ -39,3 +40,15 @@ def test_operating_system_counts_outside_a_container(monkeypatch, machine_mib, p
         memory_need, "os", SimpleNamespace(sysconf={"SC_PHYS_PAGES": 256 * machine_mib, "SC_PAGE_SIZE": 4096}.get)
     )
     assert memory_need.missing_memory(Inputs().parse([{"name": "a", "address": "opc.tcp://plc"}]), []) == problem
+
+
+@pytest.mark.parametrize(
+    ("addresses", "mib"),
+    [
+        (["modbus://plc"] * 50, 131),
+        (["modbus://plc", "modbus-rtu://converter", "s7://plc"], 76),
+        (["modbus-rtu:///dev/ttyS0", "modbus-rtu:///dev/ttyS1"], 70),
+    ],
+)
+def test_polled_plcs_on_the_network_need_one_process_for_each_protocol(addresses, mib):
+    assert memory_need.inputs_bytes(memory_need.Plc(parse_address(text), 200) for text in addresses) >> 20 == mib

@@ -70,7 +70,7 @@ def rig(monkeypatch, tmp_path):
         repeat=Mock(),
         now=lambda: 77,
     )
-    link = AsyncMock(values=3, waiting_since=None, report=AsyncMock(return_value=False))
+    link = AsyncMock(values=3, close=lambda: None, waiting_since=None, report=AsyncMock(return_value=False))
     made = SimpleNamespace(device=device, link=link, start=start, is_on=True, attempts=[])
     monkeypatch.setattr(runner, "device_of", lambda *_: device)
     monkeypatch.setattr(runner, "BrokerLink", lambda *_: link)

@@ -60,6 +60,7 @@ async def rig(monkeypatch, tmp_path):
         module, "ChildProcess", lambda name, command, log, job: Mock(error="", stop=AsyncMock(), job=pickle.loads(job))
     )
     monkeypatch.setattr(module, "missing_library", lambda row: "")
+    monkeypatch.setattr(module, "shared_reader", lambda address: None)  # see test_shared_process.py
     monkeypatch.setattr(module, "boottime_ms", lambda: 70)
     rig = Supervised(tmp_path)
     yield rig
