@@ -9,13 +9,10 @@ are already encoded. It needs an idle machine: other load slows "prepared" most,
 
 import argparse
 import concurrent.futures
-import contextlib
 import functools
-import json
 import os
 import re
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -31,10 +28,9 @@ from sparkplug.payload import encode
 from sparkplug.topic import NodeId
 from tests.bench import builds
 from tests.bench.goals import Goal, judge
-from tests.support.mqtt.wire import Wire
-from tests.support.peers import telegraf
-from tests.support.peers.databases import PASSWORD, USER, Influx, Postgres
-from tests.support.process.harness import Mosquitto, process_cpu_s
+from tests.bench.peer_stack import PeerStack
+from tests.support.peers.databases import Influx, Postgres
+from tests.support.process.harness import process_cpu_s
 from tests.support.sparkplug import messages as sparkplug
 from tests.system.outputs.site import SESSION, OutputGateway, publish
 
@@ -153,32 +149,11 @@ def output(database, count, build=None, messages=json_messages, has_fields=False
 
 
 def through_telegraf(database, count):
-    program, missing = telegraf.binary()
-    assert not missing, missing
-
-    def written():
-        counters = json.loads(database.request("/debug/vars", method="GET")[1])
-        return next(part["values"]["pointsWrittenOK"] for key, part in counters.items() if key.startswith("httpd"))
-
-    with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        broker = stack.enter_context(
-            Mosquitto(folder / "mosquitto", {"max_queued_messages": 0, "max_inflight_messages": 10_000})
-        )
-        with Wire.connect(broker.port, "history", clean=False) as subscriber:
-            subscriber.subscribe(("plant/#", 1))
-        publish(broker.port, json_messages(count))
-        (folder / "telegraf.conf").write_text(
-            '[agent]\nflush_interval = "1s"\nmetric_batch_size = 5000\nmetric_buffer_limit = 2000000\nquiet = true\n'
-            f'[[inputs.mqtt_consumer]]\nservers = ["tcp://127.0.0.1:{broker.port}"]\ntopics = ["plant/#"]\nqos = 1\n'
-            'persistent_session = true\nclient_id = "history"\nmax_undelivered_messages = 10000\n'
-            'data_format = "json"\njson_time_key = "timestamp"\njson_time_format = "unix_ms"\n'
-            f'[[outputs.influxdb]]\nurls = ["{database.url()}"]\ndatabase = "plant"\nskip_database_creation = true\n'
-            f'username = "{USER}"\npassword = "{PASSWORD}"\n'
-        )
-        process = stack.enter_context(subprocess.Popen([program, "--config", folder / "telegraf.conf"]))
-        stack.callback(process.kill)
-        began = moment_of(lambda: broker.log().count(" as history ") > 1)
+    with PeerStack(database) as peer:
+        publish(peer.broker.port, json_messages(count))
+        written = peer.message_counter()
+        peer.start_telegraf(f"metric_batch_size = {BATCH_POINTS}\nmetric_buffer_limit = 2000000")
+        began = moment_of(peer.is_connected)
         # Telegraf holds an incomplete last batch until its next flush, which would count against it.
         wanted = count - BATCH_POINTS if count > 2 * BATCH_POINTS else count
         seconds = moment_of(lambda: written() >= wanted) - began
@@ -190,11 +165,12 @@ def contestants(earlier):
     found = {}
     for server, title in ((Influx, "InfluxDB"), (Postgres, "PostgreSQL")):
         found[title] = server, output
-        found[f"{title}, earlier"] = server, functools.partial(output, build=earlier)
+        if earlier is not None:
+            found[f"{title}, earlier"] = server, functools.partial(output, build=earlier)
         found[f"{title}, Sparkplug"] = server, functools.partial(output, messages=sparkplug_messages)
         found[f"{title}, prepared"] = server, prepared
+        found[f"{title}, Telegraf"] = server, through_telegraf
     found["InfluxDB, fields"] = Influx, functools.partial(output, has_fields=True)
-    found["InfluxDB, Telegraf"] = Influx, through_telegraf
     return found
 
 
@@ -214,7 +190,9 @@ def measure(ways, count, rounds):
 def goals_of(drains, earlier):
     ratios = [
         (f"Drain into InfluxDB, over the rate of {earlier}", "InfluxDB", "InfluxDB, earlier", 1.6),
-        ("The same with --layout fields, over mosquitto with Telegraf", "InfluxDB, fields", "InfluxDB, Telegraf", 1.5),
+        ("Drain into InfluxDB, over mosquitto with Telegraf", "InfluxDB", "InfluxDB, Telegraf", 0.9),
+        ("The same with --layout fields", "InfluxDB, fields", "InfluxDB, Telegraf", 2),
+        ("Drain into PostgreSQL, over mosquitto with Telegraf", "PostgreSQL", "PostgreSQL, Telegraf", None),
         (f"Drain into PostgreSQL, over the rate of {earlier}", "PostgreSQL", "PostgreSQL, earlier", 1.3),
         *(
             (f"{name}: share of the prepared rate", name, name.partition(",")[0] + ", prepared", 0.5)
@@ -236,18 +214,18 @@ def main(arguments):
     parser = argparse.ArgumentParser(prog="outputs", description=__doc__)
     parser.add_argument("messages", nargs="?", type=int, default=60_000, help=f"of {VALUES} values (%(default)s)")
     parser.add_argument("--rounds", type=int, default=3, help="(%(default)s)")
-    parser.add_argument("--beside", default=RELEASE_0_6, metavar="BUILD", help="a git revision or a folder (0.6.0)")
+    parser.add_argument("--beside", default=RELEASE_0_6, metavar="BUILD", help="a git revision, a folder or '' (0.6.0)")
     parser.add_argument("--all", action="store_true", help="also Sparkplug, and prepared batches")
     parser.add_argument("--only", default="", metavar="PATTERN", help="of the names, such as 'fields|Telegraf'")
     options = parser.parse_args(arguments)
     try:
-        earlier = builds.find(options.beside)
+        earlier = builds.find(options.beside) if options.beside else None
     except builds.BuildError as error:
         parser.error(str(error))
     if (load := os.getloadavg()[0]) > 1:
         print(f"The load average is {load:.1f}, so the figures below are unreliable.", flush=True)
     for build in (builds.find(builds.INSTALLED), earlier):
-        if not builds.is_compiled(build):
+        if build and not builds.is_compiled(build):
             print(f"{build} is INTERPRETED.", flush=True)
     ways = {
         name: way

@@ -218,6 +218,15 @@ def plant_rows(chosen: argparse.Namespace) -> int:
     return 0 if plant_report.passes(figures) or not chosen.check else 1
 
 
+def gateway_rows(chosen: argparse.Namespace) -> int:
+    """Run the workloads with PLCs and databases."""
+    from tests.bench import many_plcs, outputs, running_line  # they import the gateway, which other rows do without
+
+    rounds = ["--rounds", str(chosen.rounds or 3)]
+    statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
+    return max(statuses) if chosen.check else 0
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     chosen = arguments_of(arguments)
     os.environ["PATH"] += ":/usr/sbin"
@@ -234,7 +243,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"bench: {sys.executable} has no gateway to measure: install it, or set PYTHONPATH", file=sys.stderr)
         return 2
     if not chosen.extended:
-        return plant_rows(chosen)
+        status = plant_rows(chosen)
+        if chosen.only or chosen.broker or chosen.quick:
+            return status
+        return max(status, gateway_rows(chosen))
     slow = interpreted_modules() if FOREBAY in kinds else []
     rounds = chosen.rounds or (1 if chosen.quick else 3)
     run_ms = round((chosen.seconds or (0.7 if chosen.quick else 2)) * 1000)
