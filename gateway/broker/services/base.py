@@ -51,6 +51,8 @@ class Request(Expectation, total=False):
     own_times: bool
     folder: str
     progress: Progress
+    member: int  # an input in a shared process; ``error`` is why it has ended
+    error: str
     tag_values: dict[str, str]  # the payloads for the topics of an input's tags, by their names
     writing: Writing
     problems: list[ProblemRow]

@@ -101,3 +101,17 @@ def test_a_request_names_its_server(serve, keys, start):
     request = ends[0].recv(4096)
     assert request.startswith(start)
     assert (b"Proxy-Authorization" in request) == ("proxy" in keys)
+
+
+def test_tls_goes_through_a_tunnel_and_expects_the_servers_name(serve, monkeypatch):
+    def handshake(context, link, server_hostname):
+        raise ConnectionError(f"handshake with {server_hostname}")
+
+    monkeypatch.setattr("ssl.SSLContext.wrap_socket", handshake)
+    proxy = {"proxy": "http://127.0.0.1:3128", "proxy_user": "a", "proxy_password": "b"}
+    http, ends = serve(b"HTTP/1.1 200 OK\r\n\r\n", url="https://localhost", token="secret", **proxy)
+    with pytest.raises(UnreachableError, match="handshake with localhost"):
+        http.get("/ping")
+    request = ends[0].recv(4096)
+    assert request.startswith(b"CONNECT localhost:443 ")
+    assert b"Proxy-Authorization: Basic YTpi" in request and b"secret" not in request
