@@ -61,7 +61,7 @@ class QueueAges:
         for session in core.by_sid.values():
             backlog = session.backlog
             if backlog is not None and (
-                backlog.count > 0 or len(backlog.gaps) > 0 or session.priority_queues is not None or core.has_engine
+                backlog.count > 0 or len(backlog.gaps) > 0 or session.has_several_queues() or core.has_engine
             ):
                 (first if session.policy.declared else rest).append(session.sid)
         sids = first + groups + rest

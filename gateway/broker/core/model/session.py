@@ -167,6 +167,10 @@ class Session(Owner):
     def durable(self) -> bool:
         return self.backlog is not None
 
+    def has_several_queues(self) -> bool:
+        """Tell cheaply whether ``backlogs`` may return more than ``backlog``."""
+        return self.priority_queues is not None or self.birth_queue is not None
+
     def backlogs(self) -> list[Backlog]:
         """Return all durable queues."""
         backlogs = self.priority_backlogs()
@@ -197,7 +201,7 @@ class Session(Owner):
         main_backlog = self.backlog
         if main_backlog is None:
             return 0
-        if self.priority_queues is None and self.birth_queue is None:
+        if not self.has_several_queues():
             return main_backlog.count
         return sum([backlog.count for backlog in self.backlogs()])
 

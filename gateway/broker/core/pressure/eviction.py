@@ -53,7 +53,7 @@ class QueueOwner:
         self._session = session
         self._group = group
         self.bytes: i64 = 0  # disk space of the queued messages
-        if session is None or session.priority_queues is None:
+        if session is None or not session.has_several_queues():
             self.bytes = _bytes(core, backlog, sample=0)
         else:
             self.bytes = sum([_bytes(core, queue, sample=0) for queue in session.backlogs()])
@@ -152,7 +152,7 @@ def _owners(core: Core) -> list[QueueOwner]:
     owners: list[QueueOwner] = []
     for session in core.by_sid.values():
         backlog = session.backlog
-        if backlog is not None and (backlog.count > 0 or len(backlog.gaps) > 0 or session.priority_queues is not None):
+        if backlog is not None and (backlog.count > 0 or len(backlog.gaps) > 0 or session.has_several_queues()):
             owners.append(QueueOwner(core, session.client_id, backlog, session, None))
     owners += [
         QueueOwner(core, group.share, group.backlog, None, group)

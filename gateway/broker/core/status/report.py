@@ -106,7 +106,7 @@ def plain_backlog(session: Session) -> Backlog | None:
     common case.
     """
     backlog = session.backlog
-    if backlog is None or session.priority_queues is not None or session.birth_queue is not None:
+    if backlog is None or session.has_several_queues():
         return None
     return None if session.inflight.by_id or backlog.gaps else backlog
 

@@ -86,7 +86,7 @@ class SysTopics:
     def _publish_drops(self, session: Session, now: i64) -> int:
         """Return the number of the session's topics."""
         core = self._core
-        counts = core.counters.drops(session.sid) if session.priority_queues is None else drops(core, session)
+        counts = drops(core, session) if session.has_several_queues() else core.counters.drops(session.sid)
         if not counts or len(session.client_id) > CLIENT_ID_CHARS_MAX:
             return 0
         for reason, count in counts.items():

@@ -4,7 +4,9 @@ import pytest
 
 from gateway.broker.core.model.birth_queue import TOPICS_MAX
 from gateway.broker.core.outbound.birth_queue import COPYING_MAX, IN_PLACE_MS, PAUSE_MS_MIN
+from gateway.broker.core.pressure.eviction import victims
 from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.queue_ages import QueueAges
 from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS, BIRTH_WAIT_MS_MAX, DEVICE_BIRTH_MS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import LINE_VALUES, NO_STAMP, with_values
@@ -72,6 +74,15 @@ def test_buffer_waits_while_it_arrives_and_other_sources_pass(plant):
         assert other.births() == plant.values(BIRTH_OVERDUE_MS - 5000)
     assert sorted(node.births() + buffered) == sorted(plant.values())
     assert (plant.session.backlog_length(), plant.session.routed_count) == (0, plant.session.delivered_count)
+
+
+def test_waiting_data_counts_for_eviction_and_for_the_saved_report(plant):
+    plant.node().buffer(2)
+    assert (plant.values(), plant.session.backlog.count) == ([], 0)
+    core = core_of(plant.broker)
+    core.quota.log_bytes = 100
+    sids, _others = QueueAges(core).busiest(5, plant.broker.now)
+    assert ([owner.name for owner in victims(core)], sids) == (["historian"], [plant.session.sid])
 
 
 def test_birth_that_follows_at_once_keeps_the_order_and_needs_no_copy(plant):
