@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from gateway.common.base.identity import quoted
+from gateway.common.base.wording import first_few
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
@@ -19,10 +20,9 @@ def warning_of_lockout(gateway: Gateway, added: Collection[str]) -> Iterator[Non
     clients = [] if file.exists() or not added else _unverified_clients(gateway, added)
     yield
     if clients and file.exists():
-        more = f" and {len(clients) - NAMED_MAX} more" if len(clients) > NAMED_MAX else ""
         gateway.warn(
             "this is the first password, so user names are checked from now on, and these clients will be refused "
-            f"when they next connect: {', '.join(clients[:NAMED_MAX])}{more}; "
+            f"when they next connect: {first_few(clients, NAMED_MAX)}; "
             "add each user with the password that its client sends: forebay user add NAME"
         )
 

@@ -19,6 +19,7 @@ from gateway.cli.common.transfer import require_new
 from gateway.cli.common.uploads import uploaded
 from gateway.cli.inputs.delivery_text import delivery_rows, poll_text
 from gateway.cli.inputs.options import TagOptions, connection_options, input_options, password_key, tag_of
+from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.input import FIELDS
 from gateway.common.settings.plc.protocols import PROTOCOLS
@@ -105,11 +106,8 @@ def _lost_keys(old: Tag, new: Tag) -> Iterator[str]:
 
 def _warn_of_lost(name: str, lost: list[str]) -> None:
     """The user may only have meant to add a tag or a key."""
-    named = ", ".join(lost[:LOSSES_NAMED])
-    if len(lost) > LOSSES_NAMED:
-        named += f" and {len(lost) - LOSSES_NAMED} more"
     undo = for_target("To undo it: forebay config rollback")
-    print_error(f"{name}: this change has removed {named}. {undo}")
+    print_error(f"{name}: this change has removed {first_few(lost, LOSSES_NAMED)}. {undo}")
 
 
 @command(app)

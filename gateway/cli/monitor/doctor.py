@@ -10,6 +10,7 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import shown, stdout, table
 from gateway.common.base.destinations import uplink_name
+from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError
 from gateway.common.problems.findings import NOTE
 from gateway.common.settings.kinds import Duration
@@ -101,9 +102,8 @@ def _print(report: Report, verdict: str = "") -> None:
         console.print(f"  fix: {shown(for_target(finding.setting))}")
         console.print(f"  on:  {ROLES.get(finding.where, finding.where)}, {shown(finding.machine)}")
         if equals:
-            topics = ", ".join(other.topic for other in equals[:_TOPICS_NAMED])
-            more = f" and {len(equals) - _TOPICS_NAMED} more" if len(equals) > _TOPICS_NAMED else ""
-            console.print(f"  the same note on {shown(topics)}{more}; --json has the fix for each topic")
+            topics = first_few([other.topic for other in equals], _TOPICS_NAMED)
+            console.print(f"  the same note on {shown(topics)}; --json has the fix for each topic")
     counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report.counts().items())
     console.print()
     if verdict:

@@ -5,6 +5,7 @@ from typing import Final
 
 from gateway.cli.common.command import Invocation
 from gateway.cli.monitor.source import overview_or_none
+from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.destination_states import DestinationState
 from gateway.manage.operations import destinations
@@ -32,8 +33,5 @@ def _by_state(states: Iterable[tuple[str, str]]) -> str:
     groups: dict[str, list[str]] = {}
     for name, state in states:
         groups.setdefault(state, []).append(name)
-    parts = []
-    for state, names in groups.items():
-        more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
-        parts.append(f"{', '.join(names[:NAMES_MAX])}{more} ({state})")
+    parts = [f"{first_few(names, NAMES_MAX)} ({state})" for state, names in groups.items()]
     return "; ".join(parts) or "none"

@@ -14,16 +14,9 @@ from gateway.common.base.destinations import describe, output_name, uplink_name
 from gateway.common.base.limits import WINDOW_MAX
 from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
+from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import (
-    COLLECTOR,
-    COLLECTOR_KILLED,
-    GATEWAY,
-    HERE,
-    NETWORK,
-    NOTE,
-    WARNING,
-)
+from gateway.common.problems.findings import COLLECTOR, COLLECTOR_KILLED, GATEWAY, HERE, NETWORK, NOTE, WARNING
 from gateway.common.problems.problem import argument
 from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
@@ -507,5 +500,4 @@ def _asked(seconds: int) -> str:
 
 
 def _some(names: list[str]) -> str:
-    shown = ", ".join(names[:3])
-    return shown if len(names) <= 3 else f"{shown} and {len(names) - 3} others"
+    return first_few(names, 3)

@@ -7,6 +7,7 @@ from typing import Final
 from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.broker.services.report.state import Destination
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name
+from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
@@ -81,8 +82,7 @@ def _nodes(gaps: list[GapRow]) -> str:
     if any(gap["cause"] != SEQ_GAP for gap in gaps):
         return ""
     nodes = sorted({gap["source"] for gap in gaps})
-    others = f" and {len(nodes) - NODES_NAMED} more" if len(nodes) > NODES_NAMED else ""
-    return f" from {', '.join(nodes[:NODES_NAMED])}{others}"
+    return f" from {first_few(nodes, NODES_NAMED)}"
 
 
 def _period(first: int, last: int | None) -> str:

@@ -7,6 +7,7 @@ from typing import Final
 from gateway.broker.server.snapshot import Node
 from gateway.broker.services.nodes.facts import DATA
 from gateway.common.base.commands import is_command
+from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import (
     COLLECTOR,
@@ -317,5 +318,4 @@ def _no_subscriber(case: Case) -> Iterator[Finding]:
 
 
 def _topics(routes: list[Route]) -> str:
-    shown = ", ".join(route.topic for route in routes[:TOPICS_SHOWN])
-    return shown if len(routes) <= TOPICS_SHOWN else f"{shown} and {len(routes) - TOPICS_SHOWN} others"
+    return first_few([route.topic for route in routes], TOPICS_SHOWN)

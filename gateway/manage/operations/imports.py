@@ -14,6 +14,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.name_patterns import matches
+from gateway.common.base.wording import first_few
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.installation import privileged
@@ -105,7 +106,7 @@ def _new_users(gateway: Gateway, content: bytes, keep_users: bool) -> dict[str, 
         if own.get(name) != hashed
         and (name in own or name in access.roles or any(matches(name, pattern) for pattern in granted))
     ]
-    names = ", ".join(known[:10]) + (f" and {len(known) - 10} more" if len(known) > 10 else "")
+    names = first_few(known, 10)
     if known and not keep_users:
         raise RefusedError(
             f"the gateway already has a password, role or ACL rule for these users of mosquitto: {names}. Remove them "

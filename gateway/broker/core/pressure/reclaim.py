@@ -26,6 +26,7 @@ from gateway.broker.core.model.message import Segment
 from gateway.broker.core.outbound.shared_subscriptions import send_to_owner
 from gateway.broker.core.pressure import compaction, eviction
 from gateway.broker.core.pressure.eviction import QueueOwner
+from gateway.common.base.wording import first_few
 from gateway.common.status.drop_reasons import EVICTED
 
 ROUND_BYTES: Final = 1_048_576  # bytes read in one round
@@ -182,6 +183,5 @@ def _await_commit(core: Core, now: i64) -> None:
 
 
 def _announce(core: Core, names: list[str]) -> None:
-    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
-    line = f"the store is full: evicting the oldest messages of {', '.join(names[:NAMES_MAX])}{more}"
+    line = f"the store is full: evicting the oldest messages of {first_few(names, NAMES_MAX)}"
     core.alarm_once("evicting " + min(names), line)

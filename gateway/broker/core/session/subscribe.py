@@ -28,6 +28,7 @@ from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.outbound.shared_subscriptions import redistribute, send_from_group, send_from_groups
 from gateway.common.base.acl import Permissions
 from gateway.common.base.topics import SHARE, Subscription, check_filter, overlap, split_share, without_share
+from gateway.common.base.wording import first_few
 from gateway.common.status.drop_reasons import SESSION_END
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError, ProtocolError
@@ -339,9 +340,8 @@ def withdraw_from(core: Core, session: Session, permissions: Permissions, now: i
             if session.durable:
                 outcomes.withdrawn(core, session.sid if group is None else group.sid, plain_filter)
     if ended:
-        more = f" and {len(ended) - LISTED_FILTERS_MAX} more" if len(ended) > LISTED_FILTERS_MAX else ""
-        listed = ", ".join(ended[:LISTED_FILTERS_MAX])
-        core.alarms.append(f"{session.client_id}: subscription removed by the ACL: {listed}{more}")
+        listed = first_few(ended, LISTED_FILTERS_MAX)
+        core.alarms.append(f"{session.client_id}: subscription removed by the ACL: {listed}")
 
 
 def pause_until_suback(connection: Connection, now: i64) -> None:

@@ -16,6 +16,7 @@ from gateway.common.base.destinations import dead_queue_of, uplink_id
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.topics import split_share
 from gateway.common.base.uplink_config import Activity
+from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.settings.groups.collector import CollectorRule, default_delivery, is_sparkplug, set_command
@@ -306,5 +307,4 @@ def _wants_delivery(session: Session) -> bool:
 
 
 def _some(names: Sequence[str]) -> str:
-    shown = ", ".join(name[:200] for name in names[:NAMES_MAX])
-    return shown if len(names) <= NAMES_MAX else f"{shown} and {len(names) - NAMES_MAX} others"
+    return first_few([name[:200] for name in names], NAMES_MAX)

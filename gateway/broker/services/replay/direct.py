@@ -16,6 +16,7 @@ from gateway.broker.features.host_port import HostPort
 from gateway.broker.services.replay.host_view import HostView
 from gateway.broker.services.replay.pump import Pump
 from gateway.common.base.acl import covers
+from gateway.common.base.wording import first_few
 from gateway.common.status.report import UNSUBSCRIBED
 from gateway.common.status.sparkplug import DestinationFields
 from sparkplug._replay.node_replay import NodeReplay
@@ -198,8 +199,7 @@ class Direct:
         names = [str(node.id) for node in unreached if not self.topics or self._is_declared(node)]
         if not names:
             return ""
-        more = f" and {len(names) - 1} more" if len(names) > 1 else ""
-        return f"the host does not subscribe to node {names[0]}{more}, or may not read it"
+        return f"the host does not subscribe to node {first_few(names, 1)}, or may not read it"
 
     def _extend_gaps(self) -> None:
         """Record a gap for each node in ``_missed``, from the end of its previous one until now."""

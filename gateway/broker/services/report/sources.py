@@ -5,6 +5,7 @@ from functools import lru_cache
 from typing import Final
 
 from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
 
 ANY: Final = "#"  # also topics that begin with $
 SPARKPLUG: Final = "spBv1.0/"
@@ -87,5 +88,4 @@ def collects(filter: str, name: str) -> bool:
 
 
 def topics_text(topics: Sequence[str], most: int) -> str:
-    more = f" and {len(topics) - most} more" if len(topics) > most else ""
-    return ", ".join(node_of(topic) or topic for topic in topics[:most]) + more
+    return first_few([node_of(topic) or topic for topic in topics], most)

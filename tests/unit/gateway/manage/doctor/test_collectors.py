@@ -438,4 +438,4 @@ def test_cap_is_not_blamed_for_an_expiry_that_it_has_not_shortened(asked, cap):
 
 
 def test_refused_filters_beyond_three_are_counted():
-    assert "a, b, c and 2 others" in only(scene(collector={"asked": {"line/#": 1} | dict.fromkeys("abcde", 0x80)})).what
+    assert "a, b, c and 2 more" in only(scene(collector={"asked": {"line/#": 1} | dict.fromkeys("abcde", 0x80)})).what

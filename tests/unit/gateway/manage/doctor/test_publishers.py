@@ -214,7 +214,7 @@ def test_keep_alive_is_long_only_above_the_threshold(seconds: int, expected: lis
     assert codes(scene(publisher={"keep_alive_s": seconds}), keep_alive_s=90) == expected
 
 
-@pytest.mark.parametrize(("topics", "text"), [("abc", "a, b, c"), ("abcde", "a, b, c and 2 others")])
+@pytest.mark.parametrize(("topics", "text"), [("abc", "a, b, c"), ("abcde", "a, b, c and 2 more")])
 @pytest.mark.parametrize("name", [HISTORIAN, "forgotten"])
 def test_denied_topics_of_a_collector_or_a_forgotten_client_are_only_a_warning(name, topics, text):
     routes = [Route(publisher=name, topic=topic, qos=(1,), targets={}, closed=True) for topic in topics]

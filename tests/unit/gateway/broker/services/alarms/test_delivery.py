@@ -263,7 +263,7 @@ def test_a_queue_that_grows_for_want_of_a_subscription_has_only_that_alarm():
 
 
 @pytest.mark.parametrize(
-    ("names", "text"), [("abc", "a, b, c discarded 6"), ("abcde", "a, b, c and 2 others discarded 10")]
+    ("names", "text"), [("abc", "a, b, c discarded 6"), ("abcde", "a, b, c and 2 more discarded 10")]
 )
 def test_three_subscribers_are_named_and_all_their_losses_counted(names, text):
     plant = Watched(None)
