@@ -8,16 +8,9 @@ import re
 from typing import Any, Final, final
 
 from gateway.values import roles
-from gateway.values.model import (
-    DEPTH_MAX,
-    UnreadableError,
-    joined,
-)
+from gateway.values.model import DEPTH_MAX, UnreadableError, joined
 from gateway.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, UNIT, VALUE, VALUES, Role
-from gateway.values.scalars import (
-    is_error,
-    is_number,
-)
+from gateway.values.scalars import is_error, is_number
 from gateway.values.series import series_name
 
 NO_LIST: Final = -1  # the position of an object outside a list
@@ -167,9 +160,8 @@ def other_name(fields: list[Field], has_value: bool) -> Field | None:
     texts = [field for field in texts if roles.plain(field.key) not in roles.MESSAGE_IDS]
     for field in fields:
         if not texts and isinstance(field.content, tuple) and field.key.endswith(("_ids", "Ids")):
-            texts = [Field(key + "_id", content, roles.NO_ROLE) for key, content in field.content if is_label(content)][
-                :1
-            ]
+            ids = [Field(key + "_id", content, roles.NO_ROLE) for key, content in field.content if is_label(content)]
+            texts = ids[:1]
     if len(texts) > 1 or not has_value:
         texts = [field for field in texts if field.key.endswith(_NAME_ENDINGS)]
     return texts[0] if len(texts) == 1 and len(fields) > 1 else None

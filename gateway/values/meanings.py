@@ -35,19 +35,9 @@ from gateway.values.json_fields import (
     telegraf_names,
 )
 from gateway.values.layouts import Pairs
-from gateway.values.model import (
-    BAD,
-    GOOD,
-    UNCERTAIN,
-    Result,
-)
+from gateway.values.model import BAD, GOOD, UNCERTAIN, Result
 from gateway.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
-from gateway.values.scalars import (
-    NO_QUALITY,
-    is_number,
-    quality_of,
-    quality_of_status_flags,
-)
+from gateway.values.scalars import NO_QUALITY, is_number, quality_of, quality_of_status_flags
 from gateway.values.times import NO_DATE, Clock
 
 HEADERS: Final = ("header", "head", "meta", "metadata")  # objects whose time applies to the object around them

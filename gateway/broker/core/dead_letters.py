@@ -32,13 +32,7 @@ from gateway.broker.core.session.internal import ensure_session, set_subscriptio
 from gateway.broker.core.session.lifecycle import disconnect, end_session
 from gateway.broker.core.session.subscribe import subscribe
 from gateway.common.base.acl import Permissions
-from gateway.common.base.destinations import (
-    collector_source,
-    collector_user,
-    dead_queue_of,
-    describe,
-    source_of,
-)
+from gateway.common.base.destinations import collector_source, collector_user, dead_queue_of, describe, source_of
 from gateway.common.base.identity import quoted
 from gateway.common.base.limits import NEVER
 from gateway.mqtt.packets import V5, Filter

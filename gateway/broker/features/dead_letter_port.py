@@ -11,7 +11,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, Message
 from gateway.broker.core.outbound.rejection import dead_letter, remove_inflight
 from gateway.broker.core.queue_edit import QueueEditor
-from gateway.common.base.destinations import DEAD_PREFIX, dead_queue_of, source_of
+from gateway.common.base.destinations import dead_queue_of, source_of, uplink_id
 from gateway.common.status.drop_reasons import REFUSED
 
 
@@ -46,7 +46,7 @@ class DeadLetterPort:
         """Start moving dead letters to the end of the queue that they came from; return why not, or ""."""
         core = self._core
         if not isinstance(core.kind_of(client_id), DeadLetterKind):
-            return f"{client_id} is not a dead-letter queue: expected {DEAD_PREFIX}NAME"
+            return f"{client_id} is not a dead-letter queue: expected {dead_queue_of(uplink_id('NAME'))}"
         source = source_session(core, client_id)
         if source is None or source.backlog is None:
             return f"the queue {source_of(client_id)} no longer exists"

@@ -32,11 +32,7 @@ from gateway.broker.core.session.lifecycle import end_session
 from gateway.broker.core.sparkplug.origin import stored_origin
 from gateway.broker.core.status import report
 from gateway.broker.features.uplink import queues
-from gateway.common.base.destinations import (
-    dead_queue_of,
-    stream_id,
-    stream_name,
-)
+from gateway.common.base.destinations import dead_queue_of, stream_id, stream_name
 from gateway.common.base.ingest_properties import is_late
 from gateway.common.status.drop_reasons import REFUSED
 from gateway.common.status.sessions import SessionRow

@@ -30,9 +30,8 @@ AGE_MARGIN_MS: Final = 300_000  # before ``max_age``, but at most half of it
 
 
 def connected(core: Core, session: Session, uplink: Uplink, remote: Remote, now: i64) -> None:
-    remote.catch_up.is_paced = (
-        uplink.is_paced and not remote.is_gateway
-    )  # another Forebay queues on disk, and pushes back
+    # Another Forebay queues on disk, and pushes back.
+    remote.catch_up.is_paced = uplink.is_paced and not remote.is_gateway
     remote.progress.leads_to_gateway = remote.is_gateway
     remote.progress.pace.connected(len(session.inflight), now)
     _note_eviction(core, session, remote)

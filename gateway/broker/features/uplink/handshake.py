@@ -43,9 +43,7 @@ from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import kind_of_disconnect
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.commands import COMMANDS
-from gateway.common.base.destinations import (
-    uplink_id,
-)
+from gateway.common.base.destinations import uplink_id
 from gateway.common.base.limits import Limits
 from gateway.common.base.loop_prevention import ORIGIN
 from gateway.common.base.stamp import REQUEST

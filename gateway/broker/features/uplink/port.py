@@ -20,13 +20,7 @@ from gateway.broker.features.uplink.peer import remote_of
 from gateway.broker.features.uplink.policy import UplinkPolicy, set_up
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import cause_of
-from gateway.common.base.destinations import (
-    dead_queue_of,
-    replay_id,
-    uplink_id,
-    uplink_name,
-    uplink_of_queue,
-)
+from gateway.common.base.destinations import dead_queue_of, replay_id, uplink_id, uplink_name, uplink_of_queue
 from gateway.common.base.loop_prevention import Origin
 from gateway.common.base.uplink_config import Activity, Event, Login, Uplink
 from gateway.common.status.uplinks import OrphanSession, UplinkSession

@@ -14,9 +14,7 @@ from gateway.broker.core.session.lifecycle import disconnect
 from gateway.broker.features.uplink import remote_session
 from gateway.broker.features.uplink.progress import Progress
 from gateway.broker.features.uplink.state import RemoteSessions, uplinks_of
-from gateway.common.base.destinations import (
-    dead_queue_of,
-)
+from gateway.common.base.destinations import dead_queue_of
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 

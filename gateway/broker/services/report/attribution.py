@@ -9,20 +9,10 @@ from typing import final
 
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.query import Query
-from gateway.broker.services.report.records import (
-    ALL,
-    Gap,
-)
+from gateway.broker.services.report.records import ALL, Gap
 from gateway.broker.services.report.spans import Reach
-from gateway.broker.services.report.state import (
-    Destination,
-)
-from gateway.common.base.destinations import (
-    DECODED_ID,
-    ENGINE,
-    MAPPING_ID,
-    SERVICE,
-)
+from gateway.broker.services.report.state import Destination
+from gateway.common.base.destinations import DECODED_ID, ENGINE, MAPPING_ID, SERVICE
 
 
 @final

@@ -9,9 +9,7 @@ from typing import Final, final
 from gateway.broker.core.model.message import PROVISIONAL
 from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.records import Records, Step
-from gateway.broker.services.report.state import (
-    SAVE_MS,
-)
+from gateway.broker.services.report.state import SAVE_MS
 
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
 _MARGIN_MS: Final = 1000  # added at both ends of the times that the unsynchronised clock has shown

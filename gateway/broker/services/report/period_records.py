@@ -44,11 +44,7 @@ from gateway.broker.services.report.state import (
     stored_state,
 )
 from gateway.broker.services.report.witness import stored_mark
-from gateway.common.base.destinations import (
-    DEAD_LETTERS,
-    ENGINE,
-    SERVICE,
-)
+from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.base.name_patterns import matches
 from gateway.common.status.report import (
     CONNECTION,

@@ -6,11 +6,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from gateway.broker.services.report import sources
-from gateway.broker.services.report.state import (
-    NEVER,
-    Previous,
-    Queued,
-)
+from gateway.broker.services.report.state import NEVER, Previous, Queued
 from gateway.common.util.working_hours import WorkingHours
 
 NO_END: Final = NEVER

@@ -9,16 +9,9 @@ from gateway.broker.services.report.clock_steps import ClockSteps
 from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.records import ALL
 from gateway.broker.services.report.sources import ANY
-from gateway.broker.services.report.state import (
-    DOWNTIME,
-    SAVE_MS,
-    Previous,
-    since_last_run,
-)
+from gateway.broker.services.report.state import DOWNTIME, SAVE_MS, Previous, since_last_run
 from gateway.common.base.store_batch import FROM_BACKUP
-from gateway.common.status.report import (
-    RESTORE,
-)
+from gateway.common.status.report import RESTORE
 
 DOWNTIMES_MAX: Final = 20  # that wait for a correction of the clock
 STALE_CLOCK_MS: Final = 3_600_000  # how long the gap of a stale store waits for one

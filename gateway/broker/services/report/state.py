@@ -20,9 +20,7 @@ from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.witness import MARK_MS, Mark, Witness
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.common.base.counters import total_drops
-from gateway.common.base.destinations import (
-    kind_of,
-)
+from gateway.common.base.destinations import kind_of
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status import drop_reasons
 from gateway.common.status.report import CLOCK, CRASH, GATEWAY_DOWN, INPUT_OFFLINE, NO_RECORDS, RESTORE
@@ -39,8 +37,8 @@ CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_rea
 
 RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
-ERRORS_MAX: Final = 32  # older gaps no longer give their error
-PERIODS_MAX: Final = 20  # beyond it, the first two become one
+ERRORS_MAX: Final = 32  # in ``State.clock_errors``; older gaps no longer give their error
+PERIODS_MAX: Final = 20  # in ``State.elsewhere``
 DOWNTIME: Final = (INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN)
 
 

@@ -9,27 +9,16 @@ from collections.abc import Callable, Collection
 from functools import cache
 from typing import Final, final
 
-from gateway.broker.core.model.outcomes import (
-    ACKNOWLEDGED,
-    DEAD,
-    HOUR_MS,
-    UNCERTAIN,
-)
+from gateway.broker.core.model.outcomes import ACKNOWLEDGED, DEAD, HOUR_MS, UNCERTAIN
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.attribution import reads_any
 from gateway.broker.services.report.closures import FILLING_PREFIX, Closed, Entry, entry_of
 from gateway.broker.services.report.period_records import PADDING_MS, PeriodRecords, shown_source
 from gateway.broker.services.report.query import NO_END, Query, Stored, UnknownDestinationError
-from gateway.broker.services.report.records import (
-    ALL,
-    INTERRUPTIONS,
-    Gap,
-)
+from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap
 from gateway.broker.services.report.spans import Lifetime
-from gateway.broker.services.report.state import (
-    Destination,
-)
+from gateway.broker.services.report.state import Destination
 from gateway.common.base.destinations import (
     ENGINE,
     SERVICE,
