@@ -37,7 +37,7 @@ R_co = TypeVar("R_co", bound=_Named, covariant=True)
 class RowKind(Generic[R_co]):
     table: str  # its name in the settings, and its command
     parse_row: Callable[[Row, str], R_co]
-    is_destination: bool = False
+    refuses_shared_name: bool = False  # with another destination; released scripts may share the names of other kinds
 
     def find(self, settings: Settings, name: str) -> R_co | None:
         rows: Sequence[R_co] = getattr(settings, self.table)
@@ -58,9 +58,9 @@ class RowKind(Generic[R_co]):
             raise UsageError(str(error.inside(self.table))) from None
 
     def require_free(self, settings: Settings, name: str, about: str = "name") -> None:
-        """Refuse a name that is in use. A destination also cannot take the name of another kind of destination."""
+        """Refuse a name that is in use."""
         kinds = [self.table] if self.find(settings, name) else []
-        if self.is_destination:
+        if self.refuses_shared_name:
             kinds += [other.kind for other in settings.destinations if other.name == name]
         if kinds:
             text = "{name}: {kind} already exists"
@@ -71,9 +71,9 @@ class RowKind(Generic[R_co]):
 INPUTS: Final = RowKind("input", Inputs().row)
 SOURCES: Final = RowKind("source", SourceRules().row)
 MAPPINGS: Final = RowKind("mapping", mapping_of)
-OUTPUTS: Final = RowKind("output", Outputs().row, is_destination=True)
-COLLECTORS: Final = RowKind("collector", Collectors().row, is_destination=True)
-UPLINKS: Final = RowKind("uplink", Uplinks().row, is_destination=True)
+OUTPUTS: Final = RowKind("output", Outputs().row, refuses_shared_name=True)
+COLLECTORS: Final = RowKind("collector", Collectors().row)
+UPLINKS: Final = RowKind("uplink", Uplinks().row)
 
 
 @final

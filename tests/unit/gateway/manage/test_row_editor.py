@@ -1,6 +1,7 @@
 """All kinds of rows are found, named and saved in the same way."""
 
 import itertools
+import tomllib
 
 import pytest
 
@@ -16,15 +17,26 @@ ROWS = {
 }
 
 
-@pytest.mark.parametrize(("old", "new"), list(itertools.product(ROWS, ROWS)))
-def test_new_destination_cannot_take_the_name_of_any_other(tmp_path, old, new):
+@pytest.mark.parametrize(
+    ("old", "new"), [(COLLECTORS, COLLECTORS), (UPLINKS, UPLINKS), *itertools.product(ROWS, [OUTPUTS])]
+)
+def test_name_must_be_free_in_its_kind_and_that_of_an_output_in_all(tmp_path, old, new):
     with pytest.raises(UsageError, match=f"hq: {old.table} already exists"):
         Edit(prepared(tmp_path, ROWS[old])).add(new, {"name": "hq"})
 
 
-def test_renamed_destination_cannot_either(tmp_path):
-    gateway = prepared(tmp_path, ROWS[COLLECTORS] + ROWS[UPLINKS].replace("hq", "far"))
-    with pytest.raises(UsageError, match="hq: collector already exists"):
+@pytest.mark.parametrize(
+    ("old", "new"), [(OUTPUTS, COLLECTORS), (OUTPUTS, UPLINKS), (COLLECTORS, UPLINKS), (UPLINKS, COLLECTORS)]
+)
+def test_collector_or_uplink_may_share_a_name_as_in_earlier_releases(tmp_path, old, new):
+    gateway = prepared(tmp_path, ROWS[old])
+    Edit(gateway).add(new, tomllib.loads(ROWS[new])[new.table][0]).save()
+    assert set(gateway.settings.destinations) == {(old.table, "hq"), (new.table, "hq")}
+
+
+def test_renamed_row_needs_a_free_name(tmp_path):
+    gateway = prepared(tmp_path, ROWS[UPLINKS] + ROWS[UPLINKS].replace("hq", "far"))
+    with pytest.raises(UsageError, match="hq: uplink already exists"):
         Edit(gateway).change(UPLINKS, "far", {"name": "hq"})
 
 
