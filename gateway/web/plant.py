@@ -6,7 +6,7 @@ import contextlib
 import operator
 import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeVar, final
+from typing import Any, Final, NamedTuple, TypeVar, final
 
 from gateway.broker.services.backlog import backlog_log
 from gateway.broker.services.backlog.backlog_log import BacklogLog
@@ -47,8 +47,7 @@ STOP_MS: Final = 5000  # in which a removed input may still publish
 _NO_QUEUES: Final = Queues((), (), {})
 
 
-class Ask(Protocol):
-    def __call__(self, question: Call[Any], made: Callable[[Any], Any] | None) -> Awaitable[Any]: ...
+Ask = Callable[[Call[Any], Callable[[Any], Any] | None], Awaitable[Any]]  # a request, and what transforms its result
 
 
 class Listed(NamedTuple):

@@ -13,8 +13,7 @@ from gateway.broker.core.session.probe import withhold
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control import CommandError, ControlProtocol
 from gateway.common.control import commands
-from gateway.common.control.results import OpenedProbe, ProbeEvents
-from gateway.common.status.probe_event import ProbeEvent
+from gateway.common.control.results import OpenedProbe, ProbeEvent, ProbeEvents
 from gateway.mqtt.packets import Connect
 
 KINDS: Final = {CONNECTED: "connected", PUBLISHED: "published", CLOSED: "closed", REFUSED: "refused"}

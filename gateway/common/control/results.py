@@ -6,7 +6,6 @@ from typing import Any, NotRequired, TypedDict
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.outputs import Assurance, OutputStatus
 from gateway.common.status.pair import PairStatus
-from gateway.common.status.probe_event import ProbeEvent
 from gateway.common.status.process import CertificateRow, SettingsFault
 from gateway.common.status.sessions import RefusedLogin, SenderRow, SessionRow
 from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, NodeIdentity, NodeRow, ReplayRow
@@ -35,6 +34,24 @@ class OpenedProbe(TypedDict):
     client_id: str
     peer: str
     now: int
+
+
+class ProbeEvent(TypedDict, total=False):
+    """A probe's observation. All have the first three keys; a CONNECT adds the next six, a PUBLISH the last four."""
+
+    kind: str
+    at: int
+    connection: int
+    client_id: str
+    version: int
+    clean: bool
+    keep_alive_s: int
+    will_qos: int | None
+    will: str | None  # base64
+    topic: str
+    qos: int
+    dup: bool
+    payload: str  # base64
 
 
 class ProbeEvents(TypedDict):

@@ -56,7 +56,7 @@ class AwaitsRestoreError(UnreachableError):
 
 @final
 class LossWatch:
-    """All connections of an output share one. ``ask`` sends a request to the broker's service for outputs."""
+    """All connections of an output share one."""
 
     def __init__(self, name: str, control: ControlStream, last_run: LastRun) -> None:
         self.assurance: Assurance = {"proof": PROOF_STORED, "proof_note": None, "warning": None}

@@ -7,7 +7,7 @@ from typing import Final, final
 
 from gateway.broker.services.nodes.birth_facts import is_qos_setting
 from gateway.broker.services.nodes.compressed_payloads import inflated
-from gateway.common.status.probe_event import ProbeEvent
+from gateway.common.control.results import ProbeEvent
 from sparkplug.datatypes import type_name
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode

@@ -17,25 +17,20 @@ _PATIENCE_S: Final = 60  # without any progress
 @operation("GET", "/history", READ_ONLY)
 def show(gateway: Gateway) -> HistoryStatus:
     """Tell how far the history of delivered messages reaches back, and where it has holes."""
-    return _status(gateway)
+    return gateway.ask(commands.history)
 
 
 @operation("POST", "/history/erase", ADMIN, slow=True)
 def erase(gateway: Gateway) -> HistoryStatus:
     """Delete the history, so that nothing delivered so far can be resent. Queued messages stay."""
-    if _status(gateway)["state"] == RETAINED_LOG:
+    if gateway.ask(commands.history)["state"] == RETAINED_LOG:
         raise RefusedError("application_log.keep_bytes retains the log in place of the history: set it to 0 first")
     gateway.ask(commands.history_erase)
     least, deadline = None, time.monotonic() + _PATIENCE_S
-    while (found := _status(gateway))["erasing"]:
+    while (found := gateway.ask(commands.history))["erasing"]:
         if least is None or found["bytes"] < least:
             least, deadline = found["bytes"], time.monotonic() + _PATIENCE_S
         elif time.monotonic() > deadline:
             raise RefusedError("the disk does not take the deletes, so some history is left")
         time.sleep(_POLL_S)
-    return found
-
-
-def _status(gateway: Gateway) -> HistoryStatus:
-    found = gateway.ask(commands.history)
     return found

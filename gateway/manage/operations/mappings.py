@@ -135,7 +135,7 @@ def forget(gateway: Gateway, name: str, older_than: str = STALE_AFTER, source: s
     if source and source.count("/") not in (1, 2):
         raise UsageError("source: expected GROUP/NODE or GROUP/NODE/DEVICE")
     count = gateway.ask(commands.forget_metrics, name=name, older_than_ms=age_ms, node=source or "")
-    return {"name": name, "forgotten": int(count)}
+    return {"name": name, "forgotten": count}
 
 
 @operation("POST", "/mappings/reclaim", ADMIN)
@@ -180,6 +180,6 @@ def _parsed(mapping: dict[str, Any]) -> MappingRow:
 
 def _is_real(gateway: Gateway, group: str, node: str) -> bool:
     try:
-        return bool(gateway.ask(commands.real_node, node=f"{group}/{node}"))
+        return gateway.ask(commands.real_node, node=f"{group}/{node}")
     except NoBrokerError:
         return False

@@ -74,9 +74,8 @@ def drop_messages(gateway: Gateway, client_id: str, positions: list[int]) -> int
 @operation("POST", "/queue/requeue", OPERATOR, slow=True)
 def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None) -> int:
     """Move dead letters, all or those at these positions, back to their uplink or engine. Return their number."""
-    return finish_edit(
-        gateway, client_id, gateway.ask(commands.queue_requeue, client_id=client_id, positions=positions)
-    )
+    started = gateway.ask(commands.queue_requeue, client_id=client_id, positions=positions)
+    return finish_edit(gateway, client_id, started)
 
 
 def finish_edit(gateway: Gateway, client_id: str, state: EditProgress) -> int:

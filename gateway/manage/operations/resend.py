@@ -68,8 +68,7 @@ class _Options(TypedDict, total=False):
 @operation("GET", "/resend/risks", OPERATOR)
 def risks(gateway: Gateway, destination: str, since: str) -> list[str]:
     """Tell beforehand why a resend to this destination can double or misdate rows. An empty list knows no reason."""
-    found = gateway.ask(commands.resend_check, destination=destination, since=since)
-    return found
+    return gateway.ask(commands.resend_check, destination=destination, since=since)
 
 
 @operation("GET", "/resend/folder/risks", ADMIN)

@@ -48,7 +48,7 @@ def prune(
 
     Those of declared destinations stay. One with queued messages is deleted only with `discard`.
     """
-    rows: list[AbandonedRow] = gateway.ask(
+    rows = gateway.ask(
         commands.abandoned, client_id=pattern, older_than_ms=1000 * offline_s, force=discard, dry_run=dry_run
     )
     return {

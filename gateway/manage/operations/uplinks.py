@@ -26,6 +26,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.collectors import decoding_settings
 from gateway.manage.operations.queues import finish_edit
+from gateway.manage.queued import in_session
 from gateway.manage.row_editor import UPLINKS, Edit, refuse_backlog
 from gateway.manage.settings_edit import Saved
 
@@ -287,12 +288,11 @@ def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[A
 def _backlog(gateway: Gateway, client_id: str) -> int | None:
     """Count a session's queued and inflight messages; None if the broker is not running."""
     try:
-        row = gateway.ask(commands.session, client_id=client_id)
+        return in_session(gateway.ask(commands.session, client_id=client_id))
     except NoBrokerError:
         return None
     except RefusedError:
         return 0
-    return int(row["queue_messages"] + row["inflight"])
 
 
 def _sparkplug_backlog(gateway: Gateway, name: str) -> int:

@@ -16,7 +16,7 @@ from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.unnamed import Unnamed, node_with
 from gateway.broker.services.nodes.next_birth import awaits_next_birth, is_named_without_next_birth, with_next_birth
 from gateway.broker.services.nodes.parsed_births import CACHE_BYTES_MAX, BirthCache, dictionary_of
-from sparkplug._cache.interpreter import BIRTHS, DEATHS, describe, is_late, undefined_labels
+from sparkplug._cache.interpreter import BIRTHS, DEATHS, NO_BIRTH, describe, is_late, undefined_labels
 from sparkplug._cache.late_messages import choose_birth
 from sparkplug._cache.stored_message import UNCERTAIN, Origin, Record
 from sparkplug._codec import compression
@@ -29,7 +29,6 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import COMMANDS, Topic, node_topic
 
 NO_METRICS: Final = "the payload has a body and no metrics"
-NO_BIRTH: Final = "no known birth defines its metrics"
 
 
 class Rows(NamedTuple):

@@ -18,6 +18,7 @@ from gateway.broker.services.replay.direct import Direct
 from gateway.broker.services.replay.pump import Options, Pump
 from gateway.broker.services.replay.upstream import Upstream
 from gateway.broker.services.uplink.state_machine import PAUSED
+from gateway.common.base.destinations import is_replay, replay_id, stream_id, stream_name
 from gateway.common.settings.groups.bridge import state_topics
 from gateway.common.settings.groups.collector import host_topics
 from gateway.common.settings.groups.replay import AUTO, LIVE_FIRST
@@ -42,7 +43,7 @@ class Replays(Service):
     def configure(self, settings: Settings) -> None:
         """Apply the settings without interrupting unchanged replays."""
         if self.context.renamed_uplink is not None:
-            self._rename(*(f"uplink/{name}" for name in self.context.renamed_uplink))
+            self._rename(*(stream_name(replay_id(name)) for name in self.context.renamed_uplink))
         wanted = set()
         for row, sparkplug in settings.sparkplug_uplinks:
             options = Options(
@@ -58,7 +59,7 @@ class Replays(Service):
                 keep_timestamps=sparkplug.keep_timestamps,
                 relayed=True,
             )
-            pump = self._pump(f"uplink/{row.name}", options)
+            pump = self._pump(stream_name(replay_id(row.name)), options)
             upstream = pump.destination
             if not isinstance(upstream, Upstream) or upstream.row != row:
                 if upstream is not None:
@@ -106,7 +107,7 @@ class Replays(Service):
         """Remove each stream that is no longer configured, once it is empty, and delete its state."""
         router, now = self.context.turn.router, self.context.turn.now()
         for name in router.port(StreamPort).names():
-            ours = name == "host" or name.startswith("uplink/")
+            ours = is_replay(stream_id(name))
             if ours and name not in wanted and router.port(StreamPort).retire(name, now) and name in self._retired:
                 self._retired.pop(name).delete()
         self._delete_unused_rows()

@@ -129,6 +129,7 @@ class _Summary:
     def __init__(self, stored: Stored, query: Query) -> None:
         self._query, self._now, self._running = query, stored.now, stored.queues is not None
         self.records = PeriodRecords(stored, query)
+        self._attribution = self.records.attribution
         self.open: list[Gap] = []  # those of the last report
         stopped = [queue._replace(connected=False, backlog=bool(queue.waiting)) for queue in self.records.state.queues]
         self._queues = {queue.id: queue for queue in (stopped if stored.queues is None else stored.queues)}
@@ -172,14 +173,11 @@ class _Summary:
         general = [gap for gap in own.get(ALL, []) if gap.source == sources.ANY and gap.cause in _UNRECORDED]
         # Gaps before the queues, by their verdict and by whether they concern only the readers of engines.
         before: dict[tuple[str, bool], list[Gap]] = {}
-        for id, engine in [
-            (ALL, False),
-            *((other.id, other.kind == ENGINE) for other in self.records.attribution.upstream),
-        ]:
+        for id, engine in [(ALL, False), *((other.id, other.kind == ENGINE) for other in self._attribution.upstream)]:
             for gap in own.get(id, []):
                 before.setdefault((_verdict_of([gap]), engine), []).append(gap)
-        shared = [(verdict, engine, self.records.attribution.reach(some)) for (verdict, engine), some in before.items()]
-        interrupted = self.records.attribution.reach(interruptions if query.strict or query.destination else [])
+        shared = [(verdict, engine, self._attribution.reach(some)) for (verdict, engine), some in before.items()]
+        interrupted = self._attribution.reach(interruptions if query.strict or query.destination else [])
 
         def concerning(some: list[Destination]) -> set[Gap]:
             found = {*general, *(gap for other in some for gap in own.get(other.id, []))}
@@ -241,10 +239,10 @@ class _Summary:
     def _waits_upstream(self, destination: Destination) -> bool:
         """Tell whether a service or an engine has a backlog that it may pass on to a destination."""
         return any(
-            reads_any(destination, self.records.attribution.outputs(other))
+            reads_any(destination, self._attribution.outputs(other))
             if other.kind == SERVICE
             else destination.may_read_engine
-            for other in self.records.attribution.upstream
+            for other in self._attribution.upstream
             if self._has_backlog(other.id)
         )
 
@@ -269,7 +267,7 @@ class _Summary:
         end = destination.end if destination.end and not destination.missing else NO_END
         backlog = self._has_backlog(destination.id) or (not destination.end and self._has_backlog(ALL))
         existed = destination.start <= query.last and min(end, self._now + PADDING_MS) >= query.first
-        if not causes and not ((backlog or existed) and self.records.attribution.may_get_source(destination)):
+        if not causes and not ((backlog or existed) and self._attribution.may_get_source(destination)):
             return None
         first = min(max(query.first, destination.start), query.last)
         totals = _totals(first, [sum(column) for column in zip([0] * 5, *hours.values(), strict=True)])

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.scaling import Scaling, scaling_of
-from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError, plain
+from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError, parse_each, plain
 
 COIL: Final = "coil"
 DISCRETE: Final = "discrete"
@@ -127,12 +127,7 @@ def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:
 def points_of(tags: Sequence[Tag], defaults: TagDefaults) -> list[Point]:
     """Raises TagError."""
     by_name = {tag.name: tag for tag in tags}
-    points = []
-    for tag in tags:
-        try:
-            points.append(point_of(tag, defaults, by_name))
-        except TagError as error:
-            raise TagError(f"tag {tag.name!r}: {error}") from None
+    points = parse_each(tags, lambda tag: point_of(tag, defaults, by_name))
     _check_columns(points)
     return points
 

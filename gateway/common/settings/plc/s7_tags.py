@@ -5,7 +5,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.scaling import Scaling, scaling_of
-from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError
+from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError, parse_each
 
 DATA_BLOCK: Final = "DB"
 INPUTS: Final = "I"
@@ -97,13 +97,7 @@ def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:
 
 def points_of(tags: Sequence[Tag]) -> list[Point]:
     """Raises TagError."""
-    points = []
-    for tag in tags:
-        try:
-            points.append(point_of(tag))
-        except TagError as error:
-            raise TagError(f"tag {tag.name!r}: {error}") from None
-    return points
+    return parse_each(tags, point_of)
 
 
 def point_of(tag: Tag) -> Point:

@@ -6,10 +6,12 @@ import io
 import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from gateway.common.util.text import TextError
 from gateway.common.util.text import decode as decode_text
+
+T = TypeVar("T")
 
 TAGS_MAX: Final = 20_000
 _NAME_CHARS_MAX: Final = 512
@@ -62,6 +64,17 @@ _COLUMNS: Final = {name.replace("_", ""): name for name in Tag._fields} | {
 }
 _SPACED_NODE_ID: Final = re.compile(r"(nsu?=[^;]+;)?s=.*\s")
 _NEXT_OPTION: Final = re.compile(rf",\s*({'|'.join(name.replace('_', '[_-]') for name in Tag._fields[2:])})=")
+
+
+def parse_each(tags: Iterable[Tag], parse: Callable[[Tag], T]) -> list[T]:
+    """Raises TagError, with the name of the first tag that ``parse`` refuses."""
+    parsed = []
+    for tag in tags:
+        try:
+            parsed.append(parse(tag))
+        except TagError as error:
+            raise TagError(f"tag {tag.name!r}: {error}") from None
+    return parsed
 
 
 def decode(data: bytes, say_guess: Callable[[str], None] | None = None) -> str:
