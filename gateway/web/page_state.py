@@ -11,13 +11,7 @@ from markupsafe import Markup
 
 from gateway.common.auth.tokens import FILE as TOKENS
 from gateway.common.auth.tokens import READ_ONLY, Tokens
-from gateway.common.base.destinations import (
-    COLLECTOR,
-    OUTPUT,
-    SPARKPLUG_HOST,
-    SUBSCRIBER,
-    UPLINK,
-)
+from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, SUBSCRIBER, UPLINK
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
 from gateway.common.settings.table import Settings

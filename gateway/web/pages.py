@@ -12,11 +12,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from gateway.appliance.provisioning import setup_code
 from gateway.broker.net.login_lockout import BusyError
 from gateway.common.auth.policy import ADMIN
-from gateway.common.base.destinations import (
-    OUTPUT,
-    DestinationId,
-    destination_of,
-)
+from gateway.common.base.destinations import OUTPUT, DestinationId, destination_of
 from gateway.common.control import commands
 from gateway.common.installation.audit_log import REFUSED
 from gateway.common.system.clock import read_clocks

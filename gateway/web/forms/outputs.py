@@ -3,9 +3,7 @@
 import dataclasses
 from typing import Final
 
-from gateway.common.base.destinations import (
-    OUTPUT,
-)
+from gateway.common.base.destinations import OUTPUT
 from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, SECRETS, TYPES
 from gateway.common.util.units import count

@@ -3,11 +3,7 @@
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.common.base.destinations import (
-    COLLECTOR,
-    OUTPUT,
-    UPLINK,
-)
+from gateway.common.base.destinations import COLLECTOR, OUTPUT, UPLINK
 from gateway.common.problems import catalogue, states
 from gateway.common.settings.groups.output import TYPES, OutputRow
 from gateway.common.status import failures
