@@ -134,7 +134,13 @@ def output(database, count, build=None, messages=json_messages, has_fields=False
         site.publish(messages(count))
         with concurrent.futures.ThreadPoolExecutor(1) as pool:  # the drain may begin before the command has ended
             resumed = pool.submit(site.run, "output resume history")
-            began = moment_of(lambda: site.ask("session", client_id=SESSION)["inflight"] or site.queued() < count)
+
+            def has_begun():
+                if resumed.done():
+                    resumed.result()  # raises if the command has failed
+                return site.ask("session", client_id=SESSION)["inflight"] or site.queued() < count
+
+            began = moment_of(has_begun)
             broker_s = site.broker.cpu_s()
             seconds = moment_of(lambda: not site.queued()) - began
             resumed.result()

@@ -1,5 +1,6 @@
 """The PLCs of one protocol share a process, and do not disturb each other."""
 
+import asyncio
 import contextlib
 import os
 import random
@@ -10,16 +11,38 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.peers.plc import Cpppo, Libmodbus, Snap7
+from tests.support.peers.plc import Libmodbus, Snap7
+from tests.support.peers.plc.logix import Logix, Value
 from tests.support.peers.required import require
 from tests.support.process.harness import running_first
 from tests.system.inputs.many_plcs import ManyPlcs
 from tests.system.relay import Relay
 
+
+class LogixInThread(contextlib.ExitStack):
+    """cpppo takes so long for a request that fifty inputs would wait for each other."""
+
+    def __init__(self, _folder, tags):
+        super().__init__()
+        runner, controller = self.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)), Logix(tags)
+        self.address = runner.run(controller.__aenter__()).address
+        self.port = int(self.address.rpartition(":")[2])
+        self.callback(lambda: runner.run(controller.__aexit__()))
+        loop = runner.get_loop()
+        thread = threading.Thread(target=loop.run_forever)
+        thread.start()
+        self.callback(thread.join)
+        self.callback(loop.call_soon_threadsafe, loop.stop)
+
+    @staticmethod
+    def missing():
+        return ""
+
+
 PROTOCOLS = {  # the server, its arguments, and a tag's address and type
     "modbus": (Libmodbus, [], "40001,int16"),
     "s7": (Snap7, [{"DB1": bytes(2)}], "DB1.DBW0,Int"),
-    "enip": (Cpppo, ["Speed=INT"], "Speed,"),
+    "enip": (LogixInThread, [{"Speed": Value("INT", 1)}], "Speed,"),
 }
 # Runs first in each process of the gateway.
 DEFECT = """
