@@ -122,6 +122,9 @@ class Policy:
         """With ``paces``, tell whether a new message must go through screen() although the queue is empty."""
         return False
 
+    def on_sent_directly(self) -> None:
+        """With ``paces``, note that a live message has bypassed the queue."""
+
     def on_queued(self, message: Message) -> None:
         """With ``paces``, note that a live message has to wait in the queue."""
 

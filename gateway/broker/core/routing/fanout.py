@@ -150,7 +150,10 @@ def enqueue_durable(core: Core, session: Session, backlog: Backlog, message: Mes
     session.limits.count_entry(message.size, now)
     if session.limits.full_bytes and is_full(session, message):
         drop_newest(core, backlog, message, now)
-    elif not send_directly(core, session, backlog, message, target, now):
+    elif send_directly(core, session, backlog, message, target, now):
+        if session.policy.paces:
+            session.policy.on_sent_directly()
+    else:
         add_to_backlog(core, backlog, message, target)
         if session.policy.paces:
             session.policy.on_queued(message)

@@ -115,7 +115,12 @@ class UplinkPolicy(Policy):
 
     def must_queue(self, message: Message) -> bool:
         remote = _remote(self._connection())
+        if remote.catch_up.is_paced and not remote.progress.pace.usual.has_room():
+            return True
         return remote.progress.wait is not None or catch_up.is_window_full(self._core, self._session, remote, message)
+
+    def on_sent_directly(self) -> None:
+        self._uplinks.progress_of(self._session).pace.usual.note_arrival()
 
     def on_queued(self, message: Message) -> None:
         progress = self._uplinks.progress_of(self._session)

@@ -3,8 +3,9 @@
 import pytest
 
 from gateway.broker.features.uplink.handshake import AUTO_WINDOW_MAX
-from gateway.broker.features.uplink.pace import BURST, RATE_MIN
+from gateway.broker.features.uplink.pace import BURST, LEARNING_S, RATE_MIN
 from gateway.common.base.uplink_config import AUTO_WINDOW, OUT, Rule
+from gateway.mqtt.packets import Pingresp
 from tests.support.core.core_rig import broker, pretend_usage
 from tests.support.uplink.uplink_rig import Joined, configure, login, settle
 from tests.unit.gateway.broker.features.uplink.central import Central
@@ -34,7 +35,21 @@ def test_live_traffic_comes_on_top(live, total):
     assert central.run(2, live) == pytest.approx(2 * total, rel=0.05)
 
 
-def test_live_burst_is_not_paced():
+def test_buffer_of_a_device_is_paced_although_the_broker_acknowledges_at_once():
+    central = with_backlog(0)
+    central.connect()
+    for _ in range(LEARNING_S):
+        central.b.advance(1000)
+        central.peer.send(Pingresp())
+    for _ in range(50):
+        central.publish(10)
+        central.answer()
+    assert len(central.heard) == pytest.approx(BURST, abs=10)
+    central.run(3)
+    assert central.heard == list(range(500))
+
+
+def test_live_burst_is_not_paced_while_the_usual_rate_is_unknown():
     central = with_backlog(0)
     central.connect()
     central.publish(500)

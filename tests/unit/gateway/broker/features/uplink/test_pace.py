@@ -1,3 +1,5 @@
+import pytest
+
 from gateway.broker.features.uplink.pace import RATE_MIN, SLOT_MS, SLOTS_MAX, Expiries, Pace
 
 
@@ -16,3 +18,37 @@ def test_expiries_forget_the_oldest_slot():
     for number in range(1, SLOTS_MAX + 2):
         expiries.add(number, 10 * number * SLOT_MS)
     assert [expiries.last_due_offset(10 * number * SLOT_MS) for number in (1, 2)] == [0, 2]
+
+
+def queue_lengths(arrivals):
+    """Return the length of the queue after each second, in which so many messages arrive."""
+    pace, queued, lengths = Pace(), 0, []
+    for second, count in enumerate(arrivals):
+        for _ in range(count):
+            pace.note_live()
+        queued += count
+        for now in range(1000 * second, 1000 * second + 1000, 100):
+            while queued and pace.allows(now):
+                pace.spend()
+                queued -= 1
+        pace.tick(queued, True)
+        lengths.append(queued)
+    return lengths
+
+
+def test_usual_traffic_never_waits():
+    assert not any(queue_lengths([600, 0, 0] * 30))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rate", [200, 1000])
+def test_lasting_rise_is_at_most_90_s_late_and_then_live(rate):
+    lengths = queue_lengths([0] * 300 + [rate] * 400)
+    assert 0 < max(lengths) < 90 * rate
+    assert lengths[-1] == 0
+
+
+@pytest.mark.slow
+def test_repeated_surges_do_not_pile_up():
+    lengths = queue_lengths([0] * 300 + ([20_000] + [0] * 59) * 20)
+    assert lengths[-1] <= lengths[-601] < 60_000
