@@ -97,6 +97,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
         new = _Output(row, ChildProcess(f"output {row.name}", COMMAND, context.log, job.pickled()), context.turn.now())
         if old is not None and not old.row.paused:  # a pause is no failure, which would raise the alarm when it ends
             new.working = old.working
+        if old is not None and old.row.place != row.place:
+            context.send_current_values(row.client_id)
         if row.paused:
             self._take(new, _PAUSED)
         elif problem := missing_library(row):

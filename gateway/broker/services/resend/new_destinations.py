@@ -51,7 +51,9 @@ class NewDestinations(Service):
                 is_inherited = not before and self._port.is_restored(queue)
                 self._served[sid] = intake if is_inherited else _NOTHING
             if sid in before and before[sid].place != intake.place:
-                self._begin_again(queue)
+                # The output's old process would store the copies in the old place. Its successor's start asks for them.
+                self._cancel(sid)
+                self._served[sid] = _NOTHING
             elif intake != before.get(sid, self._served[sid]):
                 self._send(queue, sid)
         for sid in self._served.keys() - self._intakes.keys():
