@@ -10,6 +10,7 @@ from gateway.broker.core.log.queue_age import age_of
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import DENIED
 from gateway.broker.core.model.collector_clients import Replacement
+from gateway.broker.core.model.message import UNDATED
 from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event, Node
@@ -39,6 +40,15 @@ class SourcePort:
 
     def has_subscriber(self, topic: str) -> bool:
         return has_subscriber(self._core, topic)
+
+    def retained_arrivals(self, filter: str) -> dict[str, int]:
+        """Return when the retained messages of a filter arrived, by topic and in UTC ms."""
+        arrivals: dict[str, int] = {}
+        for topic, message in self._core.retained.match(filter):
+            arrived, clock = self._core.arrivals.time_of(message, 0)
+            if clock != UNDATED:
+                arrivals[topic] = int(arrived)
+        return arrivals
 
     def removed_users(self) -> set[str]:
         return self._core.limits.users.removed

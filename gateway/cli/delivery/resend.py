@@ -133,14 +133,17 @@ def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
     lines = [
         f"queued {found['messages']} messages for {queues}, from {time_of(found['from'])} to {time_of(found['to'])}"
     ]
+    sent_unnamed = found.get("unnamed_as_gaps", 0)
     left_out = (
         (found["pending"], "are still in the queue"),
         (found["own"], "may have come from the destination itself"),
         (found["commands"], "are Sparkplug commands, which are never resent"),
         (found["expired"], "have passed their message expiry"),
-        (found["unnamed"], "have Sparkplug values that no stored birth names"),
+        (found["unnamed"] - sent_unnamed, "have Sparkplug values that no stored birth names"),
     )
     lines += [f"left out: {count} that {why}" for count, why in left_out if count]
+    if sent_unnamed:
+        lines.append(f"still a gap: {sent_unnamed} that have Sparkplug values that no stored birth names")
     if found.get("omits_late"):
         lines.append(f"{OMITS_LATE}: --own-times adds them")
     causes = [hole_cause(period, holes, found) for period in found["not_stored"]]

@@ -11,6 +11,7 @@ from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
+from gateway.common.status.drop_reasons import REFUSED
 from gateway.common.status.report import CRASH, MISDATED, NO_SUBSCRIBER, RESTORE, SEQ_GAP, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
@@ -18,6 +19,7 @@ from gateway.manage.gap_ids import gap_kind
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
 NODES_NAMED: Final = 3
+REFUSED_AGAIN: Final = ". No resend helps with Sparkplug values that no birth names"
 SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE})  # causes that are over once their gap is recorded
 
 
@@ -62,13 +64,15 @@ def check(
             problem = catalogue.GAP_RESENDABLE if client_id and log_is_kept else catalogue.GAP
         first, causes = min(gap["from"] for gap in own), sorted({gap["cause"] for gap in own})
         has_ended = SINGLE_EVENTS.issuperset(causes)
+        is_refused = problem is catalogue.GAP_RESENDABLE and output_name(client_id) and REFUSED in causes
+        caveat = REFUSED_AGAIN if is_refused else ""
         yield problem.found(
             client_id,
             amount=_amount(missing),
             whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else _nodes(own),
             since=_period(first, max(gap["to"] for gap in own) if has_ended else None),
             has_ended=has_ended,
-            outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept),
+            outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept) + caveat,
             start=utc_text(first),
             causes=", ".join(causes),
             why="; ".join(map(report.describe, causes[:CAUSES_DESCRIBED])),

@@ -263,9 +263,9 @@ def _replace_unnamed(
     for queue, gap in counted:
         if gap.cause != REFUSED or gap.kind != LOST:
             continue
-        copies = _copies_within(gap, unused.get((queue, gap.source), []))
+        copies = _take_copies(gap, unused.get((queue, gap.source), []))
         if copies:
-            replaced.setdefault(queue, []).append(entry_of(gap, min(copies, gap.messages)))
+            replaced.setdefault(queue, []).append(entry_of(gap, copies))
 
     for entries in replaced.values():
         close_gaps(gateway, entries, filled=True)
@@ -277,8 +277,15 @@ def _may_fill(run: UnnamedRun, queue: str, gap: Gap) -> bool:
     return queue == run["queue"] and overlaps and (gap.source == run["source"] or _is_filter(gap.source))
 
 
-def _copies_within(gap: Gap, runs: list[UnnamedRun]) -> int:
-    return sum(run["messages"] for run in runs if gap.first <= run["first"] and run["last"] <= gap.last)
+def _take_copies(gap: Gap, runs: list[UnnamedRun]) -> int:
+    """Take the copies that may repeat a gap's messages out of the runs, and return their number."""
+    taken = 0
+    for run in runs:
+        if gap.first <= run["last"] and run["first"] <= gap.last:
+            count = min(run["messages"], gap.messages - taken)
+            run["messages"] -= count
+            taken += count
+    return taken
 
 
 def _has_only_added_sources(gateway: Gateway, state: Resend, stored: Stored) -> bool:
@@ -358,6 +365,11 @@ def _is_filter(source: str) -> bool:
     return ("#" in source or "+" in source) and not node_of(source)
 
 
+def _narrow_first(gap: Gap) -> tuple[bool, int]:
+    """A gap with a wide filter must not use up the copies that only a narrower gap can count."""
+    return _is_filter(gap.source), -gap.source.count("/")
+
+
 def _fill(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
     """Have the broker close the gaps for which it has queued enough copies, once those are acknowledged."""
     copies: dict[str, dict[str, int]] = {queue: {} for queue in state["queues"]}
@@ -365,7 +377,7 @@ def _fill(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
         copies.setdefault(queue, {})[source] = count
     for queue, left in copies.items():
         filled: list[Entry] = []
-        for gap in sorted((gap for name, gap in gaps if name == queue), key=lambda gap: _is_filter(gap.source)):
+        for gap in sorted((gap for name, gap in gaps if name == queue), key=_narrow_first):
             own = (
                 [remaining for remaining in left if concerns(remaining, gap.source)]
                 if _is_filter(gap.source)

@@ -155,15 +155,20 @@ async def _left_to_acknowledge(job: Job, found: Resend) -> list[Note]:
 async def _resent(job: Job, found: Resend) -> Content:
     period = f"from {clock_of(found['from'])} to {clock_of(found['to'])}"
     notes = [Note(f"{count(found['messages'])} messages are queued again for {named(job.given['to'])}, {period}.")]
+    sent_unnamed = found.get("unnamed_as_gaps", 0)
     left_out = (
         (found["pending"], "are still in its queue", False),
         (found["own"], "may have come from the destination itself", False),
         (found["commands"], "are Sparkplug commands", False),
         (found["expired"], "have passed their message expiry", True),
-        (found["unnamed"], "have Sparkplug values that no stored birth names", True),
+        (found["unnamed"] - sent_unnamed, "have Sparkplug values that no stored birth names", True),
         (found["unlogged"], "were sent at QoS 0, and may not have been kept", True),
     )
     notes += [Note(f"Left out: {count(number)} that {why}.", bad) for number, why, bad in left_out if number]
+    if sent_unnamed:
+        notes.append(
+            Note(f"Still a gap: {count(sent_unnamed)} that have Sparkplug values that no stored birth names.", True)
+        )
     notes += await _not_stored(job, found)
     if kept_since := found.get("kept_since"):
         notes.append(Note(f"Values from before {clock_of(kept_since)} may be missing: Forebay did not keep them all."))

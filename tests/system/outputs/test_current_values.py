@@ -168,3 +168,31 @@ def test_retired_machine_with_too_many_topics_to_list_gives_no_value(site, datab
     site.run("source retire oven --yes")
     site.add_output(database)
     assert [value for _, _, value in stored(site, database, 1)] == [1]
+
+
+def test_retained_values_are_not_called_missing_and_follow_to_another_database(site, database):
+    site.run("device add oven --password-file password")
+    site.run("collector add telegraf first --topic 'plant/#' --values --no-tls")
+    topics = [f"plant/oven/{zone}" for zone in range(600)]  # the last of them are counted under a filter
+
+    def send(topics, retain):
+        with site.wire("oven", username="oven", password=PASSWORD.encode()) as wire:
+            for topic in topics:
+                wire.publish_done(topic, b'{"Setpoint": 1}', retain=retain)
+
+    def problems():
+        return {reason["problem"] for reason in site.ask("health")["reasons"]}
+
+    send(topics, False)
+    site.run("collector set first --topic 'other/#'")
+    send([*topics, topics[0], topics[-1]], True)
+    site.until(lambda: "device_uncollected" in problems(), "the oven lacks a destination")
+    site.add_output(database)
+    assert len(stored(site, database, 600)) == 600
+    site.until(lambda: "device_uncollected" not in problems(), "the oven has a destination")
+    gaps = [gap for gap in site.json("report")["gaps"] if gap["cause"] == "no_destination"]
+    assert {gap["source"]: gap["messages"] for gap in gaps} == {"plant/oven/0": 1, "plant/oven/#": 1}
+
+    site.run("output set history --table moved")
+    site.until(lambda: database.query("SELECT to_regclass('moved')")[0][0], "the new table exists")
+    site.until(lambda: database.query("SELECT count(*) FROM moved")[0][0] == 600, "it has all values")

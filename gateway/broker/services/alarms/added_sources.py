@@ -281,7 +281,7 @@ class AddedSources:
             elif name in collected or lost_topics.has_returned(topic, collected):
                 if _is_device(login) and not topic.is_lost:
                     topic.is_lost = bool(lost_topics.replaced_so_far(name, topic, source.topics))
-                self._end(name, topic, collected, source.moves.get(name, {}))
+                self._end(source, name, collected)
                 self._save_within(login, 0)
             elif machine_in(login) and not lost_topics.keeps_sending(topic):
                 continue
@@ -295,17 +295,28 @@ class AddedSources:
             self._save_within(login, 0)
         return {name: topic for name, topic in missed.items() if topic.is_lost}
 
-    def _end(self, name: str, topic: KnownTopic, collected: dict[str, KnownTopic], moved: dict[str, Move]) -> None:
+    def _end(self, source: KnownSource, name: str, collected: dict[str, KnownTopic]) -> None:
         """The gap is that of the topic's destinations, or else of those that had collected the source before."""
+        topic = source.topics[name]
         if topic.is_lost:
             earlier = [other for other, known in collected.items() if known.first <= topic.missed_since]
             taken = [name] if name in collected else earlier
-            self._recorder.source_uncollected(name, taken, topic.missed_since, topic.last, topic.missed)
-            for destination, move in moved.items():
+            retained = self._still_retained(source, name)
+            self._recorder.source_uncollected(name, taken, topic.missed_since, topic.last, topic.missed, retained)
+            for destination, move in source.moves.get(name, {}).items():
                 if any(destination in self.takers.destinations_of(other) for other in taken):
                     move.missed -= topic.missed  # they are in that gap
             self._recorder.on_operator_change()
         topic.forget_missed()
+
+    def _still_retained(self, source: KnownSource, name: str) -> dict[str, int]:
+        """Return the arrival times, by topic, of the retained messages among those that were missed under a name."""
+        known = source.topics[name]
+        return {
+            topic: arrived
+            for topic, arrived in self._port.retained_arrivals(name).items()
+            if known.missed_since <= arrived <= known.last and _counted_name(source, topic) == name
+        }
 
     # What operators do
 
@@ -376,6 +387,11 @@ class AddedSources:
         turn = self._context.turn
         turn.router.port(BridgePort).keep(key, None if text is None else text.encode(), turn.now())
         turn.touch()
+
+
+def _counted_name(source: KnownSource, topic: str) -> str:
+    """Return the name under which ``_within_limits`` has counted a plain topic."""
+    return next((name for name in (topic, wider(topic, -1), wider(topic, 1)) if name in source.topics), "#")
 
 
 def _matters(source: KnownSource | None) -> bool:

@@ -28,6 +28,7 @@ from gateway.broker.services.alarms.sources import SourceWatch, without_inputs_o
 from gateway.broker.services.alarms.survey import Survey, run_process
 from gateway.broker.services.alarms.values import ValueWatch
 from gateway.broker.services.base import Context, Request, Service
+from gateway.broker.services.nodes.birthless import still_owes_births
 from gateway.broker.services.report.retired_topics import RetiredTopics
 from gateway.common.base.destinations import output_name
 from gateway.common.control import commands
@@ -90,7 +91,7 @@ class Alarms(Service):
         context.retired_topics = lambda: RetiredTopics(self._added.known.values() if self._added else [])
         samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
         self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes)
-        self._saved_at = turn.now()
+        self._saved_at = self._started_at = turn.now()
         self._survey, self._survey_due = Survey(active, turn.now()), asyncio.Event()
         if context.recorder is not None:
             context.recorder.on_operator_change = lambda: self._survey.hasten(turn.now())
@@ -130,6 +131,11 @@ class Alarms(Service):
         if self._added is not None:
             self._listen()
             self._added.save(math.inf)
+
+    def _nodes_still_without_birth(self, now: int) -> list[Found]:
+        bridge = self._turn.router.port(BridgePort)
+        named = [alarm for alarm in self._conditions.active.values() if alarm.problem is catalogue.NODE_WITHOUT_BIRTH]
+        return [alarm for alarm in named if still_owes_births(bridge.node(alarm.subject), now - self._started_at)]
 
     def _listen(self) -> None:
         for _ in self._added.listen() if self._added else ():
@@ -286,6 +292,7 @@ class Alarms(Service):
             yield
         found = [*self._of_delivery, *faults.of_webhook(self._webhook_status()), *self._survey.found(now)]
         found += faults.of_channels(self._channels.status())
+        found += self._nodes_still_without_birth(now)
         found += collector_queues.undrained(settings.collector, own, self._left_out())
         found += collector_queues.replaced(self._turn.router.port(SourcePort).take_replacements())
         if self._added is not None:

@@ -62,8 +62,11 @@ class Postponed:
         self._spans.setdefault(record.topic, Span(record.offset - 1, 0)).last = record.offset
 
     def has(self, record: Record) -> bool:
-        span = self._spans.get(record.topic)
-        return span is not None and record.origin is Origin.UNSEEN and span.after < record.offset <= span.last
+        return record.origin is Origin.UNSEEN and self.may_have(record.topic, record.offset)
+
+    def may_have(self, topic: str, offset: int) -> bool:
+        span = self._spans.get(topic)
+        return span is not None and span.after < offset <= span.last
 
     def ready(self, waits: Callable[[Record], bool]) -> dict[str, int]:
         """Return the topics that are worth reading again, each with the offset after which to read."""

@@ -60,6 +60,7 @@ class Decoding(Worker):
         self._settings = settings
         self._decoder = Decoder(Shape("", True))
         self._published_to = min(position.published_to, self._port.end())  # except for what is postponed
+        self._publishing = 0  # the offset of the last message whose output was begun
         self._postponed = Postponed(position)
         self._stored = self._position()  # the output up to it is durable
         self._in_row = self._stored
@@ -73,6 +74,14 @@ class Decoding(Worker):
         self.configure(settings)
         self._read_to = self.stream.start
         self._lost = self._port.lost(STREAM)
+        if context.recorder is not None:
+            context.recorder.set_progress(DECODED_ID, self._has_published)
+
+    def _has_published(self, topic: str, offset: int) -> bool:
+        """Publishing can itself cause a drop from the stream, so a message counts from its claim on."""
+        if offset == self._publishing:
+            return True
+        return offset <= self._published_to and not self._postponed.may_have(topic, offset)
 
     def configure(self, settings: Settings) -> None:
         if settings.decoded_nodes != self._settings.decoded_nodes:
@@ -215,6 +224,7 @@ class Decoding(Worker):
 
     def _publish(self, record: Record, result: Result, unwritten: Message | None) -> None:
         retain = self._settings.decoded_retain
+        self._publishing = record.offset
         self._unwritten.output.clear()
         for output in result.outputs:
             confirmation = self.stream.publish(output.topic, output.payload, retain and output.live)

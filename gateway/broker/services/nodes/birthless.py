@@ -14,6 +14,7 @@ from gateway.common.base.birth_limits import BIRTH_MISSED_MS, BIRTH_WAIT_MS_MAX
 from gateway.common.base.ingest_properties import UNSEEN
 
 NAMED_MAX: Final = 20  # nodes that the health names
+RETURN_MS: Final = 300_000  # after the gateway's start, for a node to connect and send again
 GRACE_MS: Final = 5000  # for a birth that follows a backlog, or answers a rebirth request
 
 
@@ -68,3 +69,11 @@ def owing_births(nodes: Iterable[Node], utc_ms: int) -> list[str]:
             if data_waits or node.sends_without_birth():
                 found.append(node.key)
     return sorted(found)[:NAMED_MAX]
+
+
+def still_owes_births(node: Node | None, uptime_ms: int) -> bool:
+    """Judge a node that the health has named. Neither its reconnection nor the gateway's restart is a recovery."""
+    if node is not None and node.sends_without_birth():
+        return True
+    is_born = node is not None and node.born and node.connection is not None
+    return not is_born and uptime_ms < RETURN_MS

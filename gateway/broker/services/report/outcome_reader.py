@@ -44,6 +44,7 @@ class OutcomeReader:
     ) -> None:
         self.collected_at = collected_at
         self.unconfirmed = Unconfirmed()
+        self.has_handled: dict[str, Callable[[str, int], bool]] = {}  # by client id; see ``Recorder.set_progress``
         self._ledger = ledger
         self._outcomes = ledger.port.state
         self._destinations = ledger.destinations
@@ -89,13 +90,18 @@ class OutcomeReader:
             kind, total = replay.fate(node, offset), SENT
             if kind == UNCONFIRMED:
                 self.unconfirmed.add(destination.id, replay, node, cause, utc_ms, self._ledger.now())
-        elif destination.kind != SPARKPLUG_HOST and offset <= self._outcomes.read_to[sid]:
+        elif destination.kind != SPARKPLUG_HOST and self._is_handled(destination.name, sid, topic, offset):
             kind, total = DELIVERED, ACKNOWLEDGED
         else:
             return LOST
         if kind == DELIVERED:
             self._outcomes.tally(sid).add(utc_ms, total, 1)
         return kind
+
+    def _is_handled(self, client_id: str, sid: int, topic: bytes, offset: int) -> bool:
+        if client_id in self.has_handled:
+            return self.has_handled[client_id](topic.decode(errors="replace"), offset)
+        return offset <= self._outcomes.read_to[sid]
 
     def settle_unconfirmed(self) -> None:
         """Decide whether the hosts have received the messages that were dropped from their replay windows."""

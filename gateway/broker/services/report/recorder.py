@@ -31,10 +31,13 @@ from gateway.broker.services.report.state import (
     CHECKED_REASONS,
     NEVER,
     SAVE_MS,
+    Destination,
     Previous,
 )
 from gateway.broker.services.report.witness import Witness
+from gateway.common.base.destinations import output_name
 from gateway.common.base.store_batch import FROM_BACKUP
+from gateway.common.base.topics import matches
 from gateway.common.control.results import LiveRecords
 from gateway.common.status.report import (
     CONNECTION,
@@ -51,6 +54,17 @@ T = TypeVar("T")
 
 CHECKS_PER_TICK: Final = 40
 _OF_INPUTS: Final = (CONNECTION, FAILING_TAGS, INPUT_OFFLINE)  # the causes of their lapses
+
+
+def _count_current_values(destination: Destination, retained: Mapping[str, int]) -> int:
+    """Count the retained messages of which an output got copies when it began to take their topics."""
+    if not output_name(destination.name):
+        return 0
+    starts = {taken.filter: taken.first or destination.start for taken in destination.taken if not taken.last}
+    return sum(
+        any(arrived < start and matches(filter, topic) for filter, start in starts.items())
+        for topic, arrived in retained.items()
+    )
 
 
 def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | None]:
@@ -153,6 +167,10 @@ class Recorder:
         """Take what the core has noted."""
         self._reader.collect()
 
+    def set_progress(self, client_id: str, has_handled: Callable[[str, int], bool]) -> None:
+        """Let a service that reads its stream out of order tell, by topic and offset, which messages it has handled."""
+        self._reader.has_handled[client_id] = has_handled
+
     def take_dropped_range(self) -> tuple[int, int] | None:
         """Return the arrival times of the messages whose drop has raised an alarm since the last call."""
         self.collect()
@@ -217,14 +235,27 @@ class Recorder:
         """Record an input's gap or interruption."""
         self._ledger.pending.add((ALL if cause in INPUT_GAPS else INTERRUPTIONS, topic, cause, UNCERTAIN), first, last)
 
-    def source_uncollected(self, source: str, topics: list[str], first: int, last: int, messages: int) -> None:
-        """Record messages that nobody took as a gap of each declared destination that now takes one of ``topics``."""
+    def source_uncollected(
+        self,
+        source: str,
+        topics: list[str],
+        first: int,
+        last: int,
+        messages: int,
+        retained: Mapping[str, int] | None = None,
+    ) -> None:
+        """Record messages that nobody took as a gap of each declared destination that now takes one of ``topics``.
+
+        ``retained`` has the arrival times of those that are still retained, by topic.
+        """
         self.collect()
         for destination in self._destinations.by_sid.values():
             filters = [taken.filter for taken in destination.taken if not taken.last]
             if destination.declared and any(sources.concerns(topic, filter) for topic in topics for filter in filters):
-                self._ledger.pending.add((destination.id, source, NO_DESTINATION, LOST), first, last, messages)
-                self._ledger.store_soon()
+                missing = messages - _count_current_values(destination, retained or {})
+                if missing > 0:
+                    self._ledger.pending.add((destination.id, source, NO_DESTINATION, LOST), first, last, missing)
+                    self._ledger.store_soon()
 
     def source_moved(self, source: str, client_id: str, first: int, last: int, messages: int) -> None:
         """Record messages on a device's new topic as a gap of a destination that took only its former one."""

@@ -264,3 +264,18 @@ def test_a_crash_with_its_own_gap_does_not_keep_an_uncollected_period_open(monke
     resend._result(SimpleNamespace(ask=lambda *_, id: [("db", "a/b", copies)]), state, Stored({}, 1, []))
     assert [entry.messages for entry in closed] == filled
     assert len(state["not_stored"]) == 1, "the user is still told of the hole"
+
+
+def test_gap_with_a_wide_filter_leaves_a_narrower_gap_its_copies(monkeypatch):
+    closed = []
+    monkeypatch.setattr(resend, "close_gaps", lambda _, entries, filled: closed.extend(entries))
+    broker = SimpleNamespace(ask=lambda *_, **__: [("db", "a/b/c", 1), ("db", "a/x", 1), ("db", "y", 1)])
+    gaps = [("db", Gap(1, source, "no_destination", 0, 0, 9, 1, 0)) for source in ("#", "a/#", "a/b/#")]
+    resend._fill(broker, {"id": 1, "queues": ["db"], "fills": 0}, gaps)
+    assert {entry.source for entry in closed} == {"#", "a/#", "a/b/#"}
+
+
+def test_unnamed_copies_that_reach_beyond_their_gaps_replace_each_message_once():
+    runs = [{"first": 0, "last": 50, "messages": 10}]
+    gaps = [Gap(1, "node", "refused", 0, first, first + 20, 7, 0) for first in (70, 10, 40)]
+    assert [resend._take_copies(gap, runs) for gap in gaps] == [0, 7, 3]

@@ -33,7 +33,10 @@ class Device:
         )
         self.publishers = SimpleNamespace(by_login={}, certificates={})
         sources = SimpleNamespace(
-            publishers=self.publishers, is_added=lambda login: login == "plc", has_subscriber=self.read.__contains__
+            publishers=self.publishers,
+            is_added=lambda login: login == "plc",
+            has_subscriber=self.read.__contains__,
+            retained_arrivals=lambda filter: {},
         )
         replace_ports(turn.router, {BridgePort: bridge, SourcePort: sources})
         takers = SimpleNamespace(
@@ -65,7 +68,7 @@ def test_each_time_without_a_destination_is_a_gap_with_its_own_count(step_ms):
         device.offset += step_ms
         device.taken, first = {"db": ["a"]}, since + device.offset
         assert device.send() == []
-        device.recorder.source_uncollected.assert_called_with("a", ["a"], first, first + 30_000, 6)
+        device.recorder.source_uncollected.assert_called_with("a", ["a"], first, first + 30_000, 6, {})
     assert device.recorder.on_operator_change.call_count == 2
 
 
@@ -136,7 +139,7 @@ def test_a_move_that_nobody_took_is_counted_once():
     assert device.send("hall/t") == [catalogue.DEVICE_UNCOLLECTED]
     device.taken["db"].append("hall/t")
     device.send("hall/t")
-    assert (device.recorder.source_uncollected.call_args.args[-1], device.recorder.source_moved.called) == (10, False)
+    assert (device.recorder.source_uncollected.call_args.args[4], device.recorder.source_moved.called) == (10, False)
 
 
 @pytest.mark.parametrize(("topic", "interval_ms"), [("a", REFRESH_MS), ("b", SAVE_MS)])
@@ -203,7 +206,9 @@ def test_a_device_that_returns_to_its_collected_topic_leaves_a_gap_at_its_former
     device.send("line/t")
     assert device.send("hall/t") == [catalogue.DEVICE_UNCOLLECTED]
     assert device.send("line/t", "line/later") == []
-    device.recorder.source_uncollected.assert_called_once_with("hall/t", ["line/t"], UTC + 51_000, UTC + 101_000, 10)
+    device.recorder.source_uncollected.assert_called_once_with(
+        "hall/t", ["line/t"], UTC + 51_000, UTC + 101_000, 10, {}
+    )
     device.recorder.source_moved.assert_not_called()
 
 
@@ -237,7 +242,7 @@ def test_a_further_machine_leaves_a_gap_with_all_its_messages_once_it_is_collect
     device.taken["db"].append("hall3/meter")
     assert device.send("line4/dryer", "hall3/meter") == []
     device.recorder.source_uncollected.assert_called_once_with(
-        "hall3/meter", ["hall3/meter"], UTC + 1000, UTC + 411_000, 80
+        "hall3/meter", ["hall3/meter"], UTC + 1000, UTC + 411_000, 80, {}
     )
 
 

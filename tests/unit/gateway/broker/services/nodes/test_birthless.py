@@ -1,7 +1,7 @@
 """A node that sends without a birth is online, and is absent only while its link is down."""
 
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.birthless import GRACE_MS, NAMED_MAX
+from gateway.broker.services.nodes.birthless import GRACE_MS, NAMED_MAX, RETURN_MS, still_owes_births
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.common.base.birth_limits import BIRTH_MISSED_MS
 from tests.support.core.core_rig import broker, connect
@@ -57,3 +57,15 @@ def test_health_names_a_node_once_neither_its_births_nor_more_of_its_buffer_come
     for number in range(NAMED_MAX + 1):
         BufferingNode.in_memory(b, f"n{number}").buffer(1)
     assert len(bridge.owing_births(b.now + BIRTH_MISSED_MS)) == NAMED_MAX
+
+
+def test_only_a_birth_or_a_lasting_absence_is_a_recovery():
+    assert [still_owes_births(None, uptime) for uptime in (0, RETURN_MS)] == [True, False]
+    b = broker()
+    port, node = b.router.port(BridgePort), BufferingNode.in_memory(b, "n")
+    for _ in range(2):
+        node.reconnect()
+        node.buffer(1)
+        assert still_owes_births(port.node("g/n"), RETURN_MS)
+    node.births()
+    assert not still_owes_births(port.node("g/n"), 0)
