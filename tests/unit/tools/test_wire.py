@@ -56,7 +56,7 @@ def test_mqtt_5_properties_are_received_as_they_were_sent(port: int) -> None:
 def test_client_observes_a_will_and_a_session_takeover(port: int) -> None:
     with Wire.connect(port, "watch", 5) as watch:
         watch.subscribe("will")
-        first = Wire.connect(port, "mortal", 5)
+        first = Wire.connect(port, "mortal")  # on MQTT 5, only some versions of mosquitto send a DISCONNECT
         with Wire.connect(port, "mortal", 5, will=Will("will", b"gone", 1, props=[(mqtt.CONTENT_TYPE, "t")])):
             first.expect_closed()
             first.close()
