@@ -1,7 +1,7 @@
 """A child process learns that the broker is gone."""
 
 import asyncio
-import io
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,4 +16,4 @@ async def test_truncated_answer_or_a_refusal_counts_as_a_lost_broker(answer, rea
     reader.feed_data(answer)
     reader.feed_eof()
     with pytest.raises(BrokerLostError, match=reason):
-        await ControlStream(reader, io.BytesIO()).ask({"cmd": "status"})
+        await ControlStream(reader, Mock(spec=asyncio.StreamWriter, is_closing=lambda: False)).ask({"cmd": "status"})
