@@ -38,6 +38,7 @@ class Round(NamedTuple):
     gateway: float
     output: float  # its part of that
     peer: float
+    behind_s: float  # of traffic that is still queued at its end; an output that lags would seem cheap
 
 
 class Devices:
@@ -89,12 +90,14 @@ def measure(count, options):
             before = cpu_times()
             devices.send_for(options.seconds)
             used_s = (end - start for start, end in zip(before, cpu_times(), strict=True))
-            rounds.append(Round(*(round(100 * seconds / options.seconds, 2) for seconds in used_s)))
+            percents = [round(100 * seconds / options.seconds, 2) for seconds in used_s]
+            rounds.append(Round(*percents, behind_s=site.queued() / count))
             print(f"  {count} devices: {rounds[-1]}", file=sys.stderr, flush=True)
         bytes_per_s = (written_bytes(site.broker.pid) - written_before) / (options.rounds * options.seconds)
         messages, stored_by_peer = count * devices.seconds, peer.message_counter()
         site.until(lambda: stored_by_peer() == messages, "Telegraf has stored every message")
         site.until(lambda: stored_values(ours) == messages * len(SENSORS), "the gateway has stored every value")
+        assert site.status()["pid"] == output_pid, site.diagnosis()
     return rounds, bytes_per_s * 86_400 / 1e9
 
 
@@ -117,6 +120,7 @@ def main(arguments):
         goals += [
             Goal(f"{line}: percent of a core", statistics.median(cost.gateway for cost in rounds)),
             Goal(f"{line}: CPU time over mosquitto with Telegraf", ratio, most=None if options.postgresql else 1.2),
+            Goal(f"{line}: seconds behind", statistics.median(cost.behind_s for cost in rounds), most=2),
             Goal(f"{line}: GB written a day", gb_a_day, most=0.8 if count == SMALL_LINE else None),
         ]
     return judge(goals)
