@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.groups.input import INPUTS_MAX, Inputs
+from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.table import Sources, load
 
 
@@ -24,10 +24,3 @@ def test_a_known_table_is_still_checked_against_the_others_and_for_its_types():
     for tables in ([table, table], [table | {"unit_id": True}]):
         with pytest.raises(RowError):
             inputs.parse(tables)
-
-
-def test_the_number_of_inputs_is_limited():
-    tables = [{"name": f"plc{number}", "address": "modbus://plc"} for number in range(INPUTS_MAX + 1)]
-    assert len(Inputs().parse(tables[1:])) == 256
-    with pytest.raises(ValueError, match=r"^$"):
-        Inputs().parse(tables)

@@ -80,8 +80,8 @@ def test_malformed_key_of_an_input_is_refused(keys, cause):
         Inputs().parse([{"name": "a", "address": "opc.tcp://plc", **keys}])
 
 
-def test_64_inputs_may_each_have_a_serial_port():
-    rows = [{"name": f"n{n}", "address": f"modbus-rtu:///dev/ttyS{n}"} for n in range(65)]
-    assert len(Inputs().parse(rows[:64])) == 64
+def test_256_inputs_may_each_have_a_serial_port():
+    rows = [{"name": f"n{n}", "address": f"modbus-rtu:///dev/ttyS{n}"} for n in range(257)]
+    assert len(Inputs().parse(rows[:256])) == 256
     with pytest.raises(ValueError, match=r"^$"):
         Inputs().parse(rows)
