@@ -68,7 +68,9 @@ class Told(asyncio.Protocol):
         remote = self.remote
         if isinstance(packet, Connect):
             remote.connects.append(packet)
-            if remote.silent:
+            if remote.at_mqtt_5 == "closes" and packet.version == 5:
+                self.transport.close()
+            if remote.silent or (remote.at_mqtt_5 != "answers" and packet.version == 5):
                 return
             self.send(Connack(remote.present, remote.connack))
             if remote.connack and self.transport is not None:
@@ -104,6 +106,7 @@ class FakeRemote:
         self.port = port
         self.forwards = True
         self.silent = False  # no CONNACK
+        self.at_mqtt_5 = "answers"  # or "ignores" or "closes"
         self.connack = 0
         self.present = False  # it says that it knows the session
         self.forgets = True  # it answers an UNSUBSCRIBE

@@ -20,10 +20,11 @@ from gateway.broker.services.uplink.core_config import (
     uplink_of,
     use_v3,
 )
+from gateway.broker.services.uplink.version_probe import IGNORES_MQTT_5, must_fall_back, wrong_version
 from gateway.common.base.limits import Limits
 from gateway.common.base.uplink_config import Login, rule_for
 from gateway.common.problems.catalogue import SPARKPLUG_TOPIC_RENAMED
-from gateway.common.settings.groups.uplink import UplinkRow, obstacle_to_v3
+from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.uplink_kinds import Remote
 from gateway.mqtt.encode import make_publish
 from gateway.mqtt.packets import (
@@ -121,13 +122,7 @@ class _Trial:
         login = self._login
         found = None
         try:
-            connack = await self._connect(self._report)
-            if falls_back(self._row, connack.reason):
-                self._report("version", "the broker refuses MQTT 5, so the uplink uses MQTT 3.1.1")
-                use_v3(login, self._row)
-                connack = await self._connect(lambda step, what: None)
-            elif connack.reason == UNSUPPORTED_PROTOCOL_VERSION:
-                raise self._wrong_version()
+            connack = await self._connect_in_any_version()
             found = connack.properties
             error = DialError("CONNECT", *refusal(connack.reason, login.version), cause_of_connack(connack.reason))
         except ClientError as failure:
@@ -139,11 +134,23 @@ class _Trial:
             raise await self._explained(error)
         self._report("CONNECT", ", ".join([f"as {login.client_id}", *self._limits(found)]))
 
-    def _wrong_version(self) -> DialError:
-        why, _ = refusal(UNSUPPORTED_PROTOCOL_VERSION, V5)
-        if obstacle := obstacle_to_v3(self._row):
-            return DialError("CONNECT", f"{why}, but {obstacle}", True)
-        return DialError("CONNECT", f"{why}: forebay uplink set {self._row.name} --set version=3.1.1", True)
+    async def _connect_in_any_version(self) -> Connack:
+        """Fall back to MQTT 3.1.1 where the uplink does."""
+        try:
+            connack = await self._connect(self._report)
+        except ClientError:
+            if self._login.version != V5 or not await must_fall_back(self._row, self._remote):
+                raise
+            why = IGNORES_MQTT_5
+        else:
+            if connack.reason != UNSUPPORTED_PROTOCOL_VERSION:
+                return connack
+            if not falls_back(self._row, connack.reason):
+                raise wrong_version(self._row, refusal(connack.reason, V5)[0])
+            why = "the broker refuses MQTT 5"
+        self._report("version", f"{why}, so the uplink uses MQTT 3.1.1")
+        use_v3(self._login, self._row)
+        return await self._connect(lambda step, what: None)
 
     async def _explained(self, error: DialError) -> DialError:
         """Find out whether the broker refuses the CONNECT because of the will or the user property."""

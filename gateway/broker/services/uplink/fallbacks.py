@@ -1,5 +1,6 @@
 """The optional features that an uplink disables because its remote broker has rejected them."""
 
+from collections import Counter
 from typing import Final, final
 
 from gateway.broker.services.uplink.core_config import NO_HEARTBEAT, NO_STATUS
@@ -8,6 +9,7 @@ from gateway.mqtt.reasons import QOS_NOT_SUPPORTED, RETAIN_NOT_SUPPORTED, TOPIC_
 
 RETRY_MS: Final = 3_600_000  # after this, the next connection tries the feature again
 WILL_CODES: Final = frozenset((TOPIC_NAME_INVALID, RETAIN_NOT_SUPPORTED, QOS_NOT_SUPPORTED))  # of a CONNACK
+UNANSWERED_MIN: Final = 2  # CONNECTs of MQTT 5 before the version is suspected
 BRIDGE: Final = "bridge"
 MQTT_5: Final = "MQTT 5"
 
@@ -19,6 +21,8 @@ class Fallbacks:
     def __init__(self) -> None:
         self._until: dict[tuple[str, str], int] = {}  # by broker and feature
         self._notes: dict[tuple[str, str], str] = {}
+        self._unanswered: Counter[str] = Counter()  # CONNECTs of MQTT 5, by broker
+        self._with_mqtt_5: set[str] = set()  # the brokers that have accepted that version
 
     def apply(self, login: Login, now: int) -> None:
         """Remove the rejected features from a new login."""
@@ -51,6 +55,20 @@ class Fallbacks:
 
     def lacks_mqtt_5(self, login: Login, now: int) -> bool:
         return self._until.get((login.remote, MQTT_5), 0) > now
+
+    def note_mqtt_5_accepted(self, login: Login) -> None:
+        self._with_mqtt_5.add(login.remote)
+        self._until.pop((login.remote, MQTT_5), None)
+
+    def note_mqtt_5_unanswered(self, login: Login) -> None:
+        self._unanswered[login.remote] += 1
+
+    def forget_unanswered(self, login: Login) -> None:
+        del self._unanswered[login.remote]
+
+    def may_ignore_mqtt_5(self, login: Login) -> bool:
+        """A broker that has once accepted MQTT 5 is silent for another reason."""
+        return self._unanswered[login.remote] >= UNANSWERED_MIN and login.remote not in self._with_mqtt_5
 
     def notes(self) -> list[str]:
         return list(self._notes.values())

@@ -33,6 +33,7 @@ from gateway.broker.services.uplink.state_machine import UplinkStateMachine
 from gateway.broker.services.uplink.status_topic import StatusTopic
 from gateway.broker.services.uplink.takeovers import Takeovers
 from gateway.broker.services.uplink.uplink_log import UplinkLog
+from gateway.broker.services.uplink.version_probe import IGNORES_MQTT_5, answers, must_fall_back
 from gateway.common.base.uplink_config import (
     BEAT,
     CONNECTED,
@@ -50,6 +51,7 @@ from gateway.common.settings.uplink_kinds import Remote
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
 from gateway.common.status.uplinks import UplinkStatus, without_client
+from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
 
 UNKNOWN_LEVEL_CODES: Final = (1, 2)  # 3.1.1 CONNACK codes that may mean a rejected bridge bit
@@ -211,6 +213,8 @@ class Supervisor:
             login, refused = attempt.login, event.kind == REFUSED
             is_former = self._subscriptions.former.is_former(login.remote, login.client_id)
             lacks_mqtt_5 = refused and falls_back(self.row, event.code)
+            if not refused and login.version == V5:
+                self._fallbacks.note_mqtt_5_unanswered(login)
             if lacks_mqtt_5:
                 self._fallbacks.drop_mqtt_5(login, now)
                 self._log.info(f"{attempt.remote} refuses MQTT 5: falling back to MQTT 3.1.1")
@@ -251,6 +255,8 @@ class Supervisor:
         self._attempt, self._link = None, link
         self._id_offset = self._tried_ips = 0
         self.denied.clear()
+        if link.login.version == V5:
+            self._fallbacks.note_mqtt_5_accepted(link.login)
         self._log.connected()
         self._machine.connected(link.address, now)
         self._watch.connected(link, now)
@@ -351,11 +357,13 @@ class Supervisor:
             self._poll(now)
 
     def _poll(self, now: int) -> None:
-        """Reconnect after a certificate renewal, and measure the rate."""
+        """Reconnect after a certificate renewal, check a fallback of the MQTT version, and measure the rate."""
         self._look_at = now + LOOK_MS
         if self.address.tls and self._files.changed():
             self._log.info("new certificate files, reconnecting")
             self._dial(self._machine.address)
+        elif self._link is not None and self._must_probe(self._link.login, now):
+            self._dialling = self._loop.create_task(self._recheck_version(self._link))
         row = self._port.row(self.row.name, now)
         acknowledged = row["acknowledged"] if row else 0
         if isinstance(acknowledged, int):
@@ -410,6 +418,8 @@ class Supervisor:
         """Build the login for one connection attempt. Raises DialError."""
         now = self._site.turn.now()
         login = login_of(*target)
+        if login.version == V5 and self._must_probe(login, now):
+            await self._probe_version(target, login)
         if self._fallbacks.lacks_mqtt_5(login, now):
             use_v3(login, target.row)
         self._fallbacks.apply(login, now)
@@ -419,6 +429,31 @@ class Supervisor:
         with contextlib.suppress(TimeoutError):  # the gateway id goes to disk first, unless the disk hangs
             await asyncio.wait_for(asyncio.shield(self._site.save_soon()), self.row.connect_timeout_ms / 1000)
         return login
+
+    async def _recheck_version(self, link: Link) -> None:
+        """Return to MQTT 5 if the broker's silence was a network fault after all. Otherwise the link stays as it is."""
+        self._fallbacks.drop_mqtt_5(link.login, self._site.turn.now())
+        try:
+            has_mqtt_5 = await answers(self.row, link.remote, V5)
+        except DialError:
+            has_mqtt_5 = False
+        finally:
+            if self._dialling is asyncio.current_task():
+                self._dialling = None
+        if has_mqtt_5:
+            self._fallbacks.note_mqtt_5_accepted(link.login)
+            self._dial(self._machine.address)
+
+    def _must_probe(self, login: Login, now: int) -> bool:
+        return self._fallbacks.may_ignore_mqtt_5(login) and not self._fallbacks.lacks_mqtt_5(login, now)
+
+    async def _probe_version(self, target: Target, login: Login) -> None:
+        """Raises DialError."""
+        if await must_fall_back(target.row, target.remote):
+            self._fallbacks.drop_mqtt_5(login, self._site.turn.now())
+            self._log.info(f"{target.remote}: {IGNORES_MQTT_5}: falling back to MQTT 3.1.1")
+        else:
+            self._fallbacks.forget_unanswered(login)
 
     def _attach(self, attempt: Link) -> None:
         login, old = attempt.login, self._link
