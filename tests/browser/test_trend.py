@@ -57,9 +57,13 @@ def test_last_night_is_drawn_and_a_test_is_mailed(page, gateway_folder):
 
             page.goto(f"{stand.address}/trend?source=works/press&tag=force")
             see(page, "200 values in this period")
+            asked = []
+            page.on("request", lambda request: asked.append(request.url))
+            page.route("**/history/trend?*", lambda route: route.fulfill(status=429, json={"error": "busy"}), times=1)
             page.get_by_label("Tag", exact=True).fill(NAME)
             page.get_by_role("button", name="Add the tag").click()
             see(page, f"{NAME} of works/press")
+            assert ["tag=force" in url for url in asked if "history/trend" in url] == [False, False]
             assert page.locator("main img").count() == 0
             with page.expect_download() as download:
                 page.get_by_role("button", name="Download CSV").first.click()

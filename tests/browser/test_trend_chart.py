@@ -99,3 +99,14 @@ def test_ticks_stay_at_round_local_times_when_summer_time_begins(page):
     draw(page, line("x", {}), hours=47)
     clocks = page.locator(".time-axis text").all_text_contents()[::2]
     assert clocks == ["00:00", "06:00", "12:00", "18:00"] * 2 + ["00:00"]
+
+
+def test_tags_are_told_apart_by_source_quality_bar_and_scale(page):
+    counter = line("x", {1: 0, 2: 10**6, 8: 0}, bad_hours=[8], series="press")
+    switch = line("x", {1: 0, 2: 1, 8: 0}, bad_hours=[8], series="saw", last={"unit": "", "value": False})
+    draw(page, counter, switch)
+    assert point_at(page, 3) == ["x of press: 1000000", "x of saw: 1"]
+    bars, traces = page.locator(".bad-quality").all(), page.locator(".trace").all()
+    assert [bar.get_attribute("fill") for bar in bars] == [trace.get_attribute("stroke") for trace in traces]
+    assert bars[0].get_attribute("y") != bars[1].get_attribute("y")
+    assert all(trace.bounding_box()["height"] > 200 for trace in traces)

@@ -5,13 +5,21 @@
   const add = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
   const localText = (time) => new Date(time - new Date(time).getTimezoneOffset() * 60000).toISOString().slice(0, 19);
   const GOOD = 192;
+  const BUSY = 429;
+  const RETRY_MS = 2000;
+  const MOST_RETRIES = 30;
   let lines, since, until, redraw, reading;
 
   const queryOf = ({ source, series, tag }) => new URLSearchParams({ source, series, tag, since, until });
 
-  const request = async (path, line, signal) => {
+  const request = async (path, line, signal, retries = MOST_RETRIES) => {
     const headers = { "X-CSRF-Token": byId("period").dataset.token };
     const response = await fetch(`/api/v1/history/${path}?${queryOf(line)}`, { headers, signal });
+    // The gateway may still be busy with the readings that this page has cancelled.
+    if (response.status === BUSY && retries) {
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      return request(path, line, signal, retries - 1);
+    }
     if (!response.ok) throw new Error((await response.json()).error);
     return response;
   };
@@ -71,7 +79,7 @@
       add(name, "small", { textContent: `Not drawn: the same tag of ${topics.join(", ")}` });
     }
     const save = () => download(line).catch((error) => say(error.message));
-    const remove = () => go(lines.filter((other) => other !== line), since, until);
+    const remove = () => changeTags(lines.filter((other) => other !== line));
     add(item, "button", { className: "quiet", textContent: "Download CSV", onclick: save });
     add(item, "button", { className: "quiet", textContent: "Remove", onclick: remove });
   };
@@ -91,7 +99,8 @@
     say(causes.size ? `The history lacks a part of this period: ${[...causes].join("; ")}.` : "");
   };
 
-  const load = async () => {
+  // The lines in `known` are of the same period, and are not read again.
+  const load = async (known = []) => {
     const query = new URLSearchParams(location.search);
     const [sources, series] = [query.getAll("source"), query.getAll("series")];
     const tags = query.getAll("tag").slice(0, trendChart.COLOURS.length);
@@ -108,7 +117,8 @@
     }
     try {
       for (const [index, line] of lines.entries()) {
-        line.result = await read(line, own.signal, (percent) => (progress.value = (100 * index + percent) / lines.length));
+        line.result = known[index]?.result;
+        line.result ??= await read(line, own.signal, (percent) => (progress.value = (100 * index + percent) / lines.length));
         ({ since, until } = line.result);
       }
       show();
@@ -118,12 +128,14 @@
     if (own === reading) byId("reading").hidden = true;
   };
 
-  const go = (wanted, from, to) => {
+  const go = (wanted, from, to, known = []) => {
     const query = new URLSearchParams({ since: from, until: to });
     for (const line of wanted) for (const key of ["source", "series", "tag"]) query.append(key, line[key]);
     history.pushState(null, "", `?${query}`);
-    load();
+    load(known);
   };
+
+  const changeTags = (wanted) => go(wanted, since, until, wanted);
 
   byId("period").onsubmit = (event) => {
     event.preventDefault();
@@ -134,7 +146,7 @@
     if (lines.length === trendChart.COLOURS.length) return say(`A chart has at most ${lines.length} tags.`);
     const [source, tag] = [byId("source").value.trim(), byId("tag").value];
     const beside = lines.find((line) => line.source === source && line.result?.tags.some(([, name]) => name === tag));
-    go([...lines, { source, series: beside?.series ?? "", tag }], since, until);
+    changeTags([...lines, { source, series: beside?.series ?? "", tag }]);
     byId("tag").value = "";
   };
   byId("source").onchange = offerTagsOfSource;
@@ -147,6 +159,6 @@
   };
   byId("cancel").onclick = () => reading.abort();
   addEventListener("resize", () => redraw?.());
-  addEventListener("popstate", load);
+  addEventListener("popstate", () => load());
   load();
 })();

@@ -13,6 +13,7 @@ window.trendChart = (() => {
   const NARROWEST_BAND = 3;
   const NARROWEST_ZOOM = 4;
   const MOST_DOTS = 100;
+  const ON_OFF = "on/off";
 
   const set = (element, attributes) => {
     for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -24,7 +25,7 @@ window.trendChart = (() => {
   const addHtml = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
 
   const pointsOf = ({ before, points }) => (before ? [before, ...points] : points);
-  const unitOf = (line) => line.result.last?.unit ?? "";
+  const unitOf = ({ result: { last } }) => (typeof last?.value === "boolean" ? ON_OFF : (last?.unit ?? ""));
 
   // A value holds until the next step. A step to null ends the line: at a bad value, at a hole, and when the source
   // goes offline.
@@ -35,9 +36,9 @@ window.trendChart = (() => {
     return steps.sort((a, b) => a.time - b.time);
   };
 
-  // Tags with the same unit share a scale.
+  // Tags with the same unit share a scale. That of the booleans comes last, since it needs an axis least.
   const scalesOf = (lines) =>
-    [...new Set(lines.map(unitOf))].map((unit) => {
+    [...new Set(lines.map(unitOf))].sort((a, b) => (a === ON_OFF) - (b === ON_OFF)).map((unit) => {
       const steps = lines.filter((line) => unitOf(line) === unit).flatMap((line) => line.steps);
       const { ticks, share } = trendScales.valueScale(steps.map((step) => step.value).filter((value) => value !== null));
       return { unit, ticks, y: (value) => BOTTOM - share(value) * (BOTTOM - TOP) };
@@ -85,11 +86,13 @@ window.trendChart = (() => {
     }
   };
 
-  const drawBadQuality = (svg, frame, result) => {
+  // Each tag with bad values has a row of its own, from the time axis upwards.
+  const drawBadQuality = (svg, frame, { result, colour }, row) => {
+    const bar = { class: "bad-quality", fill: colour, y: BOTTOM - row * BAD_HEIGHT, height: BAD_HEIGHT };
     const points = pointsOf(result);
     points.forEach(([time, , isGood], index) => {
       const end = points[index + 1]?.[0] ?? result.holds_until;
-      if (!isGood) addShape(svg, "rect", { class: "bad-quality", ...band(frame, time, end), y: BOTTOM, height: BAD_HEIGHT });
+      if (!isGood) addShape(svg, "rect", { ...bar, ...band(frame, time, end) });
     });
   };
 
@@ -151,6 +154,11 @@ window.trendChart = (() => {
     };
   };
 
+  const labelOf = (line, lines) => {
+    const hasNamesake = lines.some((other) => other !== line && other.tag === line.tag);
+    return hasNamesake && line.result.series ? `${line.tag} of ${line.result.series}` : line.tag;
+  };
+
   // Each tag has a box that hides its line. Returns the function that shows the values of a time.
   const addLegend = (element, lines, onToggle) => {
     const legend = addHtml(element, "div", { className: "readings" });
@@ -165,7 +173,7 @@ window.trendChart = (() => {
       clock.textContent = `Time: ${time === null ? "-" : new Date(time).toLocaleString()}`;
       lines.forEach((line, index) => {
         const held = time === null ? null : line.steps.findLast((step) => step.time <= time);
-        readings[index].textContent = `${line.tag}: ${held?.value ?? "-"}`;
+        readings[index].textContent = `${labelOf(line, lines)}: ${held?.value ?? "-"}`;
       });
     };
   };
@@ -189,8 +197,9 @@ window.trendChart = (() => {
       for (const line of shown) drawHoles(svg, frame, line.result);
       drawTimeAxis(svg, frame);
       drawValueAxes(svg, frame, scales);
+      const withBadValues = shown.filter((line) => pointsOf(line.result).some(([, , isGood]) => !isGood));
+      withBadValues.forEach((line, row) => drawBadQuality(svg, frame, line, row));
       for (const line of shown) {
-        drawBadQuality(svg, frame, line.result);
         drawLine(svg, frame, scales.find((scale) => scale.unit === unitOf(line)), line);
       }
       followPointer(svg, frame, showValues, onZoom);
