@@ -3,7 +3,9 @@
 import codecs
 import contextlib
 import io
+import locale
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -47,7 +49,7 @@ class Text(NamedTuple):
     @property
     def is_guessed(self) -> bool:
         """Return whether the file is in a legacy code page, so that non-ASCII characters may be misread."""
-        return self.encoding == ANSI
+        return not self.encoding.startswith("utf")
 
     @property
     def guess(self) -> str:
@@ -58,7 +60,8 @@ class Text(NamedTuple):
         example = next((word for word in words if not word.isascii()), "")
         if self.was_garbled:
             return f"PowerShell's > seems to have garbled its letters, which were repaired, as in {example!r}"
-        return f"it is not UTF-8, so Windows-1252 was guessed: if {example!r} is misspelt, save the file as UTF-8"
+        code_page = self.encoding.replace("cp", "Windows-")
+        return f"it is not UTF-8, so {code_page} was guessed: if {example!r} is misspelt, save the file as UTF-8"
 
     def encode(self, content: str) -> bytes:
         """Encode new content in the format in which this file was saved."""
@@ -66,7 +69,7 @@ class Text(NamedTuple):
 
 
 def decode(data: bytes) -> Text:
-    """Accept UTF-8, UTF-16, UTF-32 and Windows-1252, with any line ends. Raises TextError."""
+    """Accept UTF-8, UTF-16, UTF-32 and a Windows code page, with any line ends. Raises TextError."""
     for start, kind in _DOCUMENTS:
         if data.startswith(start):
             raise TextError(f"the file is {kind}")
@@ -77,14 +80,23 @@ def decode(data: bytes) -> Text:
         if mark or encoding != "utf-8":
             at = len(mark) + error.start
             raise TextError(f"damaged {encoding.upper()} at byte {at}: save the file again as UTF-8") from None
-        encoding = ANSI
-        content = data.decode(ANSI, "surrogateescape")
+        encoding = _legacy_code_page()
+        content = data.decode(encoding, "surrogateescape")
     content = content.lstrip("\ufeff").rstrip("\0\x1a")  # padding, and the end-of-file mark of DOS
     if "\0" in content:
         raise TextError("the file is not text (it contains NUL bytes): save it as plain text in UTF-8")
     repaired = _ungarbled(content) if mark else content
     newline = _NEWLINE.search(content)
     return Text(_NEWLINE.sub("\n", repaired), encoding, mark, newline[0] if newline else "\n", repaired != content)
+
+
+def _legacy_code_page() -> str:
+    """On Windows, a file most likely has the computer's own ANSI code page, which Excel uses for CSV."""
+    if sys.platform == "win32":
+        own = locale.getencoding()
+        if own.startswith("cp") and own != "cp65001":  # which is UTF-8
+            return own
+    return ANSI
 
 
 def _ungarbled(content: str) -> str:

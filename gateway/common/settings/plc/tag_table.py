@@ -83,7 +83,7 @@ def decode(data: bytes, say_guess: Callable[[str], None] | None = None) -> str:
         raise TagError("this kind of workbook cannot be read: save its sheet as CSV, or as xlsx without a password")
     try:
         file = decode_text(data)
-        file.content.encode()  # fails for a byte that Windows-1252 lacks
+        file.content.encode()  # fails for a byte that the code page lacks
     except TextError as error:
         raise TagError(str(error)) from None
     except UnicodeEncodeError:
