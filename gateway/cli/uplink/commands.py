@@ -20,9 +20,11 @@ from gateway.common.base.destinations import UPLINK, DestinationId
 from gateway.common.errors import RefusedError
 from gateway.common.settings.uplink_presets import PRESETS
 from gateway.common.status.sparkplug import ReplayRow
-from gateway.common.status.uplinks import ListedUplink, uplink_state, wait_text
+from gateway.common.status.uplinks import UPLINK_UP, ListedUplink, uplink_state, wait_text
 from gateway.common.util.units import size, span
 from gateway.manage.operations import uplinks
+
+_RECENT_S = 60
 
 app = typer.Typer(help="Add other MQTT brokers as destinations, and manage these bridges.", no_args_is_help=True)
 app.command("add")(add)
@@ -130,8 +132,15 @@ def _cells(row: ListedUplink) -> list[str]:
         f"{row['rate_s']:.0f}/s",
         "" if row["eta_s"] is None else span(row["eta_s"] * 1000),
         str(sum(row["drops"].values())),
-        row["error"] or warning or row["last_error"] or "",
+        row["error"] or warning or _last_error(row),
     ]
+
+
+def _last_error(row: ListedUplink) -> str:
+    """A working uplink shows its last error only at first, since that explains a link that keeps breaking."""
+    if not row["last_error"] or row["state"] not in UPLINK_UP:
+        return row["last_error"] or ""
+    return f"before this connection: {row['last_error']}" if row["since_s"] < _RECENT_S else ""
 
 
 def _sparkplug_cells(replay: ReplayRow) -> list[str]:

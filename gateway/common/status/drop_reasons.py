@@ -44,8 +44,7 @@ DROP_REASONS: Final = {
     DISCARDED: DropReason("deleted by an operator", alarm=False),
     DAMAGED: DropReason("stored in a damaged part of the log", fix="the disk"),
     REFUSED: DropReason(
-        "rejected by a subscriber, another broker, an engine, or a Sparkplug replay, decoder or mapping; "
-        "or too large as values",
+        "rejected by the receiver or a mapping, too large as values, or Sparkplug data that cannot be read or named",
         fix="the log, permissions and size limit of the receiver that rejected them",
     ),
     NO_RULE: DropReason("no longer matched by a rule of the destination", fix="the rules of that destination"),

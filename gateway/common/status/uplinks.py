@@ -5,6 +5,7 @@ from typing import Final, NotRequired, TypedDict, overload
 from gateway.common.status.sessions import SessionFields, SessionRow
 from gateway.common.status.sparkplug import ReplayRow
 
+AWAITS_SUBSCRIBERS: Final = "awaiting subscribers"  # a destination's state; the uplink's own stays as it is
 UPLINK_UP: Final = ("connected", "forwarding")  # the states of a working uplink
 
 
@@ -87,6 +88,8 @@ def without_client(row: SessionRow | None) -> object:
 
 def uplink_state(row: UplinkStatus) -> str:
     """Return the state for people. An uplink that waits for its next attempt is offline, like any other destination."""
+    if row["state"] in UPLINK_UP and row.get("subscriber_wait_s"):
+        return AWAITS_SUBSCRIBERS
     return "offline" if row["state"] == "waiting" else row["state"]
 
 

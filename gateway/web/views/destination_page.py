@@ -10,7 +10,7 @@ from gateway.common.status import failures
 from gateway.common.status.broker import Status
 from gateway.common.status.health import FAILING, Reason
 from gateway.common.status.outputs import OutputStatus
-from gateway.common.status.uplinks import UplinkStatus, wait_text
+from gateway.common.status.uplinks import AWAITS_SUBSCRIBERS, UplinkStatus, wait_text
 from gateway.common.util.units import span
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.commission.database_growth import growth_of, layout_of
@@ -85,6 +85,8 @@ def _headline(state: DestinationState, reasons: list[Reason], has_delivered: boo
         return "Values are missing, or are being lost"
     if reasons:
         return "This destination needs your attention"
+    if state["state"] == AWAITS_SUBSCRIBERS:
+        return "The values wait on the gateway until the broker's subscribers return"
     if state["state"] not in WORKING:
         return "No values arrive yet"
     return "Values arrive" if has_delivered else "It is ready, and waits for values"

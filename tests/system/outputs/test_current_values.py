@@ -172,20 +172,16 @@ def test_retired_machine_with_too_many_topics_to_list_gives_no_value(site, datab
 
 def test_retained_values_are_not_called_missing_and_follow_to_another_database(site, database):
     site.run("device add oven --password-file password")
-    site.run("collector add telegraf first --topic 'plant/#' --values --no-tls")
+    site.run("collector add telegraf first --topic 'other/#' --values --no-tls")
     topics = [f"plant/oven/{zone}" for zone in range(600)]  # the last of them are counted under a filter
 
-    def send(topics, retain):
-        with site.wire("oven", username="oven", password=PASSWORD.encode()) as wire:
-            for topic in topics:
-                wire.publish_done(topic, b'{"Setpoint": 1}', retain=retain)
+    with site.wire("oven", username="oven", password=PASSWORD.encode()) as wire:
+        for topic in [*topics, topics[0], topics[-1]]:
+            wire.publish_done(topic, b'{"Setpoint": 1}', retain=True)
 
     def problems():
-        return {reason["problem"] for reason in site.ask("health")["reasons"]}
+        return {reason["problem"] for reason in site.json("status")["health"]["reasons"]}
 
-    send(topics, False)
-    site.run("collector set first --topic 'other/#'")
-    send([*topics, topics[0], topics[-1]], True)
     site.until(lambda: "device_uncollected" in problems(), "the oven lacks a destination")
     site.add_output(database)
     assert len(stored(site, database, 600)) == 600

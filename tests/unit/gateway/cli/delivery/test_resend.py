@@ -24,6 +24,7 @@ def resending(risks=(), **changes):
         ({"own": 3}, 0, "left out: 3 that may have come from"),
         ({"commands": 4}, 0, "left out: 4 that are Sparkplug commands"),
         ({"expired": 5}, 1, "left out: 5 that have passed"),
+        ({"unnamed": 6, "unnamed_as_gaps": 6}, 1, "still a gap: 6 that have Sparkplug values"),
         ({"unnamed": 6}, 1, "left out: 6 that have Sparkplug values"),
         ({"unlogged": 7}, 1, "possibly not in the history: 7 messages"),
         ({"fills": 8}, 0, "8 of the report's gaps will close"),

@@ -132,9 +132,22 @@ def test_list_has_each_figure_in_its_place():
     }
     gateway = Scripted({"uplinks.list": [IDLE | {"queue_messages": 10, "inflight": 3, "sparkplug": replay}]})
     assert printed(gateway.run("uplink list"))[1:] == [
-        "cloud|connected for 2 min|b|13|9 B|3/20|7/s|3 min|5|reset",
+        "cloud|connected for 2 min|b|13|9 B|3/20|7/s|3 min|5",
         "Sparkplug|live|1 of 2 nodes live|8|7",
     ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "error"),
+    [
+        ({"since_s": 5}, "connected", "before this connection: reset"),
+        ({"state": "paused"}, "paused", "reset"),
+        ({"subscriber_wait_s": 9}, "awaiting subscribers", "waits up to 9 s"),
+    ],
+)
+def test_list_tells_a_past_error_from_the_present_state(fields, state, error):
+    cells = printed(Scripted({"uplinks.list": [IDLE | fields]}).run("uplink list"))[1].split("|")
+    assert cells[1].startswith(state) and cells[-1].startswith(error)
 
 
 def test_removing_and_renaming_tell_what_became_of_the_queue():

@@ -59,3 +59,7 @@ def test_a_broker_shows_the_time_to_catch_up(fields, text):
     facts = dict(page("forwarding", uplinks=[uplink])["facts"])
     assert facts["time to catch up"].startswith(text)
     assert facts["MQTT version"] == "3.1.1"
+
+
+def test_values_do_not_arrive_while_the_subscribers_are_awaited():
+    assert page("awaiting subscribers")["headline"].startswith("The values wait")
