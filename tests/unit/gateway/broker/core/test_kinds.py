@@ -24,7 +24,6 @@ KIND_TESTS = {
     "model/collector_clients.py": "finds its stored keys by a prefix",
     "client/declared.py": "only a client can be a declared collector",
     "client/policy.py": "finds the engine reader of a client",
-    "dead_letters.py": "a requeue accepts only its own kind",
     "log/history_scope.py": "of the streams, only the replay to a Sparkplug host has a history",
     "model/backlog.py": "marks the deliveries that come from an external log",
     "outbound/send.py": "counts the drop of such a delivery, although its queue is not in the log",
