@@ -13,7 +13,10 @@ def local_filter(rule: RuleTable) -> str:
 
 
 def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str) -> RuleTable:
-    """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix."""
+    """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix.
+
+    The new rule also gets their QoS.
+    """
     fitting = [
         candidate
         for candidate in models
@@ -23,6 +26,8 @@ def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str
         fitting, key=lambda candidate: len(candidate.get("local_prefix", "")), default={"remote_prefix": remote_prefix}
     )
     inherited = {key: model[key] for key in ("local_prefix", "remote_prefix", "live_first") if model.get(key)}
+    if "qos" in model:
+        inherited["qos"] = model["qos"]
     return {"direction": way, "filter": filter.removeprefix(inherited.get("local_prefix", "")), **inherited}
 
 

@@ -17,7 +17,7 @@ from gateway.cli.common.out_option import OutOptions, with_out
 from gateway.cli.common.target import for_target, is_remote
 from gateway.cli.common.terminal import answer, print_error, shown, stdout, table
 from gateway.cli.common.timestamp_options import NoTimestampOption, TimestampOptions
-from gateway.cli.common.value_options import with_value_options
+from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.common.base.destinations import COLLECTOR, DestinationId
 from gateway.common.base.stamp import PAYLOAD
@@ -127,7 +127,7 @@ def add(
         drain_rate,
         port,
         values=bool(values),
-        value_options=_value_options(values),
+        value_options=options_table(values) or None,
         **times,
         **without_empty(keys),
     )
@@ -145,7 +145,7 @@ def add(
 
 
 @command(app, "set")
-@with_value_options(_VALUES_HELP)
+@with_value_options(_VALUES_HELP, changes=True)
 @with_options(TimestampOptions)
 @with_options(key_options(OPTIONS, changes=True))
 @with_options(OutOptions)
@@ -173,24 +173,26 @@ def set_collector(
     port: Port = None,
     tls: Tls = None,
     payload: Payload = "",
-    values: Given | None = None,
+    values: ValueChanges | None = None,
 ) -> None:
     """Change a destination. Its queue and password stay.
 
     With --host, --port, --tls, --payload or --out, it prints the program's new configuration. They are not stored.
     """
-    given = {
+    given: Keys = {
         "topics": topics or None,
         "max_inflight": max_inflight,
         "drain_rate": drain_rate,
-        "values": None if values is None else bool(values),
-        "value_options": _value_options(values),
         "client_id": client_id or None,
         "outage_s": seconds_of("--outage", outage) if outage else None,
         "host_id": host_id or None,
         "stand_in": stand_in,
         "decoded": decoded or None,
     }
+    if values is not None:
+        stored = next((row.get("values") for row in cli.call(collectors.list_) if row["name"] == name), None)
+        new_values = values.applied_to(stored)
+        given |= {"values": bool(new_values), "value_options": options_table(new_values) or None}
     changes = without_empty(given) | stamp.changes(no_timestamp)
     changes |= {key: OPTIONS[key].cleared if value is None else value for key, value in keys.items()}
     if not (host or port or payload or file.out or tls is not None):
@@ -218,6 +220,8 @@ def show(
     if not cli.as_json:
         for label, text in state_rows(state):
             typer.echo(f"# {label}: {shown(text)}", err=True)
+        for option, value in options_table(found.get("values")).items():
+            typer.echo(f"# values.{option}: {shown(json.dumps(value, ensure_ascii=False))}", err=True)
 
 
 def _print_configuration(cli: Invocation, found: collectors.ShownCollector, **for_json: object) -> None:
@@ -229,10 +233,6 @@ def _print_configuration(cli: Invocation, found: collectors.ShownCollector, **fo
     typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
     for line in found["set"]:
         typer.echo(line)
-
-
-def _value_options(values: Given | None) -> dict[str, object] | None:
-    return values if isinstance(values, dict) else None
 
 
 def _ca_command(config: Path | None, data_dir: str | None) -> str:

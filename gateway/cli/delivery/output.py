@@ -14,7 +14,7 @@ from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import print_error, shown, stdout, table, time_of
 from gateway.cli.common.uploads import uploaded
-from gateway.cli.common.value_options import with_value_options
+from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
 from gateway.cli.inputs.options import password_key
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.remedies import remedy_for
@@ -79,7 +79,7 @@ def add(
 
 
 @command(app, "set")
-@with_value_options("Keep its other options for reading values, or remove them all.")
+@with_value_options("Keep its other options for reading values, or remove them all.", changes=True)
 @with_options(_OPTIONS)
 def set_output(
     options: Keys,
@@ -94,16 +94,15 @@ def set_output(
     token_file: TokenFileOption = None,
     proxy_password_file: ProxyPasswordFileOption = None,
     tags: TagOption = None,
-    values: Given | None = None,
+    values: ValueChanges | None = None,
 ) -> None:
     """Change a destination. Its queue stays, and goes to the new address. '' restores a default."""
     given = without_empty({"url": url, "topics": topics or None}) | options
     if tags:
         given["tags"] = [tag for tag in tags if tag] or None
-    if values is False:
-        given["values"] = None
-    elif isinstance(values, dict):
-        given["values"] = cli.call(outputs.show, name)["settings"].get("values", {}) | values
+    if values is not None:
+        stored = cli.call(outputs.show, name)["settings"].get("values")
+        given["values"] = options_table(values.applied_to(stored)) or None
     with _keys(cli, given, password_file, token_file, proxy_password_file, keep=True) as keys:
         if not keys:
             raise UsageError("nothing to change: expected an option such as --url or --topic")

@@ -10,7 +10,7 @@ from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import YesOption, confirm, shown, stdout, table, time_of
-from gateway.cli.common.value_options import with_value_options
+from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
 from gateway.cli.monitor.source_tables import detail_rows, refusal_table, source_table
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
@@ -42,19 +42,17 @@ def add(keys: Keys, cli: Invocation, name: NameArgument, *, values: Given | None
 
 @command(app, "set")
 @with_options(key_options(FIELDS, changes=True))
-@with_value_options("Keep its other options for reading values, or remove them all.")
-def set_source(keys: Keys, cli: Invocation, name: NameArgument, *, values: Given | None = None) -> None:
+@with_value_options("Keep its other options for reading values, or remove them all.", changes=True)
+def set_source(keys: Keys, cli: Invocation, name: NameArgument, *, values: ValueChanges | None = None) -> None:
     """Change a source. Options for reading values are added to those that it has, and apply to queued messages too."""
     changes: Keys = {key: FIELDS[key].default if value is None else value for key, value in keys.items()}
-    if values is False:
-        changes["values"] = {}
-    elif isinstance(values, dict):
+    if values is not None:
         everything = overview_or_none(cli)
         source = None if everything is None else find_source(everything["sources"], name)
         declared = name if source is None else source["declaration"]
         rows = [row["settings"] for row in cli.call(sources.list_)["sources"] if row["name"] == declared]
         present = rows[0].get("values") if rows else None
-        changes["values"] = (present if isinstance(present, dict) else {}) | values
+        changes["values"] = options_table(values.applied_to(present))
     if not changes:
         raise UsageError("expected an option to change, such as --silence or --time-zone")
     changed = cli.call(sources.set_, name, **changes)

@@ -13,7 +13,7 @@ from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, key_options, key_rows, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
-from gateway.cli.common.value_options import merged_values, with_value_options
+from gateway.cli.common.value_options import ValueChanges, with_value_options
 from gateway.cli.monitor.status import mapping_summary
 from gateway.common.base.destinations import MAPPING_ID, dead_queue_of
 from gateway.common.errors import UsageError
@@ -52,16 +52,19 @@ def add(
 
 
 @command(app, "set")
-@with_value_options(_VALUES_HELP)
+@with_value_options(_VALUES_HELP, changes=True)
 @with_options(key_options(FIELDS, changes=True))
 def set_mapping(
-    options: Keys, cli: Invocation, name: NameArgument, types: TypesOption = None, values: Given | None = None
+    options: Keys, cli: Invocation, name: NameArgument, types: TypesOption = None, values: ValueChanges | None = None
 ) -> None:
-    """Change a mapping. --type replaces all fixed datatypes. '' restores a default."""
+    """Change a mapping. '' restores a default, and --type METRIC= frees one datatype."""
+    stored = cli.call(mappings.show, name)["settings"] if types or values else {}
     if types:
-        options["types"] = _fixed_types([pair for pair in types if pair])
+        kept = {} if "" in types else stored.get("types") or {}
+        fixed = kept | (_fixed_types([pair for pair in types if pair]) or {})
+        options["types"] = {metric: datatype for metric, datatype in fixed.items() if datatype} or None
     if values is not None:
-        options["values"] = merged_values(cli.call(mappings.show, name)["settings"].get("values"), values)
+        options["values"] = values.applied_to(stored.get("values")) or None
     if not options:
         raise UsageError("nothing to change: expected an option such as --topic or --device")
     cli.say(f"{shown(name)}: changed", **cli.call(mappings.set_, name, options))

@@ -11,7 +11,7 @@ from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.timestamp_options import NoTimestampOption, TimestampOptions
 from gateway.cli.common.uploads import uploaded
-from gateway.cli.common.value_options import merged_values, with_value_options
+from gateway.cli.common.value_options import ValueChanges, with_value_options
 from gateway.common.base.uplink_config import IN, OUT
 from gateway.common.settings.groups import timestamps
 from gateway.common.settings.groups.replay import KEYS
@@ -113,7 +113,7 @@ def add(
 
 
 @command()
-@with_value_options(_VALUES_HELP)
+@with_value_options(_VALUES_HELP, changes=True)
 @with_options(TimestampOptions)
 @with_options(key_options(FIELDS, changes=True))
 def set_uplink(
@@ -139,17 +139,18 @@ def set_uplink(
     sets: SetsOption = None,
     discard: Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")] = False,
     no_timestamp: NoTimestampOption = False,
-    values: Given | None = None,
+    values: ValueChanges | None = None,
 ) -> None:
     """Change a broker's settings. Its queue stays."""
     keys |= _others(sets or [])
     keys |= stamp.changes(no_timestamp)
-    if values and stamp.settings():
+    adds_values = values is not None and bool(values.added)
+    if adds_values and stamp.settings():
         raise UsageError(_VALUES_OR_TIMESTAMP)
-    if values or no_timestamp:
+    if adds_values or no_timestamp:
         keys |= dict.fromkeys(timestamps.KEYS)
     if values is not None:
-        keys["values"] = merged_values(cli.call(uplinks.show, name).get("values"), values)
+        keys["values"] = values.applied_to(cli.call(uplinks.show, name).get("values")) or None
     if addresses:
         keys["addresses"] = addresses
     if password_file is not None or keys.get("user"):

@@ -96,7 +96,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     if not saved["running"]:
         state = "applies at the next start"
     elif saved["fault"]:
-        state, has_failed = f"the running broker could not apply it: {saved['fault']}", True
+        state, has_failed = "the running broker could not apply it", True  # saving has warned of the cause
     elif any(row["name"] == name and row["state"] != "orphaned" for row in gateway.ask(commands.uplinks)):
         state = "applied"
     else:

@@ -6,7 +6,7 @@ from typing import Final
 from gateway.common.base.stamp import NO_STAMP
 from gateway.common.base.uplink_config import IN, OUT
 from gateway.common.settings.groups.replay import SparkplugTable
-from gateway.common.settings.groups.uplink import CATCH_UP_SECTION, FIELDS, FULL_SPEED, PACED, QUEUE_SECTION
+from gateway.common.settings.groups.uplink import CATCH_UP_SECTION, FIELDS, PACED, QUEUE_SECTION, UNDECIDED
 from gateway.common.settings.uplink_presets import publish_prefix
 from gateway.common.util.units import count
 from gateway.manage.operations import uplinks
@@ -127,14 +127,14 @@ async def _uplink(job: Job) -> Content:
     row = await job.run(uplinks.show, name=job.name)
     values = _DEFAULTS | row | payloads.loaded(row) | spread("sparkplug", row.get("sparkplug"))
     values |= {way: filters_of(row.get("rules", []), way) for way in (OUT, IN)}
-    values["catch_up"] = row.get("catch_up", FULL_SPEED)
+    values["catch_up"] = row.get("catch_up", UNDECIDED)
     values["live_first"] = any(rule.get("live_first") for rule in row.get("rules", []))
     values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
-    return Content(
-        [*stored_secrets(row), *_renamed(row.get("rules", []))],
-        values=values,
-        options=await uploads(job, file_keys(FIELDS)),
-    )
+    options = dict(await uploads(job, file_keys(FIELDS)))
+    if values["catch_up"] == UNDECIDED:
+        choices = next(field.options for field in _FIELDS if field.name == "catch_up")
+        options["catch_up"] = ((UNDECIDED, "Not chosen yet: no pace"), *choices)
+    return Content([*stored_secrets(row), *_renamed(row.get("rules", []))], values=values, options=options)
 
 
 async def _added(job: Job, added: AddedUplink) -> Content:

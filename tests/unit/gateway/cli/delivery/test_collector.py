@@ -203,7 +203,7 @@ def test_printed_port_is_the_one_that_the_collector_reaches(forebay, file, monke
     ],
 )
 def test_set_sends_only_the_given_keys(options, sent):
-    gateway = Scripted({"collectors.set": {}})
+    gateway = Scripted({"collectors.set": {}, "collectors.list": []})
     gateway.run(f"collector set db {options}")
     assert gateway.sent("collectors.set") == [{"name": "db"} | sent]
 

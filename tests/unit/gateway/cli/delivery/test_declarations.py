@@ -134,3 +134,45 @@ def test_set_lets_a_sparkplug_host_send_commands_to_its_new_group(run):
     run("collector", "set", "h", "-t", "spBv1.0/a/#", "-t", "spBv1.0/b/#")
     run("acl", "check", "write", "spBv1.0/b/NCMD/n", "--user", "h")
     run("acl", "check", "write", "spBv1.0/c/NCMD/n", "--user", "h", code=1)
+
+
+@pytest.mark.parametrize(
+    ("kind", "added"),
+    [
+        ("collector", "telegraf h -t line/#"),
+        ("uplink", "h mqtt://127.0.0.1:9 --out line/#"),
+        ("mapping", "h --topic line/# --group G --node N"),
+        ("source", "h --topic line/#"),
+        ("output", "influxdb h http://127.0.0.1:9 --database d -t line/#"),
+    ],
+)
+def test_set_changes_one_option_for_values_at_a_time(run, file, kind, added):
+    def after(*options):
+        run(kind, "set", "h", *options)
+        return tomllib.loads(file.read_text())[kind][0].get("values")
+
+    run(kind, "add", *added.split(), "--time-zone", "UTC")
+    assert after("--decimal-comma") == {"time_zone": "UTC", "decimal_comma": True}
+    assert after("--time-zone", "") == {"decimal_comma": True}
+    assert after("--no-decimal-comma") == (None if kind in ("source", "output") else True)
+
+
+def test_clearing_an_option_does_not_turn_values_on(run, file):
+    run(*UPLINK, "--timestamp")
+    before = load(Sources(file)).uplink
+    run("uplink", "set", "cloud", "--no-decimal-comma")
+    assert load(Sources(file)).uplink == before
+
+
+@pytest.mark.parametrize("qos", [0, 2])
+def test_new_topics_of_an_uplink_keep_its_qos(run, file, qos):
+    run(*UPLINK, "--qos", str(qos))
+    run("uplink", "set", "cloud", "--out", "oven/#")
+    assert [rule.qos for rule in load(Sources(file)).uplink[0].rules] == [qos]
+
+
+def test_set_keeps_the_other_datatypes_of_a_mapping(run, file):
+    run("mapping", "add", "m", "--topic", "t", "--group", "G", "--node", "N", "--type", "a=Double")
+    for given, metrics in (("b=Int64", ["a", "b"]), ("a=", ["b"]), ("", [])):
+        run("mapping", "set", "m", "--type", given)
+        assert list(tomllib.loads(file.read_text())["mapping"][0].get("types", {})) == metrics
