@@ -120,6 +120,7 @@ def parse(data: bytes) -> Card:
         hints = "".join(f". {hint}" for hint in _commented_headers(data, lambda key: True)[:1])
         return Card(errors=[f"nothing was applied: {FILE}: {error}{hints}"], is_toml=False)
     card, table = Card(), document.table
+    unknown_in_sections: list[str] = []
 
     def read(where: str, value: object, reader: Callable[[Any], T]) -> T | None:
         try:
@@ -128,6 +129,8 @@ def parse(data: bytes) -> Card:
                 return reader(value)
         except CardError as error:
             card.errors.append(str(error))
+            if error.unknown_key:
+                unknown_in_sections.append(error.unknown_key)
         except RecursionError:
             card.errors.append(f"{where}: nested too deeply")
         return None
@@ -159,7 +162,7 @@ def parse(data: bytes) -> Card:
     card.collectors = rows("collector", _collector)
     card.outputs = rows("output", _named_table)
     card.settings = read("settings", table.get("settings"), lambda value: flat(table_of("settings", value))) or {}
-    card.errors += _commented_headers(data, lambda key: any(f"{key}: unknown key" in line for line in card.errors))
+    card.errors += _commented_headers(data, lambda key: key in unknown or key in unknown_in_sections)
     return card
 
 

@@ -33,6 +33,10 @@ NO_PASSWORD: Final = "password_not_stored"  # the code of an error
 class CardError(ValueError):
     """An invalid card entry. The one-line message names the key, the value and the expected form."""
 
+    def __init__(self, *args: object, unknown_key: str = "") -> None:
+        super().__init__(*args)
+        self.unknown_key = unknown_key  # if the error is a key that its section does not have
+
 
 class KeyedCardError(CardError):
     """Its message begins with the whole key, so a report does not put the section before it."""
@@ -104,7 +108,7 @@ class Section:
         self.where, self.values = where, table_of(where, value)
         for key in self.values:
             if key not in keys:
-                raise CardError(f"{where}.{key}: unknown key; expected {', '.join(keys)}")
+                raise CardError(f"{where}.{key}: unknown key; expected {', '.join(keys)}", unknown_key=key)
 
     def text(self, key: str, default: str = "") -> str:
         value = self.values.get(key, default)

@@ -36,7 +36,8 @@ def parse_networks(value: object) -> tuple[Network, ...]:
         try:
             networks.append(parse_network(row))
         except CardError as error:
-            raise CardError(f"{error} (entry {number})" if len(rows) > 1 else str(error)) from None
+            text = f"{error} (entry {number})" if len(rows) > 1 else str(error)
+            raise CardError(text, unknown_key=error.unknown_key) from None
     for network, other in itertools.combinations(networks, 2):
         _require_compatible(network, other)
     return tuple(networks)
