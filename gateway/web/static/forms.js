@@ -78,7 +78,7 @@
 
   // Spreadsheets save CSV as UTF-8, UTF-16 or Windows-1252. A workbook is sent whole, for the gateway to read.
   const WORKBOOK = "workbook;base64,";
-  const decode = (bytes) => {
+  const decode = (bytes, sayGuess) => {
     if (String.fromCharCode(...bytes.slice(0, 4)) === "PK\x03\x04") {
       return WORKBOOK + btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
     }
@@ -86,12 +86,17 @@
     try {
       return new TextDecoder(marked ?? "utf-8", { fatal: true }).decode(bytes);
     } catch {
-      return new TextDecoder("windows-1252").decode(bytes);
+      const text = new TextDecoder("windows-1252").decode(bytes);
+      const word = text.match(/\w{0,20}[^\0-\x7f][^\s,;|"]{0,20}/)?.[0] ?? "";
+      sayGuess(`The file is not UTF-8, so Windows-1252 was guessed. If "${word}" is misspelt, save the file as UTF-8.`);
+      return text;
     }
   };
   for (const chooser of form.querySelectorAll("[data-into]")) {
     const area = document.getElementById(chooser.dataset.into);
     const notice = chooser.parentElement.querySelector("[data-workbook]");
+    const guess = chooser.parentElement.querySelector("[data-guess]");
+    const sayGuess = (text) => Object.assign(guess, { textContent: text, hidden: !text });
     const show = (text) => {
       area.hidden = text.startsWith(WORKBOOK);
       notice.hidden = !area.hidden;
@@ -106,7 +111,9 @@
     chooser.hidden = false;
     chooser.addEventListener("change", async () => {
       const [file] = chooser.files;
-      if (file) show(decode(new Uint8Array(await file.arrayBuffer())));
+      if (!file) return;
+      sayGuess("");
+      show(decode(new Uint8Array(await file.arrayBuffer()), sayGuess));
     });
   }
 
