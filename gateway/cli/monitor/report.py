@@ -34,6 +34,7 @@ from gateway.common.status.report import (
     SourceRow,
     UncollectedRow,
     describe,
+    ongoing_note,
 )
 from gateway.common.util.times import is_relative, parse_time, utc_ms, with_dates
 from gateway.manage import history_text
@@ -151,6 +152,8 @@ def _print(found: Report, source: str) -> None:
     state = "" if found["running"] else "; the broker is not running"
     typer.echo(f"{found['verdict']}: {MEANINGS[found['verdict']]}")
     typer.echo(f"from {_time(found['from'])} to {_time(found['to'])}{state}")
+    if note := ongoing_note(found):
+        typer.echo(note)
     if (recorded_from := found.get("recorded_from")) is not None:
         clipped = ", so the period begins then" if recorded_from == found["from"] else ""
         typer.echo(f"This gateway first recorded at {_time(recorded_from)}{clipped}.")
@@ -179,7 +182,7 @@ def _print(found: Report, source: str) -> None:
     _table(
         "Filled by a resend", ("destination", "source", "from", "to", "cause", "messages", "resent"), filled, _filled
     )
-    _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
+    _table("Interruptions", ("source", "from", "to", "cause"), _longest_last(found), _interruption, kept="longest")
     if doubles := found.get("possible_doubles"):
         _table("Possible doubles", ("source", "from", "to", "values"), doubles, _doubles)
         typer.echo(DOUBLES_MEANING)
@@ -222,6 +225,12 @@ def _open_last(found: Report) -> list[GapRow]:
     """Keep the open gaps among the printed rows. A gateway of an earlier release does not tell which they are."""
     gaps = found["gaps"]
     return gaps if len(gaps) <= ROWS_MAX else sorted(gaps, key=lambda gap: bool(gap.get("open")))
+
+
+def _longest_last(found: Report) -> list[InterruptionRow]:
+    """Keep a long outage among the printed rows, also after a short interruption of every source."""
+    rows = found["interruptions"]
+    return rows if len(rows) <= ROWS_MAX else sorted(rows, key=lambda row: row["to"] - row["from"])
 
 
 def _time(ms: int) -> str:
@@ -291,12 +300,14 @@ def _doubles(row: DoublesRow) -> list[object]:
     return [_source_name(row["source"]), _time(row["from"]), _time(row["to"] + 999), row["values"]]
 
 
-def _table(title: str, headings: Sequence[str], rows: Sequence[T], cells: Callable[[T], list[object]]) -> None:
+def _table(
+    title: str, headings: Sequence[str], rows: Sequence[T], cells: Callable[[T], list[object]], kept: str = "last"
+) -> None:
     """Print the last rows, one line each so that grep works."""
     if not rows:
         return
     lines = [list(headings), *([shown(str(cell)) for cell in cells(row)] for row in rows[-ROWS_MAX:])]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    more = f" (the last {ROWS_MAX} of {len(rows)}; --json and --csv have all)" if len(rows) > ROWS_MAX else ""
+    more = f" (the {kept} {ROWS_MAX} of {len(rows)}; --json and --csv have all)" if len(rows) > ROWS_MAX else ""
     typer.echo(f"\n{title}{more}")
     typer.echo("\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines))

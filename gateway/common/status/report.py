@@ -190,3 +190,12 @@ Report = TypedDict(
 def describe(cause: str) -> str:
     """Return a short text for the cause of a gap or an interruption."""
     return _DESCRIPTIONS.get(cause) or drop_reason(cause).description
+
+
+def ongoing_note(found: Report) -> str:
+    """Return the caveat that belongs beside the verdict while sources are interrupted, or ""."""
+    count = len({row["source"] for row in found["interruptions"] if row["ongoing"]})
+    if not count:
+        return ""
+    sources = "1 source is" if count == 1 else f"{count} sources are"
+    return f"{sources} still interrupted, so values may be missing whatever the verdict: see the interruptions below."

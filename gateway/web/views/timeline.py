@@ -23,6 +23,7 @@ from gateway.common.status.report import (
     Report,
     SourceRow,
     describe,
+    ongoing_note,
 )
 from gateway.common.util.units import count
 from gateway.manage import history_text
@@ -180,6 +181,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     return {
         "verdict": found["verdict"],
         "meaning": MEANINGS[found["verdict"]],
+        "ongoing_note": ongoing_note(found),
         "level": _level(found["verdict"]),
         "period": range_of(since, until),
         "ticks": ticks(since, until),

@@ -164,3 +164,10 @@ def test_gaps_that_were_acknowledged_together_share_one_note():
     gaps = [GAP | {"acknowledged": {"at": at, "by": "ann", "note": "known"}} for at in (5001, 5999)]
     out = reporting(gaps=gaps).run("report").out
     assert (out.count("(acknowledged)"), out.count("Acknowledged by ann at 1970-01-01T00:00:05Z: known")) == (2, 1)
+
+
+def test_many_short_interruptions_stand_beside_the_verdict_and_hide_no_long_one():
+    short = [GAP | {"source": f"p{number}", "ongoing": True} for number in range(256)]
+    text = reporting(interruptions=[GAP | {"source": "kiln", "from": 0, "ongoing": False}, *short]).run("report").out
+    assert text.splitlines()[2].startswith("256 sources are still interrupted")
+    assert "kiln" in text and "the longest 200 of 257" in text
