@@ -34,7 +34,7 @@ from gateway.common.util import units
 from gateway.common.util.units import size as shown_size
 from gateway.common.util.units import span
 from gateway.manage.commission import database_growth as growth
-from gateway.manage.commission.queued_load import Measured, Reading, queued_load
+from gateway.manage.commission.queued_load import Measured, Reading, queued_load, values_from_plcs
 from gateway.manage.commission.sizing import (
     YEAR_S,
     Load,
@@ -201,10 +201,10 @@ def size_command(
         plcs=len(read_plcs),
         plcs_ram=inputs_bytes(read_plcs),
     )
-    stored = None
+    stored, plc_tags = None, 0.0
     if measure:
         found = _measured(load, gateway, seconds_of("--measure", measure))
-        load, stored = found.load, found.stored
+        load, stored, plc_tags = found.load, found.stored, found.plc_tags
         notes["measured"] = found.source
     if mapping is None and status and status.get("mapping") and not load.sparkplug:
         mapping, notes["mapping"] = True, "assumed, since the gateway has one"
@@ -225,10 +225,7 @@ def size_command(
     sized = size(load, where, written_s)
     notes["compression"] = f"{units.figure(load.compression, 2)}x {origin}"
     warnings = _warnings(load, where, sized, _accepted_years(gateway, load, is_running=pacing is not None))
-    if tags is None:
-        tags = max(round(load.payload / growth.PAYLOAD_BYTES_PER_VALUE), 1)
-        notes["tags per message"] = f"{tags} guessed from the payload size; set it with --tags-per-message"
-    values_per_s = load.rate * tags
+    values_per_s = load.rate * (tags or _estimated_tags(load.payload, plc_tags, notes))
     if cli.as_json:
         document = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
         values_per_day = round(values_per_s * growth.DAY_S)
@@ -241,6 +238,15 @@ def size_command(
         _write(gateway, sized, status, cli.as_json)
     if not sized.fits:
         raise typer.Exit(1)
+
+
+def _estimated_tags(payload: float, plc_tags: float, notes: dict[str, str]) -> int:
+    """Return the tags per message, and add their origin to ``notes``. Only the values of PLCs are counted."""
+    other_bytes = max(payload - plc_tags * _TAG_BYTES, 0)
+    tags = max(round(plc_tags + other_bytes / growth.PAYLOAD_BYTES_PER_VALUE), 1)
+    origin = "estimated from the PLCs' counts and" if plc_tags else "guessed from"
+    notes["tags per message"] = f"{tags} {origin} the payload size; set it with --tags-per-message"
+    return tags
 
 
 def _write(gateway: Target, sized: Sized, status: Status | None, as_json: bool) -> None:
@@ -337,7 +343,9 @@ def _measured(load: Load, gateway: Target, seconds: int) -> Measured:
             time.sleep(max(0.0, min(0.1, began + seconds - time.monotonic())))
     after, passed = read(), time.monotonic() - began
     published = measured(load, before.status, after.status, passed)
-    return queued_load(published, before, after, gateway.call(broker.facts)["flows"], passed)
+    found = queued_load(published, before, after, gateway.call(broker.facts)["flows"], passed)
+    plc_values_s = values_from_plcs(before.status, after.status) / passed
+    return dataclasses.replace(found, plc_tags=plc_values_s / published.rate)
 
 
 def measured(load: Load, before: Status, after: Status, seconds: float) -> Load:
@@ -414,6 +422,7 @@ def _lines(
     drain = "never: the destination is slower than the sources" if sized.drain_s is None else span(sized.drain_s * 1000)
     kind = "Sparkplug messages" if load.sparkplug else "messages"
     yes = "yes, but read the warnings" if warnings else "yes"
+    plcs_ram = f"allow {shown_size(load.plcs_ram)} for {load.plcs}"
     room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
 
     def worn(year: float) -> str:
@@ -431,7 +440,7 @@ def _lines(
         ("appliance disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
         ("RAM", f"{shown_size(round(sized.ram))} for the broker, plus 60 MiB for each database"),
-        ("  for PLCs", f"{shown_size(load.plcs_ram)} for {load.plcs}" if load.plcs else "none; count them with --plcs"),
+        ("  for PLCs", plcs_ram if load.plcs else "none; count them with --plcs"),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s"),
         ("  with the drain", f"{sized.written_per_message:.0f} bytes a message"),
         ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),

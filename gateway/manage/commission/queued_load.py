@@ -33,6 +33,7 @@ class Measured:
     load: Load
     stored: float | None  # bytes per message in the store's rows; None unless the messages were being written
     source: str  # what was counted
+    plc_tags: float = 0  # the values that inputs have read, for each message that anyone has published
 
 
 @final
@@ -101,6 +102,12 @@ def queued_load(published: Load, before: Reading, after: Reading, flows: Iterabl
     if decoded:
         source += f"; {figure(received / seconds, 4)}/s were published and {figure(decoded / seconds, 4)}/s decoded"
     return Measured(load, share * (size + ENTRY_BYTES) if share else None, source)
+
+
+def values_from_plcs(before: Status, after: Status) -> int:
+    """Count the values that the inputs have published between two readings."""
+    earlier = {row["name"]: row["values"] for row in before.get("inputs", [])}
+    return sum(max(0, row["values"] - earlier.get(row["name"], 0)) for row in after.get("inputs", []))
 
 
 def _intakes(before: Reading, after: Reading, decoder: str | None) -> list[list[_Intake]]:

@@ -303,3 +303,11 @@ def test_plcs_count_in_the_memory(forebay: Forebay, plcs: str, code: int, words:
     result = forebay("size", "--rate", "5", "--board", "pi-4", "--plcs", plcs)
     assert result.code == code
     assert words in result.out + result.err
+
+
+def test_measured_plcs_give_their_number_of_tags(monkeypatch):
+    monkeypatch.setattr(
+        "gateway.cli.delivery.size._measured",
+        lambda load, *_: Measured(dataclasses.replace(load, payload=150), None, "", plc_tags=2),
+    )
+    assert " 2 estimated from the PLCs' counts" in estimate("--measure 1s").out
