@@ -451,15 +451,37 @@ INPUT_OFFLINE: Final = Problem(
         True,
     ),
 )
+INPUT_HALTED: Final = Problem(
+    name="input_halted",
+    health_code="input_offline",
+    delay_s=OFFLINE_AFTER,
+    message=INPUT_OFFLINE.message,
+    step="the fault is on the gateway, not at the PLC: read the gateway's log, and check its memory, disk and load",
+    ends=INPUT_OFFLINE.ends,
+    begins="an input's [process](inputs.md#processes) has ended, hangs or cannot start, or the broker does not take "
+    "its messages",
+    recovery=INPUT_OFFLINE.recovery,
+    link=Link(
+        "Show the diagnostics",
+        "/diagnostics",
+        "The fault is on the gateway, not at the PLC. Read the log, and check the memory, the disk and the load.",
+    ),
+)
 INPUT_TAGS_FAILING: Final = Problem(
     name="input_tags_failing",
     quiet_s=10,
     message="the source {subject} cannot read {tags}",
-    step="`forebay input test {arg}` shows each tag; correct them with `forebay input set --tags FILE {arg}`",
+    step="`forebay input test {arg}` shows each tag; check a device that is busy or does not answer, and "
+    "correct wrong tags with `forebay input set --tags FILE {arg}`",
     ends="when it reads all of them",
     begins="a PLC keeps refusing some tags of an input, or their bytes are no value",
     recovery="the source {subject} has no more failing tags",
-    link=Link("Change the source", "/inputs/edit?name={subject}", "Correct or remove these tags.", True),
+    link=Link(
+        "Change the source",
+        "/inputs/edit?name={subject}",
+        "Check a device that is busy or does not answer. Correct or remove wrong tags.",
+        True,
+    ),
 )
 INPUT_SHORTFALL: Final = Problem(
     name="input_shortfall",
@@ -1325,7 +1347,7 @@ UPLINK_OFFLINE: Final = Problem(
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
-    step="{fix}; `forebay uplink test {arg}` names the step that fails",
+    step="{fix}{command}; `forebay uplink test {arg}` names the step that fails",
     general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
     ends="at its next progress",
     begins="an uplink makes no [progress](uplinks.md#progress), also if safe mode or a read-only disk holds it",

@@ -12,8 +12,8 @@ from gateway.common.problems.problem import Found, Problem
 
 # By problem: its causes, if they have the same subject
 OF_SUBJECT: Final[Mapping[Problem, tuple[Problem, ...]]] = {
-    catalogue.INPUT_SILENT: (catalogue.INPUT_OFFLINE,),
-    catalogue.INPUT_SHORTFALL: (catalogue.INPUT_OFFLINE,),
+    catalogue.INPUT_SILENT: (catalogue.INPUT_OFFLINE, catalogue.INPUT_HALTED),
+    catalogue.INPUT_SHORTFALL: (catalogue.INPUT_OFFLINE, catalogue.INPUT_HALTED),
     catalogue.PAYLOAD_LOST: (catalogue.PAYLOAD_UNREADABLE,),
     catalogue.COLLECTOR_OFFLINE: (catalogue.COLLECTOR_MISSING, catalogue.LOGIN_REFUSED),
     catalogue.COLLECTOR_STALLED: (catalogue.COLLECTOR_POISONED,),

@@ -11,6 +11,8 @@ _ASK: Final = "ask the server's administrator to"
 
 REMEDIES: Final = {
     failures.UNKNOWN: "check the server, its network and the login",
+    failures.OWN_PROCESS: "the fault is on the gateway, not on the server: read the gateway's log, and check its "
+    "memory and load",
     failures.UNREACHABLE: "start the server, or check its address and the network",
     failures.NO_ANSWER: "check the server's load and the network, or raise this destination's timeout",
     failures.PROXY_REFUSES: "check the login at the proxy, and that the proxy allows the server's address",
@@ -25,7 +27,7 @@ REMEDIES: Final = {
     failures.WRONG_LOGIN: f"enter the right user and password, or token, {_IN_FORM}",
     failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
     failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
-    failures.LACKS_RIGHT: f"{_ASK} let this login write",
+    failures.LACKS_RIGHT: f"{_ASK} let this login write, or for a new token if the bucket was created again",
     failures.NO_DATABASE: "create the database, or correct its name",
     failures.NO_ORGANISATION: f"enter the token's organisation {_IN_FORM}",
     failures.RESTORING: "wait until the restore has ended",
@@ -51,6 +53,12 @@ _OUTPUT_OPTIONS: Final = {
     failures.WRONG_LOGIN: "--password-file FILE",
     failures.NO_ORGANISATION: "--org NAME",
 }
+_UPLINK_OPTIONS: Final = {
+    failures.UNTRUSTED: "--tls-ca FILE",
+    failures.WRONG_HOST_NAME: "--address URL",
+    failures.WRONG_LOGIN: "--user USER --password-file FILE",
+    failures.OTHER_VERSION: "--set version=3.1.1",
+}
 
 
 def remedy_for(cause: str | None) -> str:
@@ -65,6 +73,12 @@ def command_for_output(cause: str, name: str) -> str:
         return ""
     other = " (for a token, use --token-file)" if cause == failures.WRONG_LOGIN else ""
     return f"; in a terminal{other}: forebay output set {options} {argument(name)}"
+
+
+def command_for_uplink(cause: str | None, name: str) -> str:
+    """Like ``command_for_output``."""
+    options = _UPLINK_OPTIONS.get(cause or failures.UNKNOWN)
+    return f"; in a terminal: forebay uplink set {options} {argument(name)}" if options else ""
 
 
 def remedy_for_client(code: str) -> str:

@@ -7,6 +7,7 @@ The code that meets an error chooses the cause, while it still has the SQLSTATE,
 from typing import Final, NamedTuple
 
 UNKNOWN: Final = "unknown"
+OWN_PROCESS: Final = "own_process"  # the process of an output or an input has ended, hangs or cannot start
 
 # The connection
 UNREACHABLE: Final = "unreachable"

@@ -55,6 +55,8 @@ class Progress(TypedDict):
 
     state: str
     error: str | None
+    error_code: NotRequired[str]  # failures.OWN_PROCESS, if the broker has noted the error
+    waited_ms: NotRequired[int]  # for the PLC, in the poll that has ended with the error
     values: int  # published since the process started
     failed_tags: int  # that cannot be read
     failures: list[str]  # the first of them, with the reasons

@@ -19,6 +19,8 @@ BUSY: Final = "the device is busy"  # in a sample's error; it says nothing about
 class InputError(Exception):
     """The PLC cannot be read; the message names the cause."""
 
+    waited_ms = 0  # the duration of the poll that has failed
+
 
 class UntrustedError(InputError):
     """The user has not accepted the PLC's certificate, which has this fingerprint."""

@@ -115,6 +115,7 @@ class PolledDevice:
             try:
                 samples = await self.read()
             except InputError as error:  # otherwise a historian would go on showing the last values
+                error.waited_ms = boottime_ms() - began
                 self._account.add_failed(began)
                 await self._publish_loss(sink, str(error))
                 raise

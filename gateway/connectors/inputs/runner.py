@@ -220,7 +220,7 @@ class Runner:
         if since is not None and asyncio.get_running_loop().time() - since > BLOCKED_S:
             state, error = BLOCKED, "the broker does not take its messages"
         failures, certificate_end = self._device.failures | self._sink.scaler.failures, self._device.certificate_end
-        return {
+        progress: Progress = {
             "state": state,
             "error": error[:_TEXT_CHARS_MAX] if error else None,
             "values": self._link.values,
@@ -231,6 +231,9 @@ class Runner:
             "clock_ahead_s": round(-self._device.clock_offset / 1000),
             "failures": [f"{name}: {why}"[:_TEXT_CHARS_MAX] for name, why in islice(failures.items(), FAILED_SHOWN)],
         }
+        if self._error is not None and self._error.waited_ms:
+            progress["waited_ms"] = self._error.waited_ms
+        return progress
 
     def _request(self, request: dict[str, Any], peer: ControlProtocol) -> "asyncio.Task[Probe] | str":
         if "latest" in request:  # for the live values; the PLC is not asked

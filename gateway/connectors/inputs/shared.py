@@ -20,7 +20,7 @@ from gateway.broker.services.inputs.job import SharedJob, StartOrder, StopOrder
 from gateway.broker.services.inputs.step_marker import StepMarker
 from gateway.common.control import commands
 from gateway.common.settings.groups.input import INPUTS_MAX
-from gateway.common.system.child_process import STOP_S
+from gateway.common.system.child_process import LASTED_S, STOP_S
 from gateway.common.util.backoff import backoff
 from gateway.connectors.inputs.marked_tasks import MEMBER, mark_new_tasks
 from gateway.connectors.inputs.runner import Runner
@@ -46,10 +46,13 @@ class _Member:
 
     async def _keep_running(self, delay_s: float) -> None:
         MEMBER.set(self._number)
-        failures = 0
+        loop, failures = asyncio.get_running_loop(), 0
         while not await self._stops_within(delay_s):
+            began = loop.time()
             if error := await self._run_once():
                 await self._report_end(error[:_ERROR_CHARS_MAX])
+            if loop.time() - began >= LASTED_S:
+                failures = 0
             delay_s = backoff(RESTART_S, RESTART_S_MAX, failures)
             failures += 1
         await self._report_end("")

@@ -17,7 +17,7 @@ from gateway.broker.services.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.acl import covers
-from gateway.common.base.destinations import SPARKPLUG_HOST, output_id
+from gateway.common.base.destinations import SPARKPLUG_HOST, output_id, uplink_id
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -170,6 +170,7 @@ def from_folder(
 
 def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]) -> Resend:
     before = read_stored(gateway)  # the copies do not fill what is lost later
+    _warn_of_shared_name(gateway, given["destination"])
     state = gateway.ask(commands.resend, **given, **options)
     try:
         while not state["done"]:  # the broker bounds each of its waits
@@ -179,6 +180,14 @@ def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]
     except BaseException:  # copies may have been queued, and after Ctrl-C the broker continues
         audit.record(gateway, name, {**given, "interrupted": True})
         raise
+
+
+def _warn_of_shared_name(gateway: Gateway, name: str) -> None:
+    if sum(other.name == name for other in gateway.settings.destinations if other.kind != SPARKPLUG_HOST) > 1:
+        gateway.warn(
+            f"several destinations are called {name}, and only one gets this resend; to choose, write "
+            f"{output_id(name)} for a database, '{uplink_id(name)}' for a broker, or a program's client id"
+        )
 
 
 def _result_of_folder(gateway: Gateway, state: Resend, before: Stored) -> Resend:

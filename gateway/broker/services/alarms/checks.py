@@ -14,7 +14,7 @@ from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.alarms import AlarmSettings
 from gateway.common.status import failures
 from gateway.common.status.broker import Status
-from gateway.common.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
+from gateway.common.status.inputs import BLOCKED, CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
 from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatus
 from gateway.common.status.pair import SPLIT, PairStatus
 from gateway.common.status.report import PROOF_UNVERIFIED
@@ -118,6 +118,7 @@ def _offline_receivers(seen: Observed) -> Iterator[Found]:
                     state="offline",
                     cause="its Sparkplug nodes are offline",
                     fix=remedy_for(failures.UNKNOWN),
+                    command="",
                 )
             yield found.harmless_if(not row["backlog"])
 
@@ -193,7 +194,9 @@ def _input(row: InputStatus, after_ms: int, active: Active) -> Iterator[Found]:
     certificate = Key(catalogue.INPUT_CERTIFICATE_EXPIRING.alarm, name)
     yield from _input_shortfall(row, active)
     if row["state"] != CONNECTED:
-        offline = catalogue.INPUT_OFFLINE.found(name, state=row["state"], cause=row["error"] or "")
+        is_own_fault = row["state"] == BLOCKED or row.get("error_code") == failures.OWN_PROCESS
+        problem = catalogue.INPUT_HALTED if is_own_fault else catalogue.INPUT_OFFLINE
+        offline = problem.found(name, state=row["state"], cause=row["error"] or "")
         down_ms = max(1000 * row["down_s"], after_ms if offline.key in active else 0)
         yield offline.lasting(down_ms).harmless_if(row["state"] not in INPUT_DOWN)
         yield from (active[key] for key in (tags, clock, certificate) if key in active)

@@ -10,7 +10,7 @@ from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.base.destinations import owner_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
-from gateway.common.problems.remedies import command_for_output, remedy_for
+from gateway.common.problems.remedies import command_for_output, command_for_uplink, remedy_for
 from gateway.common.status import failures
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
@@ -136,7 +136,8 @@ def of_offline_uplink(uplink: UplinkStatus) -> Found:
     fix = remedy_for(uplink.get("error_code"))
     if uplink["state"] == "paused":  # a pause during an outage does not end the alarm
         fix = f"{fix}; then resume this destination if you have paused it"
-    return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=fix)
+    command = command_for_uplink(uplink.get("error_code"), uplink["name"])
+    return catalogue.UPLINK_OFFLINE.found(uplink["name"], state=state, cause=cause, fix=fix, command=command)
 
 
 def of_failing_output(output: OutputStatus) -> Found:

@@ -14,6 +14,7 @@ _OF_LOGINS: Final = (
 )
 _OF_INPUTS: Final = (
     catalogue.INPUT_OFFLINE,
+    catalogue.INPUT_HALTED,
     catalogue.INPUT_TAGS_FAILING,
     catalogue.INPUT_SHORTFALL,
     catalogue.INPUT_CLOCK,

@@ -24,6 +24,7 @@ from gateway.broker.services.supervisor import Child, Process, Supervisor
 from gateway.common.base.topics import matches
 from gateway.common.settings.groups.input import USER_PREFIX, InputRow, shared_reader
 from gateway.common.settings.table import Settings
+from gateway.common.status.failures import OWN_PROCESS
 from gateway.common.status.inputs import (
     CONNECTED,
     DISCONNECTED,
@@ -172,7 +173,7 @@ class Inputs(Supervisor[InputRow, _Input]):
         self._changed.set()
 
     def mark_down(self, child: _Input, error: str) -> None:
-        self._take(child, child.progress | {"state": DISCONNECTED, "error": error})
+        self._take(child, child.progress | {"state": DISCONNECTED, "error": error, "error_code": OWN_PROCESS})
 
     def _on_subscribed(self, filter: str) -> None:
         for child in self.children.values():
@@ -186,6 +187,8 @@ class Inputs(Supervisor[InputRow, _Input]):
             child.working, child.has_worked = now, True
         elif progress["error"] and progress["error"] != before["error"]:
             log.noise(f"input {child.row.name}", f"input {child.row.name}: {progress['error']}", "warning")
+        if before["state"] == CONNECTED:  # it has still reported that while it waited in vain
+            child.working = min(child.working, now - progress.get("waited_ms", 0))
         child.progress = progress
         self._record_shortfall(child)
 

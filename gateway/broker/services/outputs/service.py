@@ -16,6 +16,7 @@ from gateway.broker.services.outputs.repair import Repair
 from gateway.broker.services.supervisor import Child, Supervisor
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.table import Settings
+from gateway.common.status.failures import OWN_PROCESS
 from gateway.common.status.outputs import (
     CONNECTED,
     FAILING,
@@ -117,7 +118,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
             table_file(self.settings.data_dir, name).unlink()
 
     def mark_down(self, child: _Output, error: str) -> None:
-        self._take(child, {"state": FAILING, "error": error, "values": child.writing["values"]})
+        values = child.writing["values"]
+        self._take(child, {"state": FAILING, "error": error, "error_code": OWN_PROCESS, "values": values})
 
     def command(self, name: str, request: Request) -> object:
         """Answer an output's process. An empty request asks whether it may write what it has received."""

@@ -431,8 +431,11 @@ class Inputs(Rows[InputRow]):
 
     def parse(self, value: object) -> list[InputRow]:
         """Only the tables that differ from those of the last call are parsed, since tags take long."""
-        if not isinstance(value, list) or len(value) > INPUTS_MAX:
+        if not isinstance(value, list):
             raise ValueError
+        if len(value) > INPUTS_MAX:
+            expected = f"at most {INPUTS_MAX} PLCs on one gateway: remove one, or use a second gateway"
+            raise RowError(f"[{INPUTS_MAX + 1}]", "...", expected)
         rows = list(super().parse(value))
         _check_tag_topics(rows)
         if rows:  # each load also parses the empty default

@@ -454,7 +454,7 @@ class Outputs(Rows[OutputRow]):
 
     def parse(self, value: object) -> list[OutputRow]:
         if isinstance(value, list) and len(value) > OUTPUTS_MAX:
-            raise ValueError
+            raise RowError(f"[{OUTPUTS_MAX + 1}]", "...", f"at most {OUTPUTS_MAX} databases on one gateway")
         return list(super().parse(value))
 
     def row(self, given: Mapping[str, object], at: str) -> OutputRow:

@@ -32,6 +32,7 @@ from gateway.connectors.inputs.modbus.unanswered import (
 
 NO_ANSWER: Final = "no answer"
 TOO_SLOW: Final = "no answer in time, and earlier ones were late: lengthen the source's timeout"
+NOT_MODBUS: Final = "the answers are not Modbus TCP: check the port; a serial converter may need modbus-rtu://"
 PATIENCE_S: Final = 60.0  # for the late answer of an RTU unit, beyond the timeout
 _UNMARKED_TIMEOUTS: Final = 3  # the whole wait for a unit that ignores markers, since it cannot be read meanwhile
 _FRAME_GAP_BITS: Final = 3.5 * 11  # the silence between two frames on a serial line
@@ -66,6 +67,7 @@ class Link:
         self._transaction = 0
         self._is_new = False  # no request has been sent on this connection
         self._has_timed_out = False  # on this connection
+        self._got_other_protocol = False  # in answer to the last Modbus TCP request
         self._unanswered: defaultdict[int, Unanswered] = defaultdict(  # by RTU unit; it outlasts a connection
             lambda: Unanswered(row.timeout / 1000 + PATIENCE_S)
         )
@@ -99,7 +101,8 @@ class Link:
             try:
                 answer = await self._ask(span, timeout_s)
             except _ClosedError:
-                raise UnansweredError("the device closes the connection") from None
+                text = NOT_MODBUS if self._got_other_protocol else "the device closes the connection"
+                raise UnansweredError(text) from None
         return entries_of(span, answer)
 
     async def _ask(self, span: Span, timeout_s: float) -> bytes:
@@ -210,6 +213,8 @@ class Link:
         except TimeoutError:
             self._has_timed_out = True
             self._traffic.timeouts += 1
+            if self._got_other_protocol:
+                raise UnansweredError(NOT_MODBUS) from None
             is_slow = self._unanswered[span.unit_id].is_slow(loop.time())
             self._traffic.slow_timeouts += is_slow
             raise UnansweredError(TOO_SLOW if is_slow else NO_ANSWER, timed_out=True) from None
@@ -262,7 +267,9 @@ class Link:
 
     async def _tcp_answer(self) -> bytes:
         received = self._channel.received
+        self._got_other_protocol = False
         while True:
+            self._got_other_protocol |= any(received[2:4])  # the protocol id of Modbus is 0
             used, _unit_id, transaction, body = self._framer.decode(bytes(received))
             del received[:used]
             if body and self._is_tcp_answer(transaction):

@@ -44,7 +44,8 @@ def gateway(folder, done, error=None):
             "not_stored": [{"from": 8000, "to": 9000}],
         }
 
-    return SimpleNamespace(ask=ask, caller=Caller("ann", OPERATOR), data_dir=folder, progress=lambda *_: None)
+    caller, settings = Caller("ann", OPERATOR), SimpleNamespace(destinations=[])
+    return SimpleNamespace(ask=ask, caller=caller, data_dir=folder, progress=lambda *_: None, settings=settings)
 
 
 @pytest.mark.parametrize(("error", "raised"), [(NoBrokerError, RefusedError), (KeyboardInterrupt, KeyboardInterrupt)])

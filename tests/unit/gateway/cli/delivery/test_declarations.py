@@ -1,13 +1,16 @@
 """What new declarations queue, how ``set`` changes that, and what waits for the confirmation of an update."""
 
 import tomllib
+from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.services.alarms.faults import of_offline_uplink
 from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.common.installation import settings_gate
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.table import Sources, load
+from gateway.manage.operations import resend
 
 ALL = {"queue_qos0", "keep_queue", "grow_window"}
 UPLINK = ("uplink", "add", "cloud", "mqtt://127.0.0.1:9", "--out", "line/#")
@@ -176,3 +179,20 @@ def test_set_keeps_the_other_datatypes_of_a_mapping(run, file):
     for given, metrics in (("b=Int64", ["a", "b"]), ("a=", ["b"]), ("", [])):
         run("mapping", "set", "m", "--type", given)
         assert list(tomllib.loads(file.read_text())["mapping"][0].get("types", {})) == metrics
+
+
+def test_the_command_in_an_uplinks_next_step_works(run, file):
+    run(*UPLINK)
+    step = of_offline_uplink({"name": "cloud", "state": "refused", "error_code": "other_version"}).step
+    run(*step.partition("in a terminal: forebay ")[2].partition(";")[0].split())
+    assert 'version = "3.1.1"' in file.read_text()
+
+
+def test_a_resend_warns_only_of_a_shared_name(run, file):
+    run("collector", "add", "ignition", "scada", "-t", "spBv1.0/#")
+    run("collector", "add", "other", "cloud", "-t", "line/#")
+    run(*UPLINK)
+    for name in ("scada", "cloud"):
+        gateway = Mock(settings=load(Sources(file)))
+        resend._warn_of_shared_name(gateway, name)
+        assert gateway.warn.called == (name == "cloud")

@@ -92,3 +92,8 @@ def test_an_unusable_input_names_the_cause_and_no_password(keys, cause):
     with pytest.raises(RowError, match=cause) as raised:
         Inputs().parse([{"name": "plc", "address": "modbus://plc", **keys}])
     assert "secret" not in str(raised.value)
+
+
+def test_one_input_too_many_names_the_limit():
+    with pytest.raises(RowError, match=r"\[257\].*at most 256 PLCs"):
+        Inputs().parse([{}] * 257)

@@ -306,3 +306,11 @@ async def test_changes_only_publishes_changes_and_everything_for_a_new_destinati
         run.sink.deadband.forget()
         await run.until(lambda: len(run.samples) >= 5)
     assert [sample[:2] for sample in run.samples] == [("a", 1), ("b", 2), ("b", 7), ("a", 1), ("b", 7)]
+
+
+@pytest.mark.parametrize("hangs_up", [False, True])
+async def test_another_protocol_is_not_called_silence(device, hangs_up):
+    device.hangs_up, device.frame = hangs_up, lambda *_: b"HTTP/1.1 400 Bad Request\r\n\r\n"
+    async with connected(device.reader("a,40001,1")) as reader:
+        with pytest.raises(InputError, match="not Modbus TCP"):
+            await reader.read()

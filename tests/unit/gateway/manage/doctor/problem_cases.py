@@ -377,6 +377,7 @@ CASES = {
     "source_uncollected": source("press", collected=False),
     "input_uncollected": source("input:press", collected=False),
     "nothing_collected": nothing_collected,
+    "input_halted": down("inputs", INPUT | {"state": "disconnected", "error_code": "own_process"}, "down_s"),
     "input_offline": down("inputs", INPUT | {"state": "disconnected"}, "down_s"),
     "output_failing": down("outputs", OUTPUT, "down_s"),
     "output_paused": status(outputs=[OUTPUT | {"state": "paused"}]),

@@ -92,6 +92,14 @@ async def test_an_outage_counts_from_the_last_good_report_also_across_new_settin
     assert rig.recorder.polled_topics == [TOPIC] * (scheme == "modbus")
 
 
+async def test_an_outage_begins_with_the_poll_that_got_no_answer(rig):
+    await rig.declare()
+    for _ in range(10):
+        rig.report()
+    rig.report("disconnected", waited_ms=15_000)
+    rig.recorder.set_inputs.assert_called_with({(TOPIC, CONNECTION): UTC + rig.now - 15_000}, [])
+
+
 async def test_one_failing_tag_is_an_interruption(rig):
     await rig.declare()
     rig.report(failed_tags=1)
@@ -168,6 +176,7 @@ async def test_a_process_that_has_ended_is_down_and_its_successor_gets_its_full_
     for process.pid in (None, 7):
         await rig.check()
     assert (rig.inputs.status()[0]["error"], process.kill.called) == ("its process has crashed", False)
+    assert rig.inputs.status()[0]["error_code"] == "own_process"
     rig.report()
     await rig.check()
     assert rig.inputs.status()[0]["state"] == "connected"
