@@ -183,7 +183,7 @@ def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]
 
 
 def _warn_of_shared_name(gateway: Gateway, name: str) -> None:
-    if sum(other.name == name for other in gateway.settings.destinations if other.kind != SPARKPLUG_HOST) > 1:
+    if sum(other.name == name for other in gateway.active.destinations if other.kind != SPARKPLUG_HOST) > 1:
         gateway.warn(
             f"several destinations are called {name}, and only one gets this resend; to choose, write "
             f"{output_id(name)} for a database, '{uplink_id(name)}' for a broker, or a program's client id"

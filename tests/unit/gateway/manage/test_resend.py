@@ -45,7 +45,7 @@ def gateway(folder, done, error=None):
         }
 
     caller, settings = Caller("ann", OPERATOR), SimpleNamespace(destinations=[])
-    return SimpleNamespace(ask=ask, caller=caller, data_dir=folder, progress=lambda *_: None, settings=settings)
+    return SimpleNamespace(ask=ask, caller=caller, data_dir=folder, progress=lambda *_: None, active=settings)
 
 
 @pytest.mark.parametrize(("error", "raised"), [(NoBrokerError, RefusedError), (KeyboardInterrupt, KeyboardInterrupt)])

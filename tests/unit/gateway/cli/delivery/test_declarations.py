@@ -193,6 +193,6 @@ def test_a_resend_warns_only_of_a_shared_name(run, file):
     run("collector", "add", "other", "cloud", "-t", "line/#")
     run(*UPLINK)
     for name in ("scada", "cloud"):
-        gateway = Mock(settings=load(Sources(file)))
+        gateway = Mock(active=load(Sources(file)))
         resend._warn_of_shared_name(gateway, name)
         assert gateway.warn.called == (name == "cloud")
