@@ -100,8 +100,8 @@ GAP: Final = _gap(
 GAP_RESENDABLE: Final = _gap(
     name="gap_resendable",
     level=FAILING,
-    step="read the gaps in `forebay report`; a resend brings back the messages that the history still has: "
-    "`forebay resend --since {start} {arg}`; or " + _ACKNOWLEDGE,
+    step="read the gaps in `forebay report`; requeue refused messages, and resend others from the history: "
+    "`forebay resend --since {start} --until {end} {arg}`; or " + _ACKNOWLEDGE,
     begins="the same, while there is a history",
     ends="when it is filled or acknowledged, or seven days old",
     link=Link(

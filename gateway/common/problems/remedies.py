@@ -18,16 +18,18 @@ REMEDIES: Final = {
     failures.PROXY_REFUSES: "check the login at the proxy, and that the proxy allows the server's address",
     failures.TOO_MANY_CONNECTIONS: f"{_ASK} close unused connections, or to raise the limit of connections",
     failures.OTHER_VERSION: f"choose the broker's MQTT version, usually 3.1.1, {_IN_FORM}",
+    failures.NO_TLS: f"{_ASK} turn TLS on; or, on a trusted network, remove this destination's TLS settings",
     failures.UNTRUSTED: f"add the certificate of the server's CA {_IN_FORM}",
     failures.CERTIFICATE_EXPIRED: f"{_ASK} renew the expired certificate of the server or its CA; if neither has "
     "expired, correct the gateway's clock",
     failures.CERTIFICATE_NOT_YET_VALID: "correct the gateway's clock, or wait until the server's certificate is valid",
     failures.WRONG_HOST_NAME: "use a host name from the server's certificate in this destination's address, or get "
     "the server a certificate for the present address",
-    failures.WRONG_LOGIN: f"enter the right user and password, or token, {_IN_FORM}",
+    failures.WRONG_LOGIN: f"enter the right user and password, or token, {_IN_FORM}; an expired password must "
+    "first be renewed on the server",
     failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
     failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
-    failures.LACKS_RIGHT: f"{_ASK} let this login write, or for a new token if the bucket was created again",
+    failures.LACKS_RIGHT: f"{_ASK} let this login connect and write, or for a new token if the bucket was recreated",
     failures.NO_DATABASE: "create the database, or correct its name",
     failures.NO_ORGANISATION: f"enter the token's organisation {_IN_FORM}",
     failures.RESTORING: "wait until the restore has ended",

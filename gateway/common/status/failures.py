@@ -17,6 +17,7 @@ TOO_MANY_CONNECTIONS: Final = "too_many_connections"
 OTHER_VERSION: Final = "other_version"  # of MQTT
 
 # The server's certificate
+NO_TLS: Final = "no_tls"  # the server offers none
 UNTRUSTED: Final = "untrusted"
 CERTIFICATE_EXPIRED: Final = "certificate_expired"
 CERTIFICATE_NOT_YET_VALID: Final = "certificate_not_yet_valid"

@@ -31,6 +31,7 @@ _OF_POOLER: Final = "08P01"  # PgBouncer's SQLSTATE for all its errors
 # For a failed connection, libpq gives only its own words and the server's. The first match counts.
 _BY_WORDS: Final = (
     (failures.WRONG_HOST_NAME, r"does not match host name"),
+    (failures.NO_TLS, r"server does not support ssl"),
     (failures.UNTRUSTED, r"certificate verify failed|root certificate"),
     (failures.TOO_MANY_CONNECTIONS, r"too many (clients|connections)|connection slots|no more connections"),
     (failures.LOGIN_DISABLED, r"not permitted to log in|not currently accepting connections"),

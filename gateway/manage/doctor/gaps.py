@@ -20,6 +20,7 @@ from gateway.manage.gap_ids import gap_kind
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
 NODES_NAMED: Final = 3
 REFUSED_AGAIN: Final = ". No resend helps with Sparkplug values that no birth names"
+REFUSED_FIRST: Final = ". If the refused messages are still kept, send those again: a resend would double them"
 SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE})  # causes that are over once their gap is recorded
 
 
@@ -66,6 +67,9 @@ def check(
         has_ended = SINGLE_EVENTS.issuperset(causes)
         is_refused = problem is catalogue.GAP_RESENDABLE and output_name(client_id) and REFUSED in causes
         caveat = REFUSED_AGAIN if is_refused else ""
+        has_dead_letters = any(gap.get("dead_lettered") for gap in own)
+        if problem is catalogue.GAP_RESENDABLE and has_dead_letters and not output_name(client_id):
+            caveat = REFUSED_FIRST
         yield problem.found(
             client_id,
             amount=_amount(missing),
@@ -74,6 +78,7 @@ def check(
             has_ended=has_ended,
             outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept) + caveat,
             start=utc_text(first),
+            end=utc_text(max(gap["to"] for gap in own)),
             causes=", ".join(causes),
             why="; ".join(map(report.describe, causes[:CAUSES_DESCRIBED])),
             count=missing,

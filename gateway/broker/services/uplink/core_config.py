@@ -26,8 +26,8 @@ FOR_GOOD_V3: Final = frozenset((1, 2, 4, 5))
 # advice, with the {name} of the uplink
 NO_STATUS: Final = "keep the status local: forebay uplink set {name} --set status_topics=local"
 NO_HEARTBEAT: Final = (
-    "allow the heartbeat topic there, or set another heartbeat_topic, or run: "
-    "forebay uplink set {name} --set heartbeat=0"
+    "check that this login may publish there at all; then allow the heartbeat topic there, or set another "
+    "heartbeat_topic, or run: forebay uplink set {name} --set heartbeat=0"
 )
 SUBSCRIBER_WAIT_MS: Final = 120_000  # the longest pause between two attempts of a Paho client at its defaults
 _WRONG_LOGIN: Final = (4, 5, 0x86, 0x87)  # many brokers answer a wrong password with "not authorized"

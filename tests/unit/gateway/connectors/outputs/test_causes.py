@@ -28,6 +28,7 @@ def test_each_cause_has_its_own_step():
         ('FATAL: role "writer" does not exist', failures.WRONG_LOGIN),
         ("FATAL: sorry, too many clients already", failures.TOO_MANY_CONNECTIONS),
         ("session is read-only", failures.READ_ONLY),
+        ("server does not support SSL, but SSL was required", failures.NO_TLS),
         ("something new", failures.UNKNOWN),
     ],
 )

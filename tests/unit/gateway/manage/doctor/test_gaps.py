@@ -61,3 +61,9 @@ def test_step_says_which_resend_can_help(cause, advice):
 def test_sequence_gaps_name_their_nodes():
     gaps = [GAP | {"destination": None, "cause": "seq_gap", "source": f"g/n{number}"} for number in range(5)]
     assert next(check(gaps, [], True)).fields["whose"] == " from g/n0, g/n1, g/n2 and 2 more"
+
+
+def test_the_step_for_a_broker_avoids_doubles():
+    (found,) = check([GAP | {"destination": "$uplink/central"}], [], True)
+    assert "a resend would double them" in found.text
+    assert "--until 1970-01-01T00:11:00.000Z '$uplink/central'" in found.step

@@ -15,7 +15,7 @@ def silent(name):
 
 
 def gap(messages, destination="historian"):
-    return {"destination": destination, "from": 86_400_000, "cause": "evicted", "messages": messages}
+    return {"destination": destination, "to": 86_460_000, "from": 86_400_000, "cause": "evicted", "messages": messages}
 
 
 def test_warnings_and_the_alarms_of_closed_losses_leave_it_ok():
@@ -58,7 +58,7 @@ def test_the_next_step_fits_the_gap_and_the_text_has_the_declared_name():
     missing = [gap(3, "hist-7"), gap(3, "laptop"), gap(None, "$uplink/hq")]
     collector, laptop, uplink = gaps.check(missing, known, log_is_kept=True)
     assert "for historian since" in collector.text and "for broker hq since" in uplink.text
-    assert "forebay resend --since 1970-01-02T00:00:00.000Z hist-7" in collector.step
+    assert "forebay resend --since 1970-01-02T00:00:00.000Z --until 1970-01-02T00:01:00.000Z hist-7" in collector.step
     assert "sessions ignore laptop" in laptop.step and "resend" not in uplink.step
     assert "resend" not in next(gaps.check(missing, known, log_is_kept=False)).step
 
