@@ -198,8 +198,7 @@ def _print(found: Report, source: str) -> None:
         }
     )[-ROWS_MAX:]:
         typer.echo(f"Acknowledged by {shown(by)} at {_time(at)}: {shown(note)}")
-    if any(gap.get("open") for gap in found["gaps"]):
-        typer.echo("To close a gap, follow its step in `forebay status`, which fills or accepts it.")
+    _print_step_for_gaps(found)
     if any(row.get("ignored") for row in found["destinations"]):
         typer.echo("An ignored subscriber does not count: it subscribes only at QoS 0, or `sessions ignore` names it.")
     if found["merged_before"] is not None:
@@ -207,6 +206,13 @@ def _print(found: Report, source: str) -> None:
     if not found["totals_exact"]:
         typer.echo(INEXACT_TOTALS)
     _print_proofs(found)
+
+
+def _print_step_for_gaps(found: Report) -> None:
+    if any(gap.get("open") for gap in found["gaps"]):
+        typer.echo("To close a gap, follow its step in `forebay status`, which fills or accepts it.")
+    elif _exit_code(found) and any("open" in gap for gap in found["gaps"]):  # an earlier release does not tell
+        typer.echo("No gap needs closing. To leave a gap out of the verdict, use --since or --destination.")
 
 
 def _print_proofs(found: Report) -> None:

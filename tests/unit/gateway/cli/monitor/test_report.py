@@ -171,3 +171,9 @@ def test_many_short_interruptions_stand_beside_the_verdict_and_hide_no_long_one(
     text = reporting(interruptions=[GAP | {"source": "kiln", "from": 0, "ongoing": False}, *short]).run("report").out
     assert text.splitlines()[2].startswith("256 sources are still interrupted")
     assert "kiln" in text and "the longest 200 of 257" in text
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_gap_that_needs_no_closing_is_explained(is_open):
+    gateway = reporting(verdict="unknown", gaps=[GAP | {"cause": "removed", "open": is_open}])
+    assert ("No gap needs closing" in gateway.run("report").out) != is_open
