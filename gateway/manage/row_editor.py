@@ -84,6 +84,7 @@ class Edit:
         self._gateway = gateway
         self._path = gateway.settings_file
         self.text = planned(self._path, settings) if settings else read(self._path)
+        self._warnings: list[str] = []  # which apply once it is saved
 
     def rows(self, table: str) -> list[dict[str, Any]]:
         return list(parse(self.text.encode(), str(self._path)).get(table, []))
@@ -104,6 +105,7 @@ class Edit:
     def add(self, kind: RowKind[_Named], row: Row) -> "Edit":
         if self._path.exists():  # saving creates it otherwise
             kind.require_free(self._gateway.settings, row["name"])
+            self.note_shared_name(kind, row["name"])
         return self.add_rows({kind.table: [row]})
 
     def change(self, kind: RowKind[_Named], name: str, keys: Row) -> "Edit":
@@ -111,7 +113,13 @@ class Edit:
         self.stored(kind, name)
         if keys.get("name", name) != name:
             kind.require_free(self._gateway.settings, keys["name"], about="to")
+            self.note_shared_name(kind, keys["name"])
         return self.change_rows(kind.table, lambda row: row.get("name") == name, keys)
+
+    def note_shared_name(self, kind: RowKind[_Named], name: str) -> None:
+        destinations = (OUTPUTS, COLLECTORS, UPLINKS)
+        if kind in destinations and any(other.find(self._gateway.settings, name) for other in destinations):
+            self._warnings.append(f"another destination is also called {name}, so the two are hard to tell apart")
 
     def remove(self, kind: RowKind[_Named], name: str) -> "Edit":
         self.stored(kind, name)
@@ -137,6 +145,8 @@ class Edit:
         """See ``settings_edit.save``. A fault of the running broker is a warning, or with ``must_apply`` an error."""
         saved = settings_edit.save(self._gateway, self.text, discard=discard, prepare=prepare)
         settings_edit.warn_of_open_secrets(self._gateway, self.text)
+        for warning in self._warnings:
+            self._gateway.warn(warning)
         if saved["fault"]:
             fault = f"{self._path}: saved, but the running gateway could not apply it: {saved['fault']}"
             if must_apply:

@@ -196,7 +196,9 @@ def add(
     )
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     password = generate().decode()
-    saved = _save_with_user(gateway, Edit(gateway, changes).add_rows(rows(wanted)), wanted, password.encode())
+    edit = Edit(gateway, changes).add_rows(rows(wanted))
+    edit.note_shared_name(COLLECTORS, name)
+    saved = _save_with_user(gateway, edit, wanted, password.encode())
     if postponed := chosen_delivery(defaults, keys) - delivery:
         gateway.warn(
             f"{settings_gate.UNCONFIRMED}, so {name} lacks some defaults; "

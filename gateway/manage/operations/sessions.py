@@ -84,6 +84,8 @@ def session_named(gateway: Gateway, name: str) -> str:
         return name
     if rule is None:
         return _session_of_source(gateway, name)
+    if {name, output_id(name)} <= {other.name for other in rules}:
+        gateway.warn(f"a program and a database are both called {name}; for the database, write {output_id(name)}")
     try:
         rows = list_.function(gateway)
         names = [row["client_id"] for row in rows]

@@ -196,3 +196,10 @@ def test_a_resend_warns_only_of_a_shared_name(run, file):
         gateway = Mock(active=load(Sources(file)))
         resend._warn_of_shared_name(gateway, name)
         assert gateway.warn.called == (name == "cloud")
+
+
+def test_a_shared_name_is_accepted_with_a_warning(run):
+    assert "also called" not in run(*UPLINK).err
+    assert "also called cloud" in run("collector", "add", "other", "cloud", "-t", "line/#").err
+    run("collector", "add", "other", "hq", "-t", "line/#")
+    assert "also called hq" in run("uplink", "add", "hq", *UPLINK[3:]).err
