@@ -37,6 +37,7 @@ SETTINGS: Final = {
     "bridge.rebirths_per_minute": PER_MINUTE,
     REORDER: "0.5s",
     "application_log.history": "1MiB",  # which the drill's own traffic fills
+    "store.share_commits": False,  # so that the online collector gets only what is on disk, and shows what was ingested
     **declaring("away", "there"),
 }
 
