@@ -254,6 +254,7 @@ class MemoryWorld(contextlib.AsyncExitStack):
             return work()
 
         self.enter_context(mock.patch("gateway.broker.services.uplink.supervisor.dial", self._dial))
+        self.enter_context(mock.patch("gateway.broker.services.uplink.version_probe.dial", self._dial))
         self.enter_context(mock.patch("gateway.broker.services.uplink.saved_state.in_thread", at_once))
         self.enter_context(mock.patch("gateway.broker.services.uplink.saved_state.replace_durably", Path.write_bytes))
         self._gateway = Gateway(self._folder / "edge", uplink)
