@@ -10,6 +10,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from gateway.broker.services.uplink.health import MOVING_MS
+from gateway.broker.services.uplink.version_probe import IGNORES_MQTT_5
 from gateway.mqtt import packets as mqtt
 from tests.property.uplinks.memory import MemoryWorld, VirtualLoop
 from tests.property.uplinks.network import Record, Route
@@ -232,6 +233,7 @@ async def _play(scenario: Scenario, world: MemoryWorld | RealWorld, kind: type[R
         try:
             await run.play()
             assert "Traceback" not in run.gateway.log(), "a defect was logged"
+            assert IGNORES_MQTT_5 not in run.gateway.log(), "a network fault was blamed on the MQTT version"
         except Exception as error:
             log = run.gateway.log()[-4000:] if hasattr(run, "gateway") else ""
             error.add_note(f"{scenario}\n{log}")

@@ -8,6 +8,7 @@ from gateway.common.base.uplink_config import HEARTBEAT, STATUS, Login
 from gateway.mqtt.reasons import QOS_NOT_SUPPORTED, RETAIN_NOT_SUPPORTED, TOPIC_NAME_INVALID
 
 RETRY_MS: Final = 3_600_000  # after this, the next connection tries the feature again
+FIRST_RECHECK_MS: Final = 60_000  # of a fallback that rests on a probe, which a network fault may have misled
 WILL_CODES: Final = frozenset((TOPIC_NAME_INVALID, RETAIN_NOT_SUPPORTED, QOS_NOT_SUPPORTED))  # of a CONNACK
 UNANSWERED_MIN: Final = 2  # CONNECTs of MQTT 5 before the version is suspected
 BRIDGE: Final = "bridge"
@@ -52,6 +53,9 @@ class Fallbacks:
 
     def drop_mqtt_5(self, login: Login, now: int) -> None:
         self._until[login.remote, MQTT_5] = now + RETRY_MS
+
+    def drop_mqtt_5_briefly(self, login: Login, now: int) -> None:
+        self._until[login.remote, MQTT_5] = now + FIRST_RECHECK_MS
 
     def lacks_mqtt_5(self, login: Login, now: int) -> bool:
         return self._until.get((login.remote, MQTT_5), 0) > now

@@ -450,7 +450,7 @@ class Supervisor:
     async def _probe_version(self, target: Target, login: Login) -> None:
         """Raises DialError."""
         if await must_fall_back(target.row, target.remote):
-            self._fallbacks.drop_mqtt_5(login, self._site.turn.now())
+            self._fallbacks.drop_mqtt_5_briefly(login, self._site.turn.now())
             self._log.info(f"{target.remote}: {IGNORES_MQTT_5}: falling back to MQTT 3.1.1")
         else:
             self._fallbacks.forget_unanswered(login)

@@ -3,6 +3,7 @@
 Some brokers that know only MQTT 3.1.1 send no refusal: they stay silent, or close the connection.
 """
 
+import asyncio
 import secrets
 from typing import Final
 
@@ -17,6 +18,7 @@ from gateway.common.status import failures
 from gateway.mqtt.packets import V5, V311, Connack, Disconnect
 
 IGNORES_MQTT_5: Final = "the broker answers MQTT 3.1.1, but not MQTT 5"
+ROUNDS_MAX: Final = 6  # a link that cuts connections at random often imitates one round
 
 
 async def must_fall_back(row: UplinkRow, remote: Remote) -> bool:
@@ -24,9 +26,15 @@ async def must_fall_back(row: UplinkRow, remote: Remote) -> bool:
 
     Raises DialError if the broker cannot be reached, or needs MQTT 3.1.1 although the uplink may not fall back.
     """
-    for version, is_expected in ((V311, True), (V5, False), (V311, True)):
-        if await answers(row, remote, version) != is_expected:
+    if not await answers(row, remote, V311):
+        return False
+    loop = asyncio.get_running_loop()
+    end = loop.time() + row.connack_timeout_ms / 1000
+    for _ in range(ROUNDS_MAX):
+        if await answers(row, remote, V5) or not await answers(row, remote, V311):
             return False
+        if loop.time() >= end:  # a silent broker takes the whole timeout in every round
+            break
     if not row.may_fall_back or row.sparkplug is not None:  # the nodes' connections follow only a refusal
         raise wrong_version(row, IGNORES_MQTT_5)
     return True

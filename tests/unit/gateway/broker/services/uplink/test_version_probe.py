@@ -1,8 +1,11 @@
 """A broker that does not answer MQTT 5 gets MQTT 3.1.1, and a network fault changes no version for good."""
 
+import random
+from unittest.mock import Mock
+
 import pytest
 
-from gateway.broker.services.uplink import fallbacks, state_machine, supervisor
+from gateway.broker.services.uplink import fallbacks, state_machine, supervisor, version_probe
 from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.broker.services.uplink.test_connection_test import tried
 from tests.unit.gateway.broker.services.uplink.test_supervisor import gateway
@@ -34,6 +37,7 @@ async def test_version_that_was_set_is_named_as_the_cause():
 
 async def test_uplink_returns_to_mqtt_5_and_then_keeps_it(monkeypatch):
     monkeypatch.setattr(fallbacks, "RETRY_MS", 100)
+    monkeypatch.setattr(fallbacks, "FIRST_RECHECK_MS", 100)
     monkeypatch.setattr(supervisor, "LOOK_MS", 100)
     async with FakeRemote() as remote, gateway() as here:
         remote.at_mqtt_5 = "closes"
@@ -45,3 +49,27 @@ async def test_uplink_returns_to_mqtt_5_and_then_keeps_it(monkeypatch):
         remote.cut()
         await here.until(lambda: len(remote.connects) >= 3, "further attempts")
         assert {connect.version for connect in remote.connects} == {5}
+
+
+async def test_link_that_cuts_half_of_the_connections_causes_no_fallback(monkeypatch):
+    chance = random.Random(0)
+
+    async def answers(row, remote, version):
+        return chance.random() < 0.5
+
+    monkeypatch.setattr(version_probe, "answers", answers)
+    row = Mock(connack_timeout_ms=10_000, may_fall_back=True, sparkplug=None)
+    assert sum([await version_probe.must_fall_back(row, None) for _ in range(200)]) == 0
+
+
+async def test_fallback_is_checked_again_before_the_hour(monkeypatch):
+    monkeypatch.setattr(fallbacks, "FIRST_RECHECK_MS", 100)
+    async with FakeRemote() as remote, gateway() as here:
+        remote.at_mqtt_5 = "closes"
+        here.begin([f"mqtt://127.0.0.1:{remote.port}"])
+        await here.is_in(state_machine.FORWARDING)
+        remote.at_mqtt_5 = "answers"
+        later = here.now() + 100
+        await here.until(lambda: here.now() > later, "the end of the first period")
+        remote.cut()
+        await here.until(lambda: view(here)["mqtt_version"] == "5", "the return")
