@@ -56,6 +56,7 @@ class Run:
         due, end = set(self.acknowledged), now() + RECOVERY_S
         while now() < end and (self._missing(due) or self.alarms[-1][1] or not self._is_home()):
             await self._step(next(steps))
+            due |= self.poison & self.sent_at.keys()  # only later messages can prove that these are at fault
         while now() < end + 60 and self._missing(self.acknowledged):  # noqa: ASYNC110
             await asyncio.sleep(STEP_S)
         await asyncio.sleep(1)
