@@ -15,7 +15,7 @@ def local_filter(rule: RuleTable) -> str:
 def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str) -> RuleTable:
     """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix.
 
-    The new rule also gets their QoS.
+    The new rule also gets their QoS. It gets QoS 0, which can lose messages, only if all of them have QoS 0.
     """
     fitting = [
         candidate
@@ -26,7 +26,7 @@ def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str
         fitting, key=lambda candidate: len(candidate.get("local_prefix", "")), default={"remote_prefix": remote_prefix}
     )
     inherited = {key: model[key] for key in ("local_prefix", "remote_prefix", "live_first") if model.get(key)}
-    if "qos" in model:
+    if "qos" in model and (model["qos"] > 0 or all(rule.get("qos") == 0 for rule in models)):
         inherited["qos"] = model["qos"]
     return {"direction": way, "filter": filter.removeprefix(inherited.get("local_prefix", "")), **inherited}
 
