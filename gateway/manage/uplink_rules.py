@@ -22,7 +22,7 @@ def _new_rule(way: str, filter: str, models: list[RuleTable], remote_prefix: str
         for candidate in models
         if filter.startswith(own := candidate.get("local_prefix", "")) and filter != own
     ]
-    model = max(
+    model: RuleTable = max(
         fitting, key=lambda candidate: len(candidate.get("local_prefix", "")), default={"remote_prefix": remote_prefix}
     )
     inherited = {key: model[key] for key in ("local_prefix", "remote_prefix", "live_first") if model.get(key)}
