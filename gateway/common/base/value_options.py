@@ -3,12 +3,16 @@
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
-from gateway.common.base.topics import matches
+from gateway.common.base.source_tags import (
+    CACHED_CHARS_MAX,
+    CACHED_TOPICS_MAX,
+    TagSet,
+    TopicTags,
+    breadth_of,
+    is_of_source,
+)
 
-CACHED_TOPICS_MAX: Final = 10_000
 COLUMNS_CHARS_MAX: Final = 2048
-_SPARKPLUG: Final = "spBv1.0/"
-_CACHED_CHARS_MAX: Final = 256
 
 
 class Options(NamedTuple):
@@ -74,13 +78,19 @@ def combined(first: Options, second: Options) -> Options:
 
 @final
 class SourceOptions:
-    """The options that the sources declare, by topic filter. Whatever reads values asks ``for_topic``."""
+    """The options and tags that the sources declare today. Whatever reads values asks ``for_topic``.
 
-    def __init__(self, declared: list[tuple[str, Options]]) -> None:
-        self.declared = sorted(declared, key=_breadth)
+    Those of earlier messages are in ``gateway.broker.history.revisions``.
+    """
+
+    def __init__(self, declared: list[tuple[str, Options]], tag_sets: list[TagSet] | None = None) -> None:
+        self.declared = sorted(declared, key=lambda pair: breadth_of(pair[0]))
+        self.tag_sets = sorted(tag_sets or [], key=lambda tag_set: breadth_of(tag_set.filter))
         self._by_topic: dict[str, Options] = {}
+        self._tags_by_topic: dict[str, TopicTags | None] = {}
 
     def __eq__(self, other: object) -> bool:
+        """Compare the reading options alone."""
         return isinstance(other, SourceOptions) and self.declared == other.declared
 
     def for_topic(self, topic: str, own: Options = DEFAULTS) -> Options:
@@ -94,18 +104,30 @@ class SourceOptions:
         if found is None:
             found = DEFAULTS
             for filter, options in self.declared:
-                if matches(filter, topic) and filter.startswith(_SPARKPLUG) == topic.startswith(_SPARKPLUG):
+                if is_of_source(filter, topic):
                     found = combined(found, options)
             if len(self._by_topic) >= CACHED_TOPICS_MAX:
                 self._by_topic.clear()
-            if len(topic) <= _CACHED_CHARS_MAX:
+            if len(topic) <= CACHED_CHARS_MAX:
                 self._by_topic[topic] = found
         return found if own == DEFAULTS else combined(own, found)
 
-
-def _breadth(declared: tuple[str, Options]) -> tuple[int, int]:
-    levels = declared[0].split("/")
-    return -len([level for level in levels if level not in ("+", "#")]), levels.count("#")
+    def tags_for(self, topic: str) -> TopicTags | None:
+        """Return the tags of the narrowest source that has a table or a series, if any."""
+        if not self.tag_sets:
+            return None
+        if topic in self._tags_by_topic:
+            return self._tags_by_topic[topic]
+        found: TopicTags | None = None
+        for tag_set in self.tag_sets:
+            if is_of_source(tag_set.filter, topic):
+                found = tag_set.for_topic(topic)
+                break
+        if len(self._tags_by_topic) >= CACHED_TOPICS_MAX:
+            self._tags_by_topic.clear()
+        if len(topic) <= CACHED_CHARS_MAX:
+            self._tags_by_topic[topic] = found
+        return found
 
 
 NO_SOURCES: Final = SourceOptions([])

@@ -6,9 +6,11 @@ import re
 from collections.abc import Container, Mapping
 from typing import Any, Final, final
 
+from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.common.settings.entry import RowError, group, setting
+from gateway.common.settings.groups.source_tags import SourceTag, SourceTags, tag_set_of
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.kinds import Duration
 from gateway.common.settings.presentation import FormField, Option
@@ -50,6 +52,10 @@ def _is_data_filter(text: str) -> bool:
 
 def _is_node(text: str) -> bool:
     return not text or (text.isprintable() and len(text) <= 180 and bool(re.fullmatch(r"[^+#/]+/[^+#/]+", text)))
+
+
+def _is_series(text: str) -> bool:
+    return _is_data_filter(text) and "#" not in text
 
 
 @final
@@ -98,6 +104,16 @@ class SourceRule:
         "How its payloads are [read as values](values.md#options). With it, `silence` defaults to never.",
         since="0.5.0",
     )
+    series: str = bare_key(
+        Text("the beginning of a topic, or GROUP/NODE for a Sparkplug node", _is_series),
+        "",
+        "The topic or node under which its values are stored; see forebay source replace.",
+        option=Option("TOPIC", "Store its values under this topic or GROUP/NODE, in place of its own."),
+        since="0.8.0",
+    )
+    tags: tuple[SourceTag, ...] = bare_key(
+        SourceTags(), "", "The names, units and scales of its values, as CSV text.", since="0.8.0"
+    )
 
     @property
     def hours(self) -> WorkingHours | None:
@@ -137,10 +153,24 @@ class SourceRules(Rows[SourceRule]):
             raise RowError(f"{at}.topic", row.topic, "either a topic or a node")
         if row.node and row.values not in (None, Options(arrival_time=True)):
             raise RowError(f"{at}.values", given["values"], "no reading option but arrival_time for a Sparkplug node")
+        if row.series and (expected := _series_expected_for(row)):
+            raise RowError(f"{at}.series", row.series, expected)
         return row
 
     def show_row(self, row: SourceRule) -> str:
         return show_table(FIELDS, row, silence=default_silence(row.values))
+
+
+def _series_expected_for(row: SourceRule) -> str:
+    """Say what the series must be like, if it cannot stand in for the source's topic or node."""
+    if row.node:
+        return "" if _is_node(row.series) else "GROUP/NODE, without wildcards"
+    head = head_of(row.topic)
+    if not head:
+        return "no series for a topic filter that has only wildcards"
+    if row.series.count("+") != head.count("+"):
+        return f"a topic that can stand in for {head}, with as many +"
+    return ""
 
 
 @group("Sources")
@@ -151,4 +181,6 @@ class SourceSettings:
 
     @property
     def source_options(self) -> SourceOptions:
-        return SourceOptions([(row.filter, row.values) for row in self.source if row.values is not None])
+        options = [(row.filter, row.values) for row in self.source if row.values is not None]
+        tag_sets = [tag_set_of(row.filter, row.series, row.tags) for row in self.source if row.tags or row.series]
+        return SourceOptions(options, tag_sets)

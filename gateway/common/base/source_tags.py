@@ -1,0 +1,164 @@
+"""What a source's tag table and ``series`` do to its values (docs/reference/values.md#tags).
+
+A ``TagSet`` belongs to one source, and gives the ``TopicTags`` of each of its topics. A value's *address* is the name
+that the payload reader gives it. ``gateway.values.tags`` applies the tags to values.
+"""
+
+from decimal import Decimal
+from math import isfinite
+from typing import Final, final
+
+from gateway.common.base.topics import matches
+
+SPARKPLUG: Final = "spBv1.0/"
+CACHED_TOPICS_MAX: Final = 10_000
+CACHED_CHARS_MAX: Final = 256  # of one topic
+_WILDCARDS: Final = ("+", "#")
+_NO_ADDRESSES: Final[frozenset[str]] = frozenset()
+
+
+@final
+class TagRule:
+    """One row of the table. ``topic`` is a filter or a Sparkplug device, or "" for all topics of the source."""
+
+    def __init__(
+        self, name: str, address: str, topic: str, scale: Decimal, offset: Decimal, unit: str, is_stored: bool
+    ) -> None:
+        self.name = name
+        self.address = address
+        self.topic = topic
+        self.unit = unit  # "" = the device's
+        self.is_stored = is_stored
+        self.is_scaled: bool = scale != 1 or offset != 0
+        self._scale = scale
+        self._offset = offset
+        # The same line as a fraction, which needs no Decimal for a whole number.
+        scale_numerator, scale_denominator = scale.as_integer_ratio()
+        offset_numerator, offset_denominator = offset.as_integer_ratio()
+        self._factor: int = scale_numerator * offset_denominator
+        self._summand: int = offset_numerator * scale_denominator
+        self._divisor: int = scale_denominator * offset_denominator
+
+    def scaled(self, raw: int | float) -> float | None:
+        """Calculate in decimals, so that 12.3 times 0.1 is 1.23. Return None if the result is no finite number."""
+        if isinstance(raw, int) and -(1 << 64) <= raw <= 1 << 64:
+            return (raw * self._factor + self._summand) / self._divisor
+        result = float(Decimal(repr(raw)) * self._scale + self._offset)
+        return result if isfinite(result) else None
+
+
+@final
+class TopicTags:
+    """The rules for one topic, by address. ``topic`` is the topic under which its values are stored."""
+
+    def __init__(self, topic: str, is_moved: bool, rules: dict[str, TagRule]) -> None:
+        self.topic = topic
+        self.is_moved = is_moved  # that is not the topic of its messages
+        self.rules = rules
+
+    def outranked(self, addresses: list[str]) -> frozenset[str]:
+        """Return the addresses of one message that stay untouched, because another of its values has their name.
+
+        A value that keeps its name has the first claim to it. Otherwise the first value in the message has.
+        """
+        owners: dict[str, str] = {}  # the addresses of the renamed values, by name
+        found = _NO_ADDRESSES
+        for address in addresses:
+            rule = self.rules.get(address)
+            if rule is not None and rule.is_stored and rule.name != address:
+                if owners.setdefault(rule.name, address) != address:
+                    found = found | {address}
+        if not owners:
+            return found
+        for address in addresses:
+            if address in owners:
+                rule = self.rules.get(address)
+                if rule is None or (rule.is_stored and rule.name == address):
+                    found = found | {owners[address]}
+        return found
+
+
+@final
+class TagSet:
+    """The tags of the source with this topic ``filter``.
+
+    ``series`` stands in for the filter's ``head_of``, or for the GROUP/NODE of a Sparkplug node. "" = nothing does.
+    """
+
+    def __init__(self, filter: str, series: str, rules: list[TagRule]) -> None:
+        self.filter = filter
+        self.series = series
+        self._general = {rule.address: rule for rule in rules if not rule.topic}
+        self._narrowed: dict[str, dict[str, TagRule]] = {}  # by the rules' topic
+        for rule in rules:
+            if rule.topic:
+                self._narrowed.setdefault(rule.topic, {})[rule.address] = rule
+        self._by_topic: dict[str, TopicTags] = {}
+        self._merged: dict[str, dict[str, TagRule]] = {}  # by the rules' topics that apply; many topics share one
+
+    def for_topic(self, topic: str) -> TopicTags:
+        """The topic must match the filter."""
+        found = self._by_topic.get(topic)
+        if found is None:
+            if len(self._by_topic) >= CACHED_TOPICS_MAX:
+                self._by_topic.clear()
+            stored = self._stored_topic(topic)
+            found = TopicTags(stored, stored != topic, self._rules_for(topic, stored))
+            if len(topic) <= CACHED_CHARS_MAX:
+                self._by_topic[topic] = found
+        return found
+
+    def _rules_for(self, topic: str, stored: str) -> dict[str, TagRule]:
+        """Of several rows for one address, that with the narrowest topic wins."""
+        selected = [own for own in self._narrowed if _is_selected(own, topic) or _is_selected(own, stored)]
+        if not selected:
+            return self._general
+        key = "\n".join(selected)
+        rules = self._merged.get(key)
+        if rules is None:
+            rules = self._general.copy()
+            for own in sorted(selected, key=breadth_of, reverse=True):
+                rules.update(self._narrowed[own])
+            if len(self._merged) >= CACHED_TOPICS_MAX:
+                self._merged.clear()
+            self._merged[key] = rules
+        return rules
+
+    def _stored_topic(self, topic: str) -> str:
+        if not self.series:
+            return topic
+        levels = topic.split("/")
+        if topic.startswith(SPARKPLUG):
+            levels[1], levels[3] = self.series.split("/")
+            return "/".join(levels)
+        head = head_of(self.filter).split("/")
+        filled = [levels[at] for at in range(len(head)) if head[at] == "+"]
+        stored = [filled.pop(0) if level == "+" else level for level in self.series.split("/")]
+        return "/".join(stored + levels[len(head) :])
+
+
+def head_of(filter: str) -> str:
+    """Return the part of a source's filter that names its device: GROUP/NODE, or all but the last wildcards."""
+    levels = filter.split("/")
+    if filter.startswith(SPARKPLUG) and len(levels) > 3:
+        return f"{levels[1]}/{levels[3]}"
+    while levels and levels[-1] in _WILDCARDS:
+        levels.pop()
+    return "/".join(levels)
+
+
+def is_of_source(filter: str, topic: str) -> bool:
+    """Tell whether a source's filter has a topic. A Sparkplug topic belongs only to its node."""
+    return matches(filter, topic) and filter.startswith(SPARKPLUG) == topic.startswith(SPARKPLUG)
+
+
+def breadth_of(filter: str) -> tuple[int, int]:
+    """Return a key that sorts the narrowest filter first."""
+    levels = filter.split("/")
+    return -len([level for level in levels if level not in _WILDCARDS]), levels.count("#")
+
+
+def _is_selected(narrowing: str, topic: str) -> bool:
+    if topic.startswith(SPARKPLUG):
+        return topic.split("/")[4:] == [narrowing]
+    return matches(narrowing, topic)

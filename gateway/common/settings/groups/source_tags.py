@@ -1,0 +1,158 @@
+"""The tag table of an MQTT device or a Sparkplug node, as CSV. It lists only the values that differ from the device's.
+
+``common/base/source_tags.py`` has the rules that the rows become. A PLC's table is ``plc/tag_table.py``.
+"""
+
+import csv
+import io
+from collections.abc import Iterable
+from typing import Final, NamedTuple, final
+
+from gateway.common.base.source_tags import TagRule, TagSet
+from gateway.common.base.topics import check_filter
+from gateway.common.settings.entry import RowError
+from gateway.common.settings.kinds import Kind, quoted
+from gateway.common.settings.plc.scaling import number_of
+from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, column_of, find_header, plain
+
+_CELL_CHARS_MAX: Final = 1024  # the payload reader's limit for a name
+_YES: Final = ("", "yes", "y", "true", "1", "x", "ja", "wahr")
+_NO: Final = ("no", "n", "false", "0", "nein", "falsch")
+_OWN_HEADINGS: Final = {"topic": "topic", "device": "topic", "store": "store", "field": "address", "metric": "address"}
+
+
+class SourceTag(NamedTuple):
+    """One row, as text. ``address`` is the name that the value has without the row."""
+
+    name: str
+    address: str
+    topic: str = ""  # a topic filter, or a device of the Sparkplug node, to which the row is limited
+    scale: str = ""
+    offset: str = ""
+    unit: str = ""
+    store: str = ""  # "no" leaves the value out
+
+
+@final
+class CellError(TagError):
+    """A row cannot be used because of one of its cells."""
+
+    def __init__(self, tag: SourceTag, column: str, cause: str) -> None:
+        super().__init__(f"tag {(tag.name or tag.address)[:60]!r}: {cause}")
+        self.tag = tag
+        self.column = column
+        self.cause = cause
+
+
+def source_column_of(heading: str) -> str | None:
+    """Return the field of ``SourceTag`` that a heading names: "" for comments, and None if it is unknown."""
+    column = _OWN_HEADINGS.get(plain(heading)) or column_of(heading)
+    return column if column == "" or column in SourceTag._fields else None
+
+
+def read_source_tags(text: str) -> list[SourceTag]:
+    """Read a table whose header, which may follow a title, has at least an address. Raises TagError."""
+    if not text.strip():
+        return []
+    found = find_header(text, lambda cells: len(cells) > 1 and "address" in map(source_column_of, cells))
+    if found is None:
+        raise TagError(
+            "no header was found: expected the columns name and address, separated by commas, semicolons or tabs"
+        )
+    header, lines = found
+    columns = [source_column_of(heading) for heading in header]
+    for heading, column in zip(header, columns, strict=True):
+        if heading and column is None:  # ignoring a misspelt scale would store wrong values
+            raise TagError(f"the column {heading!r} is unknown: expected {', '.join(SourceTag._fields)} or comment")
+        if column and columns.count(column) > 1:
+            raise TagError(f"two columns give the {column}")
+    return checked_source_tags(_tag_in(columns, cells, line) for line, cells in lines if cells != header)
+
+
+def _tag_in(columns: list[str | None], cells: list[str], line: int) -> SourceTag:
+    given = {"name": "", "address": ""}
+    for at, cell in enumerate(cells):
+        column = columns[at] if at < len(columns) else None
+        if cell and column is None:
+            raise TagError(f"line {line}: {cell!r} is in no column: put quotes around a cell that has the separator")
+        if column:
+            given[column] = cell
+    if not given["address"]:
+        raise TagError(f"line {line}: the address is missing")
+    return SourceTag(**given)
+
+
+def checked_source_tags(tags: Iterable[SourceTag]) -> list[SourceTag]:
+    """Return the rows in their plain form, if they can be used together. Raises TagError, mostly a CellError."""
+    found: dict[tuple[str, str], SourceTag] = {}
+    for given in tags:
+        tag = checked_source_tag(given)
+        if (tag.address, tag.topic) in found:
+            raise CellError(tag, "address", f"two rows have the address {tag.address!r}")
+        if len(found) == TAGS_MAX:
+            raise TagError(f"a source can have {TAGS_MAX} tags")
+        found[tag.address, tag.topic] = tag
+    for tag in found.values():
+        other = found.get((tag.name, tag.topic)) or found.get((tag.name, ""))
+        if other is not None and other.name != tag.name and not tag.store and not other.store:
+            raise CellError(tag, "name", f"this name is the address of the tag {other.name!r}")
+    return list(found.values())
+
+
+def checked_source_tag(tag: SourceTag) -> SourceTag:
+    """Check one row. An empty name becomes the address, and ``store`` becomes "" or "no". Raises CellError."""
+    for column, cell in tag._asdict().items():
+        if not cell.replace("\xa0", " ").isprintable() or len(cell) > _CELL_CHARS_MAX:
+            raise CellError(tag, column, f"expected one line of at most {_CELL_CHARS_MAX} characters as its {column}")
+    if not tag.address:
+        raise CellError(tag, "address", "the address is missing")
+    if tag.topic and not check_filter(tag.topic, 0):
+        raise CellError(tag, "topic", f"topic {tag.topic}: expected a topic filter, or a Sparkplug device")
+    if tag.store.lower() not in (*_YES, *_NO):
+        raise CellError(tag, "store", f"store {tag.store}: expected yes or no")
+    for column, cell in (("scale", tag.scale), ("offset", tag.offset)):
+        try:
+            number = number_of(column, cell or "1")
+        except TagError as error:
+            raise CellError(tag, column, str(error)) from None
+        if column == "scale" and not number:
+            raise CellError(tag, column, "the scale must not be 0")
+    return tag._replace(name=tag.name or tag.address, store="no" if tag.store.lower() in _NO else "")
+
+
+def write_source_tags(tags: Iterable[SourceTag]) -> str:
+    """Return CSV text with the columns that are in use."""
+    rows = list(tags)
+    used = [at for at in range(len(SourceTag._fields)) if any(tag[at] for tag in rows)]
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    for row in (SourceTag._fields, *rows) if used else ():
+        writer.writerow(row[at] for at in used)
+    return text.getvalue()
+
+
+def tag_set_of(filter: str, series: str, tags: Iterable[SourceTag]) -> TagSet:
+    """The rows must have been checked."""
+    return TagSet(filter, series, [rule_of(tag) for tag in tags])
+
+
+def rule_of(tag: SourceTag) -> TagRule:
+    scale, offset = number_of("scale", tag.scale or "1"), number_of("offset", tag.offset or "0")
+    return TagRule(tag.name, tag.address, tag.topic, scale, offset, tag.unit, not tag.store)
+
+
+@final
+class SourceTags(Kind):
+    allowed = "the text of a CSV table"
+
+    def parse(self, value: object) -> tuple[SourceTag, ...]:
+        if not isinstance(value, str):
+            raise ValueError
+        try:
+            return tuple(read_source_tags(value))
+        except TagError as error:
+            raise RowError("", "...", f"usable tags, but {error}") from None
+
+    def show(self, value: object) -> str:
+        assert isinstance(value, tuple)
+        return quoted(write_source_tags(value))
