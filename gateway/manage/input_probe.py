@@ -2,10 +2,12 @@
 
 import contextlib
 import dataclasses
+import importlib
 import json
 import pickle
 import subprocess
 import time
+from collections.abc import Sequence
 from typing import Final
 
 from gateway.broker.net import control_client as control
@@ -13,6 +15,8 @@ from gateway.broker.services.inputs.job import COMMAND, Job, missing_library, so
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.plc.protocols import PROTOCOLS
+from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag
 from gateway.common.status.inputs import STARTING, InputStatus, Probe
 from gateway.manage.gateway import Gateway
 
@@ -25,17 +29,18 @@ def states(gateway: Gateway) -> dict[str, InputStatus]:
     return {row["name"]: row for row in gateway.ask(commands.status).get("inputs", ())}
 
 
-def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> Probe:
+def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool, match: Sequence[str] = ()) -> Probe:
     """Browse a node, or without one read the tags."""
     if problem := missing_library(row):
         raise RefusedError(problem)
-    for own in gateway.settings.input:
+    is_apart = node is not None and row.address.protocol.browses_apart
+    for own in () if is_apart else gateway.settings.input:
         if _connection(own) == _connection(row) and (node is not None or own == row):
             with contextlib.suppress(NoBrokerError):
                 _await_start(gateway, own.name)
-                request = commands.probe_plc.call(node=node, recursive=recursive)
+                request = commands.probe_plc.call(node=node, recursive=recursive, match=list(match))
                 return control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
-    job = pickle.dumps(Job(row, gateway.data_dir, None, node, recursive))
+    job = pickle.dumps(Job(row, gateway.data_dir, None, node, recursive, match=tuple(match)))
     try:
         done = subprocess.run(COMMAND, input=job, capture_output=True, timeout=PROBE_S, check=False)
     except subprocess.TimeoutExpired:
@@ -45,6 +50,17 @@ def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> P
         return {"error": f"the test ended with status {done.returncode}: {last or 'probably for lack of memory'}"}
     found: Probe = json.loads(done.stdout)
     return found
+
+
+def poll_estimate(address: str, tags: Sequence[Tag]) -> str:
+    """Say what a poll of these tags will cost the PLC, or return "" if its protocol cannot tell."""
+    protocol = PROTOCOLS.get(address.lower().partition("://")[0])
+    if len(tags) > TAGS_MAX:
+        return f"These {len(tags):,} tags are too many for an input, which can have {TAGS_MAX:,}."
+    if protocol is None or not protocol.planner or not tags:
+        return ""
+    text: str = importlib.import_module(f"gateway.connectors.inputs.{protocol.planner}").requests_text(tags)
+    return text
 
 
 def _connection(row: InputRow) -> InputRow:

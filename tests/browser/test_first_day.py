@@ -170,7 +170,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         (tmp_path / "tags.xlsx").write_bytes(b"PK\x03\x04")
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.xlsx")
         page.get_by_label("Tags", exact=True).wait_for(state="hidden")
-        page.get_by_role("button", name="Remove the workbook").click()
+        page.get_by_role("button", name="Remove the file").click()
         assert page.get_by_label("Tags", exact=True).input_value() == ""
         (tmp_path / "tags.csv").write_bytes("Name;Address;Type;Unit\r\ncount;40001;int16;°C".encode("cp1252"))
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.csv")

@@ -18,15 +18,18 @@ from gateway.cli.common.terminal import confirm, json_text, print_error, shown, 
 from gateway.cli.common.transfer import require_new
 from gateway.cli.common.uploads import uploaded
 from gateway.cli.inputs.delivery_text import delivery_rows, poll_text
-from gateway.cli.inputs.options import TagOptions, connection_options, input_options, password_key, tag_of
+from gateway.cli.inputs.options import MatchOption, TagOptions, connection_options, input_options, password_key, tag_of
 from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.input import FIELDS
 from gateway.common.settings.plc.protocols import PROTOCOLS
-from gateway.common.settings.plc.tag_table import Tag, read_table, write_table
+from gateway.common.settings.plc.tag_choice import Choice
+from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, read_table, write_table
 from gateway.common.status.inputs import Node, Probe, TagValue, input_text
 from gateway.common.util.units import span
+from gateway.manage.input_probe import poll_estimate
 from gateway.manage.operations import inputs
+from gateway.manage.tag_import.tag_import import list_tags
 from gateway.values.model import BAD, GOOD, UNCERTAIN
 
 app = typer.Typer(help="Read PLCs over OPC UA, Modbus, S7 and EtherNet/IP.", no_args_is_help=True)
@@ -54,7 +57,9 @@ def add(
         protocol = PROTOCOLS.get(address.lower().partition(":")[0])
         if protocol and protocol.default_folder and not (tag_options.tag or tag_options.tags or tag_options.folder):
             tag_options.folder = [protocol.default_folder]
-        _set_tags(keys, tag_options.all_tags(_browser(cli, "", keys), keys))
+        tags = _given_tags(cli, "", tag_options, keys)
+        _set_tags(keys, tags)
+        _say_poll_estimate(cli, address, tags)
         if protocol and protocol.has_certificate and not keys.get("trust"):
             _trusting(keys, lambda: cli.call(inputs.try_, "", without_empty(keys) | {"tags": ""}))
         _report(cli, "added to", cli.call(inputs.add, without_empty(keys)))
@@ -79,7 +84,8 @@ def set_input(
         new = _given_tags(cli, name, tag_options, keys)
         lost: list[str] = []
         if new or remove_tag:
-            old = read_table(cli.call(inputs.show, name)["settings"].get("tags", ""))
+            settings = cli.call(inputs.show, name)["settings"]
+            old = read_table(settings.get("tags", ""))
             if tag_options.tags:
                 tags = {tag.name: tag for tag in new}
                 lost = [f"the tag {tag.name}" for tag in old if tag.name not in tags]
@@ -90,6 +96,7 @@ def set_input(
                 if tags.pop(tag_name, None) is None:
                     raise UsageError(f"--remove-tag {tag_name}: {name} has no such tag")
             keys["tags"] = write_table(tags.values())
+            _say_poll_estimate(cli, address or settings.get("address", ""), list(tags.values()))
         if not keys:
             raise UsageError("nothing to change: expected an option such as --tag or --interval")
         _report(cli, "changed in", cli.call(inputs.set_, name, keys))
@@ -187,21 +194,37 @@ def try_input(
 def browse(
     options: Keys,
     cli: Invocation,
-    plc: PlcArgument,
+    plc: Annotated[
+        str, typer.Argument(help="Name of a source, the address of a PLC, or a file of tags.", show_default=False)
+    ],
     node: Annotated[
         str, typer.Argument(help="A node id, a path below Objects, or a program or tag.", show_default=False)
     ] = "",
     recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Include all levels.")] = False,
     csv: Annotated[bool, typer.Option("--csv", help="Print the variables as a file for --tags.")] = False,
+    match: MatchOption = None,
     password_file: PasswordFileOption = None,
 ) -> None:
-    """List the folders and variables of an OPC UA server, or the tags of an Allen-Bradley controller."""
+    """List the variables of an OPC UA server, the tags of an Allen-Bradley controller, or the tags of a file."""
     name, given = _selected(plc)
-    with _keys(cli, given | options, password_file) as keys:
-        found = _browser(cli, name, keys, recursive)(node)
+    if Path(name).suffix and Path(name).is_file():
+        if node:
+            raise UsageError(f"{name}: a file has no folders: choose its tags with --match")
+        tags = TagOptions(match=match).of_file(Path(name), {}, list_tags)
+        found: list[Node] = [{"name": tag.name, "address": tag.address, "is_variable": True} for tag in tags]
+    else:
+        with _keys(cli, given | options, password_file) as keys:
+            found = _browser(cli, name, keys, match, recursive or bool(match))(node)
+        if match and not found:
+            raise RefusedError(f"{plc}: {Choice(match).nothing_chosen()}")
+        tags = [tag_of(node) for node in found if node["is_variable"]]
     if csv:
-        typer.echo(write_table(tag_of(node) for node in found if node["is_variable"]), nl=False)
-    elif not cli.printed_json(found):
+        typer.echo(write_table(tags), nl=False)
+    elif cli.printed_json(found):
+        return
+    elif len(found) > TAGS_MAX:  # a table would take minutes to lay out
+        typer.echo("\n".join(shown(child["name"]) for child in found))
+    else:
         lines = [(child["name"], "variable" if child["is_variable"] else "folder", child["address"]) for child in found]
         stdout().print(table(("name", "kind", "address"), lines))
 
@@ -236,7 +259,12 @@ def _given_tags(cli: Invocation, name: str, tag_options: TagOptions, keys: Keys)
     """Read a file for a saved input as for a new one with the same address, unit id, word order and first address."""
     settings = cli.call(inputs.show, name)["settings"] if name and tag_options.tags else {}
     saved = {key: settings[key] for key in ("address", "unit_id", "word_order", "first_address") if key in settings}
-    return tag_options.all_tags(_browser(cli, name, keys), saved | keys)
+    return tag_options.all_tags(_browser(cli, name, keys, tag_options.match), saved | keys)
+
+
+def _say_poll_estimate(cli: Invocation, address: str, tags: list[Tag]) -> None:
+    if not cli.as_json and (estimate := poll_estimate(address, tags)):
+        typer.echo(estimate)
 
 
 def _set_tags(keys: Keys, tags: list[Tag]) -> None:
@@ -257,10 +285,12 @@ def _trusting(keys: Keys, attempt: Callable[[], Probe]) -> Probe:
     return attempt()
 
 
-def _browser(cli: Invocation, name: str, keys: Keys, recursive: bool = True) -> Callable[[str], list[Node]]:
+def _browser(
+    cli: Invocation, name: str, keys: Keys, match: list[str] | None, recursive: bool = True
+) -> Callable[[str], list[Node]]:
     def nodes(node: str) -> list[Node]:
         found = _trusting(
-            keys, lambda: cli.call(inputs.browse, name, keys if name else without_empty(keys), node, recursive)
+            keys, lambda: cli.call(inputs.browse, name, keys if name else without_empty(keys), node, recursive, match)
         )
         if found["error"]:
             raise RefusedError(f"{name or keys['address']}: {found['error']}")

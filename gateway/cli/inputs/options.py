@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Final, final
+from typing import Annotated, BinaryIO, Final, final
 
 import typer
 
@@ -12,17 +12,28 @@ from gateway.cli.common.options import UsageError, read_password
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.transfer import open_upload
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.tag_table import Tag, TagError, checked, decode, read_option
+from gateway.common.settings.plc.tag_choice import Choice
+from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, checked, decode, read_option
 from gateway.common.status.inputs import Node
+from gateway.manage.tag_import.account import Imported
 from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.large_file import BYTES_MAX
 from gateway.manage.tag_import.register_addresses import completed
-from gateway.manage.tag_import.tag_import import BYTES_MAX, import_tags
+from gateway.manage.tag_import.tag_import import import_tags
 
 _TAGS: Final = "Tags"
 _TO_CONNECT: Final = ("timeout", "security", "trust", "user", "user_certificate", "user_key", "plain_password", "slot")
 
 connection_options: Final = key_options({name: FIELDS[name] for name in _TO_CONNECT})  # all that browsing needs
 input_options: Final = key_options(FIELDS)
+MatchOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PATTERN",
+        rich_help_panel=_TAGS,
+        help="Only the tags whose names contain this text, or match a pattern such as '*.Position'; may be repeated.",
+    ),
+]
 
 
 def password_key(keys: Keys, password_file: Path | None) -> Keys:
@@ -114,30 +125,39 @@ class TagOptions:
             "program, structure or array (/ for all); may be repeated.",
         ),
     ] = None
+    match: MatchOption = None
 
     def all_tags(self, browse: Callable[[str], list[Node]], keys: Keys) -> list[Tag]:
         """Return the tags of the file, the folders and the options. ``keys`` are those given for the input."""
-        found = [] if self.tags is None else self._imported(self.tags, keys)
+        if self.match and not (self.tags or self.folder):
+            raise UsageError("--match chooses among the tags of --tags or --folder: give one of them too")
+        found = [] if self.tags is None else self.of_file(self.tags, keys, import_tags)
         for folder in self.folder or ():
             prefix = f"{folder.strip('/').rpartition('/')[2]}/" if len(self.folder or ()) > 1 else ""
             own = [tag_of(node, prefix) for node in browse(folder) if node["is_variable"]]
             if not own:
-                raise UsageError(f"--folder {folder}: it has no variables")
+                why = Choice(self.match).nothing_chosen() if self.match else "it has no variables"
+                raise UsageError(f"--folder {folder}: {why}")
             found += own
+        if len(found) > TAGS_MAX:
+            raise UsageError(f"these are {len(found)} tags, but an input can have {TAGS_MAX}: choose some with --match")
         try:
             return checked([*found, *(completed(read_option(text), self.table) for text in self.tag or ())])
         except TagError as error:
             raise UsageError(str(error)) from None
 
-    def _imported(self, file: Path, keys: Keys) -> list[Tag]:
+    def of_file(self, file: Path, keys: Keys, read: Callable[[BinaryIO, Answers], Imported]) -> list[Tag]:
         try:
             udts = "\n".join(_text(source) for source in self.udt or ())
         except TagError as error:
             raise UsageError(f"--udt: {error}") from None
         columns = ",".join(filter(None, self.columns or ()))
         types = ",".join(filter(None, self.types or ()))
-        answers = Answers(columns, self.table, types, self.sheet, udts, self.skip_unreadable)
-        imported = import_tags(_content(file), answers.with_keys(keys))
+        answers = Answers(
+            columns, self.table, types, self.sheet, udts, self.skip_unreadable, match=tuple(self.match or ())
+        )
+        with open_upload(file) as source:
+            imported = read(source, answers.with_keys(keys))
         for line in imported.report():
             print_error(f"{file.name}: {line}")
         if imported.error:

@@ -460,7 +460,7 @@ def output_may_write(*, name: str) -> bool:
 
 
 @command
-def probe_plc(*, node: str | None, recursive: bool) -> Probe:
+def probe_plc(*, node: str | None, recursive: bool, match: list[str]) -> Probe:
     """Read the tags, or list what is below a node, over the input's own connection."""
 
 

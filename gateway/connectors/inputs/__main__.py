@@ -55,7 +55,7 @@ def main() -> None:
         asyncio.run(_run_shared(job))
         return
     if job.control_socket is None:
-        print(json.dumps(asyncio.run(probe(job.row, job.data_dir, job.node, job.recursive))))
+        print(json.dumps(asyncio.run(probe(job.row, job.data_dir, job.node, job.recursive, job.match))))
         return
     yield_to_broker()
     try:

@@ -7,6 +7,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, Protocol
 
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.status.inputs import Cover, Node, PollFigures
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.delivery import DeliveryMeter
@@ -138,7 +139,7 @@ class Device(Protocol):
     async def mark_lost(self, sink: Sink) -> None:
         """Turn the values bad at the destinations, since the PLC has failed again after a new attempt."""
 
-    async def browse(self, node: str, recursive: bool) -> list[Node]: ...
+    async def browse(self, node: str, recursive: bool, choice: Choice) -> list[Node]: ...
 
     async def disconnect(self, for_good: bool) -> None:
         """Close the connection. Unless it is ``for_good``, the PLC goes on queueing values."""

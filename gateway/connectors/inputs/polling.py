@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, final
 
 from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.status.inputs import Cover, Node, PollFigures
 from gateway.common.status.report import MISSED_POLLS
 from gateway.common.system.clock import boottime_ms
@@ -15,7 +16,7 @@ from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Sink, failed_sample
 from gateway.connectors.inputs.poll_account import Poll, PollAccount
 
-Browse = Callable[[str, bool], Awaitable[list[Node]]]  # like ``Device.browse``
+Browse = Callable[[str, bool, Choice], Awaitable[list[Node]]]  # like ``Device.browse``
 
 
 class Reader(Protocol):
@@ -79,10 +80,10 @@ class PolledDevice:
     def _all_bad(self, error: str) -> list[Sample]:
         return [failed_sample(tag.name, tag.unit, error) for tag in self._row.tags]
 
-    async def browse(self, node: str, recursive: bool) -> list[Node]:
+    async def browse(self, node: str, recursive: bool, choice: Choice) -> list[Node]:
         if self._browse is None:
             raise InputError("this protocol cannot list its tags: take them from the manual or the PLC's project")
-        return await self._browse(node, recursive)
+        return await self._browse(node, recursive, choice)
 
     async def read(self) -> list[Sample]:
         async with self._reading:

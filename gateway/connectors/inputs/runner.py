@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import importlib
 import weakref
+from collections.abc import Sequence
 from itertools import islice
 from pathlib import Path
 from types import ModuleType
@@ -13,6 +14,7 @@ from gateway.broker.net.control import ControlProtocol, ControlServer
 from gateway.broker.services.inputs.job import socket_of
 from gateway.common.messages import Message
 from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.status.inputs import (
     BLOCKED,
     CONNECTED,
@@ -65,11 +67,11 @@ def _failure(error: InputError) -> Probe:
     return {"error": text}
 
 
-async def _answer(row: InputRow, device: Device, node: str | None, recursive: bool) -> Probe:
+async def _answer(row: InputRow, device: Device, node: str | None, recursive: bool, match: Sequence[str]) -> Probe:
     """Browse a node, or without one read the tags."""
     try:
         if node is not None:
-            return {"error": None, "nodes": await device.browse(node, recursive)}
+            return {"error": None, "nodes": await device.browse(node, recursive, Choice(match))}
         samples, poll = await device.test()
     except InputError as error:
         return _failure(error)
@@ -91,12 +93,12 @@ async def _answer(row: InputRow, device: Device, node: str | None, recursive: bo
     return {"error": None, "values": values, "poll": poll}
 
 
-async def probe(row: InputRow, data_dir: Path, node: str | None, recursive: bool) -> Probe:
+async def probe(row: InputRow, data_dir: Path, node: str | None, recursive: bool, match: Sequence[str] = ()) -> Probe:
     """Test or browse an input that is not running."""
     device = device_of(row, data_dir, False)
     try:
         await device.connect()
-        return await _answer(row, device, node, recursive)
+        return await _answer(row, device, node, recursive, match)
     except InputError as error:
         return _failure(error)
     finally:
@@ -239,15 +241,17 @@ class Runner:
         if "latest" in request:  # for the live values; the PLC is not asked
             samples = list(islice(self._link.latest.values(), request["latest"]))
             return payload_of(samples).decode() if samples else ""
-        task = asyncio.create_task(self._probe(request["node"], request["recursive"]))
+        task = asyncio.create_task(self._probe(request["node"], request["recursive"], request.get("match", ())))
         self._tasks.add(task)
         return task
 
-    async def _probe(self, node: str | None, recursive: bool) -> Probe:
+    async def _probe(self, node: str | None, recursive: bool, match: Sequence[str]) -> Probe:
         try:
             if self._state != CONNECTED:
                 self._retry.set()
                 await self._changed.wait()
-            return _failure(self._error) if self._error else await _answer(self._row, self._device, node, recursive)
+            if self._error:
+                return _failure(self._error)
+            return await _answer(self._row, self._device, node, recursive, match)
         except asyncio.CancelledError:  # the process may live on, so the caller would wait in vain
             return {"error": "the input was stopped meanwhile: try again"}

@@ -25,7 +25,7 @@ from gateway.manage.operation import operation
 from gateway.manage.row_editor import INPUTS, Edit
 from gateway.manage.source_lookup import look_up, renamed_to
 from gateway.manage.tag_import.answers import Answers
-from gateway.manage.tag_import.tag_import import import_tags
+from gateway.manage.tag_import.tag_import import import_tags, list_tags
 
 BYTES_MAX: Final = 8 << 20  # of a request with tags
 
@@ -61,6 +61,7 @@ class ImportedTags(TypedDict):
     remarks: list[ImportRemark]
     report: list[str]  # the remarks as text, with a line for each cause
     error: str | None
+    poll_estimate: str  # what a poll of the tags will cost the PLC, if its protocol can tell
 
 
 class Certificate(TypedDict):
@@ -139,13 +140,19 @@ def try_(gateway: Gateway, name: str = "", input: dict[str, Any] | None = None) 
 
 @operation("POST", "/inputs/browse", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)
 def browse(
-    gateway: Gateway, name: str = "", input: dict[str, Any] | None = None, node: str = "", recursive: bool = False
+    gateway: Gateway,
+    name: str = "",
+    input: dict[str, Any] | None = None,
+    node: str = "",
+    recursive: bool = False,
+    match: list[str] | None = None,
 ) -> Probe:
     """List an OPC UA server's nodes below `node`: a node id, or a path below Objects. See also `/inputs/test`.
 
     In an Allen-Bradley controller, `node` is a program, a structure or an array.
+    `match` searches all levels for names that contain a text, or that match a pattern such as `*.Position`.
     """
-    return input_probe.ask(gateway, _draft(gateway, name, input or {}), node, recursive)
+    return input_probe.ask(gateway, _draft(gateway, name, input or {}), node, recursive or bool(match), match or ())
 
 
 @operation("POST", "/inputs/import", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)
@@ -160,10 +167,13 @@ def import_(
     sheet: str = "",
     udt: str = "",
     skip_unreadable: bool = False,
+    match: list[str] | None = None,
+    only_list: bool = False,
 ) -> ImportedTags:
     """Convert a vendor's tag file, given as `text` or `file_base64`, and list all that is left out. Nothing is saved.
 
     `input` has the input's keys `address`, `first_address`, `word_order` and `unit_id`. `udt` is source text.
+    The file may be packed with gzip. With `only_list`, the tags may be too many for an input.
     The other arguments are the options of `forebay input add`. A failure is in `error`.
     """
     if bool(text) == bool(file_base64):
@@ -172,7 +182,8 @@ def import_(
         file = text or base64.b64decode("".join(file_base64.split()), validate=True)
     except ValueError:
         raise UsageError("file_base64: expected Base64") from None
-    imported = import_tags(file, Answers(columns, table, types, sheet, udt, skip_unreadable).with_keys(input or {}))
+    answers = Answers(columns, table, types, sheet, udt, skip_unreadable, match=tuple(match or ()))
+    imported = (list_tags if only_list else import_tags)(file, answers.with_keys(input or {}))
     return {
         "tags": write_table(imported.tags),
         "remarks": [
@@ -181,6 +192,7 @@ def import_(
         ],
         "report": imported.report(),
         "error": imported.error or None,
+        "poll_estimate": input_probe.poll_estimate(str((input or {}).get("address", "")), imported.tags),
     }
 
 

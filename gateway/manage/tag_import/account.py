@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
+from gateway.common.settings.plc.tag_choice import LISTED_MAX
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, checked
 
 QUESTION: Final = "question"  # may change the values of other lines, so it cannot be skipped
@@ -12,6 +13,7 @@ NOTE: Final = "note"  # such as a subheading or a column of comments
 
 ROWS_MAX: Final = 2 * TAGS_MAX
 _TAG_CHARS_MAX: Final = 8 << 20  # of all tags
+_LISTED_CHARS_MAX: Final = 32 << 20
 _PLACE_CHARS_MAX: Final = 100
 _CAUSE_CHARS_MAX: Final = 500
 _FULL_LIST_CHARS_MAX: Final = 16_000  # of one kind of remark in the report; the next limits apply beyond it
@@ -38,7 +40,11 @@ class Entry(NamedTuple):
 
 @final
 class Account:
-    def __init__(self) -> None:
+    """With ``is_list``, the tags are only shown to choose from, so there may be more than an input can have."""
+
+    def __init__(self, is_list: bool = False) -> None:
+        self.is_list = is_list
+        self.tags_max = LISTED_MAX if is_list else TAGS_MAX
         self.entries: list[Entry] = []
         self.remarks: dict[Remark, None] = {}  # an ordered set
         self._chars = 0
@@ -46,8 +52,13 @@ class Account:
     def add(self, line: int, tag: Tag) -> None:
         """Raises TagError."""
         self._chars += sum(map(len, tag))
-        if len(self.entries) == ROWS_MAX or self._chars > _TAG_CHARS_MAX:
-            raise LimitError(f"an input can have {TAGS_MAX} tags, with {_TAG_CHARS_MAX >> 20} MiB of text")
+        if self.is_list:
+            if len(self.entries) == LISTED_MAX or self._chars > _LISTED_CHARS_MAX:
+                raise LimitError(f"a list can have {LISTED_MAX} tags: choose fewer with --match")
+        elif len(self.entries) == ROWS_MAX or self._chars > _TAG_CHARS_MAX:
+            raise LimitError(
+                f"an input can have {TAGS_MAX} tags, with {_TAG_CHARS_MAX >> 20} MiB of text: choose fewer with --match"
+            )
         checked([tag])
         self.entries.append(Entry(line, tag))
 

@@ -26,6 +26,7 @@ class Answers(NamedTuple):
     first_address: int | None = None
     has_word_order: bool = False
     has_unit_id: bool = False
+    match: tuple[str, ...] = ()  # the patterns of the tags to take; see ``Choice``
 
     def with_keys(self, keys: Mapping[str, object]) -> "Answers":
         """Add the keys that were given for the input."""

@@ -4,23 +4,22 @@ Each array and structure gives a tag for each of its values. The CSV list lacks 
 """
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
-from xml.etree.ElementTree import Element, ParseError
-
-from defusedxml import ElementTree
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from gateway.common.settings.plc import enip_tags
 from gateway.common.settings.plc.enip_tags import PROGRAM
-from gateway.common.settings.plc.logix_types import BOOL, UNSTATED, Declaration, Types, UnknownTypeError
+from gateway.common.settings.plc.logix_types import BOOL, UNSTATED, Declaration, Types, UnknownTypeError, dimensions_in
+from gateway.common.settings.plc.tag_choice import SEARCHED_MAX, Choice
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, column_of, plain, rows_of
+from gateway.manage.tag_import import l5x
 from gateway.manage.tag_import.account import NOTE, ROWS_MAX, UNREADABLE, Account, LimitError, require_room
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.grid import HeaderPlace, locate_header
+from gateway.manage.tag_import.l5x import ExportedTag
 from gateway.manage.tag_import.rows import Row
 from gateway.manage.tag_import.scales import question_thousands
 
-_L5X_ROOT: Final = "RSLogix5000Content"
 _CSV_HEADINGS: Final = ("type", "scope", "name", "datatype", "specifier")  # beside a description and attributes
 _ADDED_COLUMNS: Final = ("scale", "offset", "unit", "deadband", "no_value")  # that a user may add to the CSV list
 _OTHER_ROWS: Final = ("TYPE", "REMARK", "COMMENT", "RCOMMENT", "TEXTBOX")
@@ -30,40 +29,23 @@ _WITHOUT_VALUES: Final = ("MESSAGE", "MOTION_GROUP", "MOTION_INSTRUCTION")  # in
 _HOW_TO_GET_MEMBERS: Final = "export the controller as L5X, give the type's L5X with --udt, or browse the controller"
 
 
-class _Exported(NamedTuple):
-    line: int  # 0 in an L5X file
-    declared: Declaration  # with its whole address as its name; an alias has no type
-    alias_for: str = ""
-    has_radix: bool = False  # it is a number or a BOOL, or an array of them
-    is_accessible: bool = True
-    added: Mapping[str, str] | None = None  # the cells of ``_ADDED_COLUMNS``
-
-
-def is_l5x(text: str) -> bool:
-    return text.lstrip().startswith("<") and f"<{_L5X_ROOT}" in text[:10_000]
-
-
 def csv_header(text: str) -> HeaderPlace | None:
     return locate_header(text, lambda cells: set(_CSV_HEADINGS) <= set(map(plain, cells)))
 
 
-def read_l5x(text: str, answers: Answers, account: Account) -> None:
+def read_l5x(parts: Iterable[bytes] | Iterable[str], answers: Answers, account: Account) -> None:
     """Raises TagError."""
-    root, types = _parsed(text), _given_types(answers)
-    _learn_types(root, types)
-    exported = [_l5x_tag(element, "") for element in root.iterfind("Controller/Tags/Tag")]
-    for program in root.iterfind("Controller/Programs/Program"):
-        prefix = f"{PROGRAM}{program.get('Name')}."
-        exported += [_l5x_tag(element, prefix) for element in program.iterfind("Tags/Tag")]
+    types = _given_types(answers)
+    exported = l5x.read(parts, types)
     if not exported:
         raise TagError("this L5X file has no tags: export the whole controller or a program")
-    _add_all(exported, types, account, is_l5x=True)
+    _add_all(exported, types, Choice(answers.match), account, is_l5x=True)
 
 
 def read_csv(text: str, header: HeaderPlace, answers: Answers, account: Account) -> None:
     """Raises TagError."""
     headings: list[str] = []
-    exported: list[_Exported] = []
+    exported: list[ExportedTag] = []
     for line, cells in rows_of(text, header.separator):
         if line == header.line:
             headings = [_csv_column(heading, account) for heading in cells]
@@ -78,7 +60,7 @@ def read_csv(text: str, header: HeaderPlace, answers: Answers, account: Account)
         with account.reading(line, row["name"]):
             exported.append(_csv_tag(line, row))
     question_thousands([Row(one.line, dict(one.added or {})) for one in exported], False, account)
-    _add_all(exported, _given_types(answers), account, is_l5x=False)
+    _add_all(exported, _given_types(answers), Choice(answers.match), account, is_l5x=False)
 
 
 def _csv_column(heading: str, account: Account) -> str:
@@ -99,7 +81,7 @@ def expand(answers: Answers, account: Account) -> None:
             if not declared.dimensions and (not types.knows(declared.type) or types.is_value(declared)):
                 account.add(line, tag)
                 continue
-            require_room(types.count(declared), TAGS_MAX - len(account.entries) - (len(entries) - at))
+            require_room(types.count(declared), account.tags_max - len(account.entries) - (len(entries) - at))
             for value in types.values(declared):
                 name = tag.name + value.name.removeprefix(tag.address)
                 account.add(line, tag._replace(name=name, address=value.name, type=value.type))
@@ -110,20 +92,16 @@ def _declaration(name: str, type_text: str) -> Declaration:
     found = _TYPE.fullmatch(type_text)
     if found is None:
         raise TagError(f"type {type_text}: expected one such as REAL or DINT[10]")
-    return Declaration(name, found["name"], _dimensions(found["dimensions"] or ""))
+    return Declaration(name, found["name"], dimensions_in(found["dimensions"] or ""))
 
 
-def _dimensions(text: str) -> tuple[int, ...]:
-    return tuple(length for length in map(int, re.findall("[0-9]{1,9}", text)[:3]) if length)
-
-
-def _csv_tag(line: int, row: dict[str, str]) -> _Exported:
+def _csv_tag(line: int, row: dict[str, str]) -> ExportedTag:
     is_alias = row["type"].upper() == "ALIAS"
     if not row["name"] or not row["specifier" if is_alias else "datatype"]:
         raise TagError("its name, its data type or its specifier is missing")
     name = f"{PROGRAM}{row['scope']}.{row['name']}" if row["scope"] else row["name"]
     attributes = plain(row["attributes"])
-    return _Exported(
+    return ExportedTag(
         line,
         _declaration(name, row["datatype"]),
         alias_for=row["specifier"] if is_alias else "",
@@ -133,58 +111,41 @@ def _csv_tag(line: int, row: dict[str, str]) -> _Exported:
     )
 
 
-def _parsed(text: str) -> Element:
-    try:
-        root: Element = ElementTree.fromstring(text.lstrip(), forbid_dtd=True)
-    except (ParseError, ValueError) as error:
-        raise TagError(f"this L5X file is damaged: {error}") from None
-    return root
-
-
 def _given_types(answers: Answers) -> Types:
     types = Types()
-    for text in re.findall(f"<{_L5X_ROOT}.*?(?:</{_L5X_ROOT}>|$)", answers.udts, re.DOTALL):
-        _learn_types(_parsed(text), types)
+    for text in re.findall(f"<{l5x.ROOT}.*?(?:</{l5x.ROOT}>|$)", answers.udts, re.DOTALL):
+        l5x.read([text], types)
     return types
 
 
-def _is_accessible(element: Element) -> bool:
-    return element.get("ExternalAccess") != "None" and element.get("Usage") != "InOut"
+def _add_all(exported: list[ExportedTag], types: Types, choice: Choice, account: Account, is_l5x: bool) -> None:
+    """Add the chosen values. Small tags come first when the room is shared out, so an array cannot crowd them out."""
+    counted = _counted(exported, types, account, is_l5x)
+    if choice.patterns or account.is_list:
+        room = SEARCHED_MAX if choice.patterns else account.tags_max
+        too_many = f"with its values, there would be more than {room} to choose from"
+    else:
+        room = TAGS_MAX
+        too_many = f"with its values, the input would have more than {TAGS_MAX} tags: choose some with --match"
+    fitting = set()
+    for at, (one, count) in sorted(enumerate(counted), key=lambda numbered: numbered[1][1]):
+        if count <= room:
+            room -= count
+            fitting.add(at)
+        else:
+            _remark(account, UNREADABLE, one, too_many)
+    for at, (one, _) in enumerate(counted):
+        for value in types.values(one.declared) if at in fitting else ():
+            if choice.takes(value.name):
+                account.add(one.line, Tag(value.name, value.name, type=value.type, **one.added or {}))
 
 
-def _l5x_declaration(element: Element, prefix: str = "") -> Declaration:
-    type_name = element.get("DataType", "")
-    dimensions = _dimensions(element.get("Dimensions") or element.get("Dimension") or "")
-    return Declaration(prefix + element.get("Name", ""), BOOL if type_name == "BIT" else type_name, dimensions)
-
-
-def _l5x_tag(element: Element, prefix: str) -> _Exported:
-    declared = _l5x_declaration(element, prefix)
-    return _Exported(0, declared, element.get("AliasFor", ""), "Radix" in element.attrib, _is_accessible(element))
-
-
-def _learn_types(root: Element, types: Types) -> None:
-    """The types of modules and of built-in instructions are not declared, but the tags' data shows their members."""
-    for definition in root.iterfind("Controller/DataTypes/DataType"):
-        types.define(definition.get("Name", ""), _members(definition.findall("Members/Member")))
-    for definition in root.iterfind("Controller/AddOnInstructionDefinitions/*"):
-        if members := definition.findall("Parameters/Parameter") + definition.findall("LocalTags/LocalTag"):
-            types.define(definition.get("Name", ""), _members(members))
-    for data in (*root.iter("Structure"), *root.iter("StructureMember")):
-        if not types.knows(type_name := data.get("DataType", "")) and len(data):
-            types.define(type_name, _members(list(data)))
-
-
-def _members(elements: Sequence[Element]) -> list[Declaration]:
-    visible = (element for element in elements if element.get("Hidden") != "true" and _is_accessible(element))
-    members = map(_l5x_declaration, visible)
-    return [member for member in members if member.type]  # an alias repeats another member
-
-
-def _add_all(exported: list[_Exported], types: Types, account: Account, is_l5x: bool) -> None:
-    """Small tags come first when the room of an input is shared out, so that a large array cannot crowd them out."""
+def _counted(
+    exported: list[ExportedTag], types: Types, account: Account, is_l5x: bool
+) -> list[tuple[ExportedTag, int]]:
+    """Return each tag that can be read, with its type and the number of its values."""
     by_address = {one.declared.name.lower(): one for one in exported}
-    counted: list[tuple[_Exported, int]] = []
+    counted: list[tuple[ExportedTag, int]] = []
     for one in exported:
         try:
             if not one.is_accessible:
@@ -201,26 +162,17 @@ def _add_all(exported: list[_Exported], types: Types, account: Account, is_l5x: 
                 _remark(account, UNREADABLE, one, f"{error}: {_HOW_TO_GET_MEMBERS}")
         except TagError as error:
             _remark(account, UNREADABLE, one, str(error))
-    room, fitting = TAGS_MAX, set()
-    for at, (one, count) in sorted(enumerate(counted), key=lambda numbered: numbered[1][1]):
-        if count <= room:
-            room -= count
-            fitting.add(at)
-        else:
-            _remark(account, UNREADABLE, one, f"with its values, the input would have more than {TAGS_MAX} tags")
-    for at, (one, _) in enumerate(counted):
-        for value in types.values(one.declared) if at in fitting else ():
-            account.add(one.line, Tag(value.name, value.name, type=value.type, **one.added or {}))
+    return counted
 
 
-def _remark(account: Account, kind: str, one: _Exported, cause: str) -> None:
+def _remark(account: Account, kind: str, one: ExportedTag, cause: str) -> None:
     if one.line:
         account.remark_on_line(kind, one.line, one.declared.name, cause)
     else:
         account.remark(kind, f"tag {one.declared.name}", cause)
 
 
-def _resolved(one: _Exported, by_address: dict[str, _Exported], types: Types, steps: int = 0) -> Declaration:
+def _resolved(one: ExportedTag, by_address: dict[str, ExportedTag], types: Types, steps: int = 0) -> Declaration:
     """Give an alias the type of what it names. Raises TagError."""
     own = one.declared
     if not one.alias_for:

@@ -3,20 +3,23 @@
 A line that cannot be read stops the import, unless the user skips such lines. A question always stops it.
 """
 
+import io
 import re
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final
+from typing import BinaryIO
 
 from gateway.common.settings.plc import s7_tags
 from gateway.common.settings.plc.modbus_tags import HIGH_FIRST
 from gateway.common.settings.plc.protocols import ENIP, MODBUS, OPCUA, PROTOCOLS, S7
-from gateway.common.settings.plc.tag_table import TagDefaults, TagError, checked, decode
+from gateway.common.settings.plc.tag_choice import Choice
+from gateway.common.settings.plc.tag_table import TAGS_MAX, TagDefaults, TagError, checked, decode
 from gateway.manage.tag_import import (
     arrays,
     columns,
     equal_addresses,
     kepware_export,
+    l5x,
     own_layout,
     register_map,
     s7_layout,
@@ -37,22 +40,56 @@ from gateway.manage.tag_import.grid import (
     require_small,
     without_header,
 )
+from gateway.manage.tag_import.large_file import BYTES_MAX, TagFile
 from gateway.manage.tag_import.rows import read_rows
 from gateway.manage.tag_import.scales import with_scale
 
-BYTES_MAX: Final = 8 << 20
+
+def import_tags(file: BinaryIO | bytes | str, answers: Answers) -> Imported:
+    """Read the chosen tags of a file, or of its text, for an input. A failure is in the result's ``error``."""
+    return _imported(file, answers, Account())
 
 
-def import_tags(file: bytes | str, answers: Answers) -> Imported:
-    """Read a file, or its text. A failure is in the result's ``error``."""
-    account = Account()
+def list_tags(file: BinaryIO | bytes | str, answers: Answers) -> Imported:
+    """Like ``import_tags``, but the tags may be too many for an input, and unreadable lines are skipped."""
+    return _imported(file, answers._replace(skip_unreadable=True), Account(is_list=True))
+
+
+def _imported(file: BinaryIO | bytes | str, answers: Answers, account: Account) -> Imported:
     try:
-        _read(_text_of(file, answers, account), answers, account)
+        _read_file(file, answers, account)
+        choice = Choice(answers.match)
+        tags = [tag for _, tag in account.entries if choice.takes(tag.name)]
+        if choice.patterns and not tags:
+            raise TagError(choice.nothing_chosen())
         _require_consent(account, answers)
-        tags, error = checked(tag for _, tag in account.entries), ""
+        if len(tags) > account.tags_max:
+            raise TagError(f"it gives {len(tags)} tags, but an input can have {TAGS_MAX}: choose fewer with --match")
+        tags, error = tags if account.is_list else checked(tags), ""
     except TagError as refusal:
         tags, error = [], str(refusal)
     return Imported(tags, sorted(account.remarks, key=lambda remark: remark.line), error)
+
+
+def _read_file(file: BinaryIO | bytes | str, answers: Answers, account: Account) -> None:
+    if isinstance(file, str):
+        _read(_text_of(file, answers, account), answers, account)
+        return
+    opened = TagFile(io.BytesIO(file) if isinstance(file, bytes) else file)
+    if opened.is_large and l5x.is_l5x(_first_text(opened.start)):
+        _read_l5x(opened.parts(), answers, account)
+    else:
+        _read(_text_of(opened.start, answers, account), answers, account)
+
+
+def _first_text(start: bytes) -> str:
+    return start[:10_000].decode("utf-8-sig", errors="replace")
+
+
+def _read_l5x(parts: Iterable[bytes] | Iterable[str], answers: Answers, account: Account) -> None:
+    _require_enip(answers)
+    studio5000.read_l5x(parts, answers, account)
+    _verify(answers._replace(scheme=ENIP), account)
 
 
 def _require_consent(account: Account, answers: Answers) -> None:
@@ -79,7 +116,7 @@ def _text_of(file: bytes | str, answers: Answers, account: Account) -> str:
         raise TagError("it is no workbook, so leave out --sheet")
     text = decode(file, lambda guess: account.remark(NOTE, "", guess)) if isinstance(file, bytes) else file
     text = text.lstrip("\ufeff")
-    if not studio5000.is_l5x(text):  # it is no table
+    if not l5x.is_l5x(text):  # it is no table
         require_small(text)
     return text
 
@@ -106,10 +143,8 @@ def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) ->
 
 
 def _read(text: str, answers: Answers, account: Account) -> None:
-    if studio5000.is_l5x(text):
-        _require_enip(answers)
-        studio5000.read_l5x(text, answers, account)
-        _verify(answers._replace(scheme=ENIP), account)
+    if l5x.is_l5x(text):
+        _read_l5x([text.lstrip()], answers, account)
     elif header := studio5000.csv_header(text):
         _require_enip(answers)
         studio5000.read_csv(text, header, answers, account)

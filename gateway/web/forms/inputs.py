@@ -1,5 +1,6 @@
 """The forms for PLCs, with the test of a connection and the browser of tags."""
 
+import csv
 import dataclasses
 import json
 import re
@@ -9,12 +10,14 @@ from typing import Final
 from gateway.broker.services.inputs.job import missing_among
 from gateway.common.settings.groups.input import FIELDS
 from gateway.common.settings.plc.protocols import OPCUA, PROTOCOLS
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag, TagError, checked, read_table, write_table
 from gateway.common.status.inputs import Node, Probe
+from gateway.manage.input_probe import poll_estimate
 from gateway.manage.operations import inputs
 from gateway.manage.operations.inputs import ChangedInput, ImportedTags
 from gateway.web.forms import fields
-from gateway.web.forms.fields import BLOCK, CHOICE, SWITCH, TABLE, Field, FieldError, folded
+from gateway.web.forms.fields import BLOCK, CHOICE, LINES, SWITCH, TABLE, Field, FieldError, folded
 from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link, uploads
 from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields, stored_secrets
 from gateway.web.forms.payloads import SHOWN_CHARS_MAX
@@ -28,6 +31,15 @@ _TAGS: Final = Field(
     "A vendor's export or register map works too. For OPC UA and Allen-Bradley, you can browse the PLC instead.",
     required=True,
 )
+_MATCH: Final = Field(
+    "match",
+    "Choose tags",
+    LINES,
+    "To take only some tags of the PLC or of a vendor's file: a text, or a pattern such as *.Position, on each line.",
+    is_saved=False,
+)
+_OWN_HEADER: Final = "name,address"
+_ROWS_LISTED: Final = 2000
 _LAYOUT_TITLE: Final = "Layout of a vendor's file"
 _LAYOUT: Final = folded(
     _LAYOUT_TITLE,
@@ -42,7 +54,7 @@ _LAYOUT: Final = folded(
     Field("udt", "User types", BLOCK, "The user types that it lacks, as S7 sources or as L5X."),
     Field("skip_unreadable", "Skip what cannot be read", SWITCH, "The skipped lines and columns are listed."),
 )
-_WORKBOOK: Final = "workbook;base64,"  # forms.js puts this and a workbook's bytes into the field of the tags
+_WHOLE_FILE: Final = "file;base64,"  # forms.js puts this and the bytes of a workbook or an L5X file into the field
 _PROTOCOL: Final = Field(
     "protocol",
     "Protocol",
@@ -56,6 +68,7 @@ _KEY_FIELDS: Final = key_fields(
     FIELDS,
     "address",
     _TAGS,
+    _MATCH,
     "interval",
     "deadband",
     "security",
@@ -101,15 +114,40 @@ async def _import(job: Job) -> None:
         return
     if str(job.given["address"]).partition("://")[0].lower() not in PROTOCOLS:
         return  # the operation refuses the address first
-    file = {"file_base64": text.removeprefix(_WORKBOOK)} if text.startswith(_WORKBOOK) else {"text": text}
+    imported = await _converted(job)
+    job.given["tags"] = job.changed["tags"] = imported["tags"]
+    job.remarks += filter(None, [imported["poll_estimate"]])
+
+
+async def _converted(job: Job, only_list: bool = False) -> ImportedTags:
+    text = job.given["tags"]
+    file = {"file_base64": text.removeprefix(_WHOLE_FILE)} if text.startswith(_WHOLE_FILE) else {"text": text}
     keys = fields.filled(job.given, "address", "first_address", "word_order", "unit_id")
     options = fields.filled(job.given, *(field.name for field in _LAYOUT))
-    imported: ImportedTags = await job.run(inputs.import_, input=keys, **file, **options)
+    if only_list or not text.startswith(_OWN_HEADER):  # the form's own tags are chosen already
+        options["match"] = job.given["match"]
+    imported: ImportedTags = await job.run(inputs.import_, input=keys, only_list=only_list, **file, **options)
     job.remarks += map(_with_labels, imported["report"])
     if imported["error"]:
         where = f'. See the fields under "{_LAYOUT_TITLE}"' if imported["report"] else ""
         raise FieldError("tags", _with_labels(imported["error"]) + where)
-    job.given["tags"] = job.changed["tags"] = imported["tags"]
+    return imported
+
+
+async def _list_file(job: Job) -> Content:
+    """Show which tags of the file are chosen. It needs no PLC."""
+    if not job.given["tags"]:
+        raise FieldError("tags", "load a file first")
+    _complete_address(job)
+    imported = await _converted(job, only_list=True)
+    rows = [(tag["name"], tag["address"], tag.get("type", "")) for tag in csv.DictReader(imported["tags"].splitlines())]
+    notes = [Note(imported["poll_estimate"] or f"Tags: {len(rows):,}."), *_note_of_unlisted(len(rows))]
+    return Content(notes, [Table("Tags of the file", ("Name", "Address", "Type"), rows[:_ROWS_LISTED])])
+
+
+def _note_of_unlisted(rows: int) -> list[Note]:
+    text = f'The first {_ROWS_LISTED:,} of {rows:,} are shown. Find the others with "{_MATCH.label}".'
+    return [Note(text)] if rows > _ROWS_LISTED else []
 
 
 def _with_labels(text: str) -> str:
@@ -151,29 +189,38 @@ async def _ask(job: Job) -> Content:
     """Read the values, or list a folder, with the settings in the form."""
     step = dict(urllib.parse.parse_qsl(job.step, keep_blank_values=True))
     filled: Values = {"trust": step.pop("trust")} if "trust" in step else {}
+    if "list" in step:
+        return await _list_file(job)
     if not job.given["address"]:
         raise FieldError("address", "fill this in first")
+    is_browsing, node, match = "node" in step, step.get("node", ""), job.given["match"]
     await _import(job)
     is_new = "name" in job.given
     draft: Values = {"input": _table(job) | filled} if is_new else {"name": job.name, "input": _changes(job) | filled}
-    is_browsing, node = "node" in step, step.get("node", "")
-    probe: Probe = await (job.run(inputs.browse, node=node, **draft) if is_browsing else job.run(inputs.try_, **draft))
+    if is_browsing:
+        probe: Probe = await job.run(inputs.browse, node=node, match=match, **draft)
+    else:
+        probe = await job.run(inputs.try_, **draft)
     if probe["error"] or not is_browsing:
         return dataclasses.replace(_failed(probe, step) if probe["error"] else _values(probe), values=filled)
     path, notes = step.get("path", ""), []
     if "add" in step:
-        below = probe if step["add"] else await job.run(inputs.browse, node=node, recursive=True, **draft)
+        below = probe if step["add"] or match else await job.run(inputs.browse, node=node, recursive=True, **draft)
         chosen = [
             child for child in below.get("nodes", []) if child["is_variable"] and step["add"] in ("", child["address"])
         ]
         tags = _with_tags(job.given["tags"], chosen, path)
         filled["tags"] = write_table(tags).strip()
         notes = [Note(below["error"], bad=True) if below["error"] else Note(f"Tags in the form: {len(tags)}.")]
+        notes += map(Note, filter(None, [poll_estimate(job.given["address"], tags)]))
+    elif match and not probe["nodes"]:
+        notes = [Note(f"In the PLC, {Choice(match).nothing_chosen()}.", bad=True)]
     links = [
         _step("Add all below", node=node, path=path, add=""),
         *([_step("Back to the top", node="")] if node else []),
     ]
-    rows = [_node_row(child, node, path) for child in probe.get("nodes", [])]
+    rows = [_node_row(child, node, path) for child in probe["nodes"][:_ROWS_LISTED]]
+    notes += _note_of_unlisted(len(probe["nodes"]))
     return Content(
         notes, [Table(path or "Top level", ("Name", "Address", "Actions"), rows)], links=links, values=filled
     )
@@ -240,7 +287,11 @@ async def _certificate(job: Job) -> Content:
     return Content(notes, printed=Printed("Trust this on the server", "forebay-opcua.pem", own["pem"]))
 
 
-_STEPS: Final = (_step("Read the values", test=""), _step("Browse the PLC", node=""))
+_STEPS: Final = (
+    _step("Read the values", test=""),
+    _step("Browse the PLC", node=""),
+    _step("List the file's tags", list=""),
+)
 _ADD: Final = Form(
     path="/inputs/add",
     title="Add a PLC",

@@ -55,7 +55,7 @@
       field.hidden = !values.split("|").includes(form.elements[name].value);
     }
     const browse = document.querySelector('button[value="node="]');
-    if (browse && form.elements.protocol) browse.hidden = form.elements.protocol.value !== "opc.tcp";
+    if (browse && form.elements.protocol) browse.hidden = !["opc.tcp", "enip"].includes(form.elements.protocol.value);
     for (const section of form.querySelectorAll("details")) {
       section.hidden = !section.querySelector(".field:not([hidden])");
     }
@@ -77,11 +77,17 @@
   fit();
 
   // Spreadsheets save CSV as UTF-8, UTF-16 or Windows-1252. A workbook is sent whole, for the gateway to read.
-  const WORKBOOK = "workbook;base64,";
+  // So is an L5X file, which is packed, because that of a whole controller is too large for a request.
+  const WHOLE_FILE = "file;base64,";
+  const whole = (bytes) => WHOLE_FILE + btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+  const textOf = async (file, sayGuess) => {
+    const isL5x = /\.l5x$/i.test(file.name);
+    const content = isL5x ? new Response(file.stream().pipeThrough(new CompressionStream("gzip"))) : file;
+    const bytes = new Uint8Array(await content.arrayBuffer());
+    const isWorkbook = String.fromCharCode(...bytes.slice(0, 4)) === "PK\x03\x04";
+    return isL5x || isWorkbook ? whole(bytes) : decode(bytes, sayGuess);
+  };
   const decode = (bytes, sayGuess) => {
-    if (String.fromCharCode(...bytes.slice(0, 4)) === "PK\x03\x04") {
-      return WORKBOOK + btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
-    }
     const marked = { 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]];
     try {
       return new TextDecoder(marked ?? "utf-8", { fatal: true }).decode(bytes);
@@ -98,7 +104,7 @@
     const guess = chooser.parentElement.querySelector("[data-guess]");
     const sayGuess = (text) => Object.assign(guess, { textContent: text, hidden: !text });
     const show = (text) => {
-      area.hidden = text.startsWith(WORKBOOK);
+      area.hidden = text.startsWith(WHOLE_FILE);
       notice.hidden = !area.hidden;
       area.value = text;
     };
@@ -113,7 +119,7 @@
       const [file] = chooser.files;
       if (!file) return;
       sayGuess("");
-      show(decode(new Uint8Array(await file.arrayBuffer()), sayGuess));
+      show(await textOf(file, sayGuess));
     });
   }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import gzip
 import io
 import re
 import tomllib
@@ -585,12 +586,26 @@ async def test_an_allen_bradley_controller_is_browsed_in_the_form(site):
         await asyncio.to_thread(add_input)
 
 
+def test_the_tags_of_a_packed_l5x_file_are_listed_and_chosen(site):
+    tags = '<Tag Name="Delays" DataType="TIMER" Dimensions="4001"/>'
+    file = f"<RSLogix5000Content><Controller><Tags>{tags}</Tags></Controller></RSLogix5000Content>"
+    packed = "file;base64," + base64.b64encode(gzip.compress(file.encode())).decode()
+    typed = {"name": "line", "address": "enip://127.0.0.1:9", "tags": packed}
+    assert 'choose some with "Choose tags"' in site.admin.submit("/inputs/add", typed).text
+    listed = site.admin.submit("/inputs/add", typed | {"preview": "list="})
+    assert "20,005 tags are too many" in listed.text and "Delays[0].ACC" in listed.text
+    added = site.admin.submit("/inputs/add", typed | {"match": "Delays[400?].ACC"})
+    assert "Tags: 1. Requests in each poll: about 1" in added.text
+    assert site.row("input", "line")["tags"].split()[1:] == ["Delays[4000].ACC,Delays[4000].ACC,DINT"]
+    assert site.admin.submit("/inputs/remove?name=line", {}).status == 200
+
+
 def test_a_workbook_is_imported_once_its_unreadable_lines_are_skipped(site):
     book, file = openpyxl.Workbook(), io.BytesIO()
     for row in (["Signal", "Address", "Type"], ["Speed", 40001, "N"], ["Odd", 40002, "X"], ["Far", "40003-4", "N"]):
         book.active.append(row)
     book.save(file)
-    tags = "workbook;base64," + base64.b64encode(file.getvalue()).decode()
+    tags = "file;base64," + base64.b64encode(file.getvalue()).decode()
     typed = {"name": "book", "address": "modbus://127.0.0.1:9", "tags": tags, "types": "N=int16"}
     refused = site.admin.submit("/inputs/add", typed)
     assert refused.invalid == "tags" and '"Skip what cannot be read"' in refused.fault

@@ -24,6 +24,7 @@ class Job(NamedTuple):
     recursive: bool = False
     since: int = 0  # UTC ms at which the input has last worked, if it has
     clock_unset_until: int = 0  # boot time in ms until which the gateway may be waiting for its clock
+    match: tuple[str, ...] = ()  # the patterns of the nodes to list
 
 
 class SharedJob(NamedTuple):

@@ -4,6 +4,7 @@ The declarations come from the controller's own list of tags, or from an export 
 """
 
 import math
+import re
 from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final, NamedTuple, final
@@ -17,6 +18,7 @@ _ELEMENTARY: Final = frozenset(
     {BOOL, STRING, UNSTATED, "SINT", "INT", "DINT", "LINT", "USINT", "UINT", "UDINT", "ULINT", "REAL", "LREAL"}
     | {"BYTE", "WORD", "DWORD", "LWORD", "DT", "LDT", "TIME", "TIME32", "LTIME"}
 )
+_BUILT_IN_TEXTS: Final = ("STRING_16", "STRING_32")  # an export does not declare them
 _DEPTH_MAX: Final = 32
 
 
@@ -33,6 +35,11 @@ class UnknownTypeError(TagError):
         super().__init__(f"the members of {structure} are unknown")
 
 
+def dimensions_in(text: str) -> tuple[int, ...]:
+    """Read lengths such as "2,3" or "2 3"."""
+    return tuple(length for length in map(int, re.findall("[0-9]{1,9}", text)[:3]) if length)
+
+
 def _predefined(numbers: str, bits: str) -> list[Declaration]:
     return [Declaration(name, "DINT") for name in numbers.split()] + [Declaration(name, BOOL) for name in bits.split()]
 
@@ -47,11 +54,12 @@ class Types:
             "COUNTER": _predefined("PRE ACC", "CU CD DN OV UN"),
             "CONTROL": _predefined("LEN POS", "EN EU DN EM ER UL IN FD"),
         }
-        self._texts: set[str] = set()
+        self._texts: set[str] = set(_BUILT_IN_TEXTS)
         self._counts: dict[str, int] = {}
 
     def define(self, name: str, members: Sequence[Declaration]) -> None:
-        if [member.name.upper() for member in members] == ["LEN", "DATA"] and members[1].type == "SINT":
+        """In a tag's stored value, the member DATA of a text has the text's own type."""
+        if [member.name.upper() for member in members] == ["LEN", "DATA"] and members[1].type in ("SINT", name):
             self._texts.add(name.upper())
         else:
             self._members[name.upper()] = members

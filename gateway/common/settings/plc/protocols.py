@@ -42,6 +42,8 @@ class Protocol(NamedTuple):
     doubts: Callable[[Sequence[Tag], TagDefaults], Iterable[str]] | None = None  # about tags with two readings
     default_folder: str = ""  # that a new input reads if it is given no tag
     default_slot: int = 0
+    browses_apart: bool = False  # in a process of its own, since a long list would hold up the polls of all inputs
+    planner: str = ""  # a module of gateway.connectors.inputs with the function ``requests_text``
     since: str = ""  # the release that added it; see ``settings_gate``
 
 
@@ -101,6 +103,8 @@ PROTOCOLS: Final = {
         ("pylogix",),
         35,
         default_folder="/",
+        browses_apart=True,
+        planner="enip.plan",
         since="0.7.0",
     ),
 }

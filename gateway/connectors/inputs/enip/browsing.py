@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, final
 from gateway.common.settings.plc import enip_tags
 from gateway.common.settings.plc.enip_tags import PROGRAM, Level, Point
 from gateway.common.settings.plc.logix_types import BOOL, STRING, Declaration, Types
+from gateway.common.settings.plc.tag_choice import LISTED_MAX, SEARCHED_MAX, Choice
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError
 from gateway.common.status.inputs import Node
 from gateway.connectors.inputs.enip import cip, decoding
@@ -56,12 +57,12 @@ class Browser:
         self._types = Types()
         self._templates: set[int] = set()  # that have been asked for
 
-    async def nodes(self, node: str, recursive: bool) -> list[Node]:
-        """List what is in a folder; "" or "/" is the whole controller."""
+    async def nodes(self, node: str, recursive: bool, choice: Choice) -> list[Node]:
+        """List what is in a folder; "" or "/" is the whole controller. The choice applies if it is recursive."""
         try:
             programs, declared = await self._content(node.strip("/"), recursive)
             if recursive:
-                return [_node(point.name, True) for point in await self._readable(declared)]
+                return [_node(point.name, True) for point in await self._readable(self._chosen(declared, choice))]
         except TagError as error:
             raise InputError(f"{node}: {error}") from None
         except struct.error:
@@ -106,20 +107,31 @@ class Browser:
         assert found is not None
         return found
 
-    async def _readable(self, declared: list[Declaration]) -> list[Point]:
-        """Return the values that the controller lets us read. The list does not show a member's External Access."""
+    def _chosen(self, declared: list[Declaration], choice: Choice) -> list[Point]:
         counts = {one: self._types.count(one) for one in declared}
-        if sum(counts.values()) > TAGS_MAX:
+        if sum(counts.values()) > SEARCHED_MAX:
             largest = max(declared, key=counts.__getitem__)
             raise InputError(
                 f"these tags have {sum(counts.values())} values, of which {counts[largest]} are in {largest.name}, "
-                f"but an input can have {TAGS_MAX}: choose some programs, structures or arrays"
+                f"but only {SEARCHED_MAX} can be searched: choose some programs, structures or arrays"
             )
         points = []
         for one in declared:
             for value in self._types.values(one):
-                with contextlib.suppress(TagError):  # it is nested too deeply for a request
-                    points.append(enip_tags.point_of(Tag(value.name, value.name)))
+                if choice.takes(value.name):
+                    with contextlib.suppress(TagError):  # it is nested too deeply for a request
+                        points.append(enip_tags.point_of(Tag(value.name, value.name)))
+                if len(points) > LISTED_MAX:
+                    raise InputError(f"a list can have {LISTED_MAX} values: choose fewer by a pattern or a folder")
+        return points
+
+    async def _readable(self, points: list[Point]) -> list[Point]:
+        """Return the values that the controller lets us read. Its list does not show a member's External Access.
+
+        Too many values for an input are only a list to choose from, which is not worth that load on the controller.
+        """
+        if len(points) > TAGS_MAX:
+            return points
         samples = await Poller(self._connection, points, "").poll()
         return [point for point, read in zip(points, samples, strict=True) if not read.error or read.has_no_value]
 

@@ -1,15 +1,19 @@
 """Group the tags of a controller into reads, and the reads into requests that fit its connection."""
 
+import contextlib
 import dataclasses
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.common.settings.plc.enip_tags import Level, Point
+from gateway.common.settings.plc.enip_tags import Level, Point, point_of
+from gateway.common.settings.plc.tag_table import Tag, TagError
 from gateway.connectors.inputs.enip import cip
 
 ELEMENTS_MAX: Final = 50  # in one read; even those of 8 bytes fit into the smallest connection
 BOOLS_PER_WORD: Final = 32
+_LARGE_CONNECTION_BYTES: Final = 4002
+_SMALL_CONNECTION_BYTES: Final = 504  # of an older controller
 _ELEMENT_BYTES_MAX: Final = 8
 _TYPE_BYTES: Final = 2
 _OFFSET_BYTES: Final = 2  # of each read, in a request for several and in its reply
@@ -107,6 +111,18 @@ def batches_of(reads: Iterable[Read], shapes: Shapes, bytes_max: int) -> list[Ba
         request_bytes += own_request
         reply_bytes += own_reply
     return [Batch(group, _request_for(group)) for group in groups]
+
+
+def requests_text(tags: Sequence[Tag]) -> str:
+    """Estimate the requests of a poll, before any reply has shown which tags are texts or arrays of BOOL."""
+    points = []
+    for tag in tags:
+        with contextlib.suppress(TagError):  # the settings refuse it, and say why
+            points.append(point_of(tag))
+    reads = reads_of(points, Shapes())
+    usual = len(batches_of(reads, Shapes(), _LARGE_CONNECTION_BYTES))
+    older = len(batches_of(reads, Shapes(), _SMALL_CONNECTION_BYTES))
+    return f"Tags: {len(tags):,}. Requests in each poll: about {usual:,}, or {older:,} with an older controller."
 
 
 def _request_for(reads: list[Read]) -> bytes:

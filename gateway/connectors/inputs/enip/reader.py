@@ -5,6 +5,7 @@ from typing import final
 
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.enip_tags import points_of
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.status.inputs import Node
 from gateway.connectors.inputs.causes import Cause, cpu_stopped
 from gateway.connectors.inputs.delivery import Traffic
@@ -52,11 +53,11 @@ class EnipReader:
         self.fault = cpu_stopped(halted) if halted else None
         return samples
 
-    async def browse(self, node: str, recursive: bool) -> list[Node]:
+    async def browse(self, node: str, recursive: bool, choice: Choice) -> list[Node]:
         """Use a connection of its own, since a long list would hold up the polls."""
         connection = Connection(self._row, Traffic())
         try:
             await connection.open()
-            return await Browser(connection).nodes(node, recursive)
+            return await Browser(connection).nodes(node, recursive, choice)
         finally:
             await connection.close()

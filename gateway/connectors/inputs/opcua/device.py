@@ -14,6 +14,7 @@ from typing import Final, NoReturn, final
 from asyncua import ua
 
 from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.status.inputs import FOLDER, NOTES_SUFFIX, Cover, Node
 from gateway.common.status.report import INPUT_GAP, SERVER_RESTART
@@ -184,9 +185,10 @@ class OpcUa:
     def repeat(self) -> None:
         self._due = {tag.name for tag in self._row.tags}
 
-    async def browse(self, node: str, recursive: bool) -> list[Node]:
+    async def browse(self, node: str, recursive: bool, choice: Choice) -> list[Node]:
         with input_errors():
-            return await browsing.browse(self._nodes, node, recursive)
+            found = await browsing.browse(self._nodes, node, recursive)
+        return [child for child in found if choice.takes(child["name"])]
 
     async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
         self._sink = sink

@@ -215,3 +215,15 @@ def test_file_is_read_for_the_protocol_of_the_saved_input(tmp_path):
     gateway = Scripted({"inputs.show": {"settings": settings}, "inputs.set": SAVED})
     assert gateway.run(f"input set plc --json --tags {tmp_path}/t.csv").code == 0
     assert "Level,Level" in str(gateway.sent("inputs.set"))
+
+
+def test_a_files_tags_are_listed_and_chosen_with_the_cost_of_a_poll(tmp_path):
+    tags = "".join(f'<Tag Name="Valve{at}" DataType="TIMER"/>' for at in range(100))
+    file = tmp_path / "line.L5X"
+    file.write_text(f"<RSLogix5000Content><Controller><Tags>{tags}</Tags></Controller></RSLogix5000Content>")
+    gateway = Scripted({"inputs.add": SAVED, "inputs.try": {"error": None, "values": [VALUE]}})
+    listed = gateway.run(f"input browse {file} --match Valve7.?N --csv")
+    assert [tag.name for tag in read_table(listed.out)] == ["Valve7.EN", "Valve7.DN"]
+    added = gateway.run(f"input add plc enip://plc --tags {file} --match *.ACC")
+    assert len(read_table(gateway.sent("inputs.add")[0]["input"]["tags"])) == 100
+    assert "Tags: 100. Requests in each poll: about 1, or 5 with an older controller." in printed(added)

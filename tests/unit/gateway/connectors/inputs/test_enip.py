@@ -248,8 +248,8 @@ async def test_scale_and_markers_apply_and_a_text_cannot_be_scaled(plc):
     ]
 
 
-async def browse(plc, node, recursive):
-    found = await probe(row_for(plc, []), None, node, recursive)
+async def browse(plc, node, recursive, *match):
+    found = await probe(row_for(plc, []), None, node, recursive, match)
     return found["error"] or [one["address"] + ("" if one["is_variable"] else "/") for one in found["nodes"]]
 
 
@@ -276,6 +276,15 @@ async def test_programs_arrays_and_structures_are_folders(plc):
     assert await browse(plc, "Motors[1].Loads", True) == ["Motors[1].Loads[0]", "Motors[1].Loads[1]"]
     assert "no such tag or member" in await browse(plc, "Motors[1].Gear", False)
     assert "no Program:Other" in await browse(plc, "Program:Other", False)
+
+
+async def test_more_values_than_an_input_takes_are_listed_unread_and_the_chosen_are_checked(plc, monkeypatch):
+    monkeypatch.setattr(browsing, "TAGS_MAX", 50)
+    plc.tags["Motors"].content[0]["Speed"] = Value("REAL", 1.5, is_accessible=False)
+    assert {"Motors[0].Speed", "Flags[63]"} <= set(await browse(plc, "", True))
+    assert await browse(plc, "", True, "*.speed", "main.st") == ["Motors[1].Speed", "Program:Main.Step"]
+    monkeypatch.setattr(browsing, "LISTED_MAX", 60)
+    assert "a list can have 60 values" in await browse(plc, "", True)
 
 
 async def test_a_list_that_is_too_long_is_refused(plc, monkeypatch):

@@ -8,6 +8,7 @@ from asyncua import Server, ua
 from asyncua.client.ua_session import UaSession
 from asyncua.server.internal_session import InternalSession
 
+from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.model import InputError
@@ -256,7 +257,7 @@ async def test_a_folder_gives_lasting_addresses_units_distinct_names_and_each_va
         await folder.add_variable(ua.NodeId(identifier, index), ua.QualifiedName(name, index), 0)
     async with plc.read("one", zones="nsu=urn:oven%3B1;s=Zones") as one:
         await one.until(lambda: one.latest() == {"zones": [181, 182]})
-        found = await one.device.browse("Oven", True)
+        found = await one.device.browse("Oven", True, Choice())
     assert [(node["name"], node["address"], node["unit"]) for node in found] == [
         ("Zones", "nsu=urn:oven%3B1;s=Zones", "°C"),
         ("State", "nsu=urn:oven%3B1;s=State1", ""),

@@ -1,14 +1,17 @@
 """The exports of Studio 5000."""
 
 import csv
+import gzip
 import io
 
 import pytest
 
 from gateway.common.settings.plc.enip_tags import point_of
 from gateway.common.settings.plc.tag_table import Tag, TagError
+from gateway.manage.tag_import import account, large_file
+from gateway.manage.tag_import import l5x as l5x_reader
 from gateway.manage.tag_import.answers import Answers
-from gateway.manage.tag_import.tag_import import import_tags
+from gateway.manage.tag_import.tag_import import import_tags, list_tags
 
 CSV = """\
 remark,"CSV-Import-Export"
@@ -193,3 +196,67 @@ def test_thousands_beside_a_decimal_comma_are_questioned_in_each_column(cells, c
 def test_alias_of_a_modules_data_warns_that_it_may_be_an_array():
     result = imported(CSV + 'ALIAS,,Counts,"","","Local:2:I.Data","(RADIX := Decimal)"\n')
     assert str(result.report()).count("only its first element is read") == 1
+
+
+@pytest.mark.parametrize("text_type", ["STRING_16", "STRING_32", "STRING_99"])
+def test_a_text_type_that_the_export_does_not_declare_is_one_value(text_type):
+    tag = f"""<Tag Name="Steam" DataType="Drive"><Data Format="Decorated"><Structure DataType="Drive">
+    <StructureMember Name="Label" DataType="{text_type}"><DataValueMember Name="LEN" DataType="DINT"/>
+    <DataValueMember Name="DATA" DataType="{text_type}"/></StructureMember>
+    <DataValueMember Name="Position" DataType="REAL"/></Structure></Data></Tag>
+    <Tag Name="Note" DataType="STRING_16"/>"""
+    assert types_of(imported(l5x(tag))) == {"Steam.Label": "STRING", "Steam.Position": "REAL", "Note": "STRING"}
+
+
+@pytest.fixture
+def small_limits(monkeypatch):
+    monkeypatch.setattr(large_file, "BYTES_MAX", 3000)
+    monkeypatch.setattr(large_file, "STREAM_BYTES_MAX", 30_000)
+    monkeypatch.setattr(large_file, "_PART_BYTES", 1001)
+
+
+def with_logic(rungs):
+    logic = "<Rung><Comment><![CDATA[Öl prüfen]]></Comment></Rung>" * rungs
+    program = f'<Program Name="Main"><Routines>{logic}</Routines><Tags><Tag Name="B" DataType="INT"/></Tags></Program>'
+    return l5x('<Tag Name="A" DataType="REAL"/>', program).encode("utf-8-sig")
+
+
+@pytest.mark.parametrize("packed", [bytes, gzip.compress])
+def test_a_large_l5x_file_is_read_in_parts_up_to_its_limit(small_limits, packed):
+    assert types_of(imported(io.BytesIO(packed(with_logic(400))))) == {"A": "REAL", "Program:Main.B": "INT"}
+    assert "export single programs" in imported(io.BytesIO(packed(with_logic(600)))).error
+
+
+def test_a_packed_file_that_is_cut_off_or_understates_its_size_is_refused(small_limits):
+    assert "cannot be read" in imported(gzip.compress(with_logic(10))[:-20]).error
+    assert "export single programs" in imported(gzip.compress(with_logic(600)) + gzip.compress(b" ")).error
+
+
+def test_the_declarations_and_levels_of_an_l5x_file_have_limits(monkeypatch):
+    assert "more than 200 levels" in imported(l5x("<a>" * 200 + "</a>" * 200)).error
+    monkeypatch.setattr(l5x_reader, "DECLARATIONS_MAX", 20)
+    tags = "".join(f'<Tag Name="A{at}" DataType="INT"/>' for at in range(20))
+    assert "more than 20 tags and members" in imported(l5x(tags)).error
+
+
+def test_the_limit_of_an_input_applies_to_the_chosen_tags():
+    file = l5x('<Tag Name="Pumps" DataType="Motor" Dimensions="7000"/>')
+    assert "choose some with --match" in imported(file).report()[0]
+    assert list(types_of(imported(file, match=("pumps[699?].on", "[12].Names[1]")))) == [
+        "Pumps[12].Names[1]",
+        *(f"Pumps[{at}].On" for at in range(6990, 7000)),
+    ]
+    assert imported(file, match=("*.Off",)).error == "no tag matches '*.Off'"
+
+
+def test_a_list_may_be_longer_than_an_input(monkeypatch):
+    monkeypatch.setattr(account, "TAGS_MAX", 10)
+    monkeypatch.setattr(account, "LISTED_MAX", 20)
+    file = l5x('<Tag Name="Pumps" DataType="Motor" Dimensions="6"/><Tag Name="Log" DataType="INT" Dimensions="9"/>')
+    assert len(list_tags(file, Answers(match=("Pumps",))).tags) == 18
+    assert "it gives 18 tags" in imported(file, match=("Pumps",)).error
+    assert "a list can have 20 tags" in list_tags(file, Answers(match=("*",))).error
+
+
+def test_a_pattern_also_chooses_in_an_ordinary_table():
+    assert [tag.name for tag in imported("name,address\nOil,A\nWater,B\n", match=("OIL",)).tags] == ["Oil"]

@@ -1,0 +1,33 @@
+"""Choose some of a PLC's tags by their names."""
+
+import fnmatch
+import re
+from collections.abc import Sequence
+from typing import Final, final
+
+LISTED_MAX: Final = 200_000  # the values in a list to choose from
+SEARCHED_MAX: Final = 2_000_000  # the values that a choice is made among
+
+
+@final
+class Choice:
+    """Each pattern is a whole name with the wildcards * and ?, or else a text to search for. Case is ignored.
+
+    Brackets are no wildcards, since they hold the indexes of arrays. Without patterns, all names are chosen.
+    """
+
+    def __init__(self, patterns: Sequence[str] = ()) -> None:
+        self.patterns = [pattern.strip() for pattern in patterns if pattern.strip()]
+        self._expression = re.compile("|".join(map(_expression_of, self.patterns)), re.IGNORECASE)
+
+    def takes(self, name: str) -> bool:
+        return self._expression.match(name) is not None
+
+    def nothing_chosen(self) -> str:
+        return f"no tag matches {' or '.join(map(repr, self.patterns))}"
+
+
+def _expression_of(pattern: str) -> str:
+    has_wildcards = "*" in pattern or "?" in pattern
+    whole_name = pattern if has_wildcards else f"*{pattern}*"
+    return fnmatch.translate(whole_name.replace("[", "[[]"))
