@@ -19,6 +19,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.migrations import COMPRESSED
 from gateway.broker.store.space import room_of
 from gateway.common.auth.tokens import FILE as TOKENS
+from gateway.common.changes import records
 from gateway.common.control.declaration import Command, Result
 from gateway.common.installation import facts, privileged
 from gateway.common.installation.slots import may_switch
@@ -29,7 +30,7 @@ from gateway.common.system.clock import utc_now
 from gateway.common.system.container import is_container
 from gateway.common.system.impersonate import refuse_planted_links
 
-FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
+FOLDERS: Final = ("ca", "certs", "profiles", records.FOLDER)  # in the data folder
 REPLACED: Final = "before-restore"  # a fixed suffix, so that repeated restores cannot fill the disk
 
 

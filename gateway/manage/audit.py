@@ -26,6 +26,11 @@ def record(gateway: Gateway, operation: str, arguments: Mapping[str, Any]) -> No
         details=details(arguments),
         result=audit_log.OK,
     )
+    if (change := gateway.draft.change) is not None:
+        entry["details"] = details(_without_tables(arguments))
+        entry["changes"] = change["lines"]
+        if change["number"] is not None:
+            entry["change"] = change["number"]
     try:
         folder = gateway.data_dir
         if folder.is_dir():  # otherwise no gateway has run with these settings
@@ -34,6 +39,15 @@ def record(gateway: Gateway, operation: str, arguments: Mapping[str, Any]) -> No
         pass  # the operation did not need valid settings, and there is no data folder without them
     except OSError as error:
         gateway.warn(f"the change is not in the audit log: {error.filename or audit_log.CHANGES}: {error.strerror}")
+
+
+def _without_tables(value: Any) -> Any:
+    """Leave out the text of each table of tags, since the change names the tags that differ."""
+    if isinstance(value, Mapping):
+        return {name: _without_tables(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [_without_tables(inner) for inner in value]
+    return "..." if isinstance(value, str) and "\n" in value else value
 
 
 def details(arguments: Mapping[str, Any]) -> str:

@@ -15,6 +15,7 @@ from gateway.appliance.provisioning import setup_code
 from gateway.common.auth.passwords import Passwords, is_name
 from gateway.common.auth.policy import ADMIN, VIEWER, Access, stored_role
 from gateway.common.base.acl import ANONYMOUS, ROLES, Acl, Rule
+from gateway.common.changes.differences import Difference as RecordedDifference
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings import sources
 from gateway.common.settings.kinds import FilePath, quoted
@@ -211,6 +212,16 @@ class Plan:
         for name in [rule.name for rule in collectors if rule.name not in users]:
             add = shlex.join(["forebay", "user", "add", name])
             yield f"the collector {name} cannot log in with a password, because this gateway has no such user: {add}"
+
+    def access_differences(self) -> Iterator[RecordedDifference]:
+        """Describe the changes of roles and rules for the record of the change."""
+        for name, sides in self.differences.items():
+            old, new = sides["gateway"], sides["file"]
+            if name == RULES:
+                for line in difference_lines({name: sides}):
+                    yield RecordedDifference(path=[name], before=None, after=None, text=line)
+            elif name.startswith("access."):
+                yield RecordedDifference(path=[name], before=old, after=new, text=f"{name}: from {old} to {new}")
 
     def write_access(self) -> None:
         if self.roles or self.rules is not None:

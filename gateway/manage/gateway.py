@@ -11,6 +11,7 @@ from gateway.common.control.declaration import Arguments, Command, Result
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings, Sources, load
+from gateway.manage.draft import Draft
 
 
 class Caller(NamedTuple):
@@ -58,6 +59,7 @@ class Gateway:
         self.warn = warn
         self.progress: Callable[[float, str], None] = lambda percent, step: None
         self.ca_folder: Path | None = None  # replaces the CA in the data folder
+        self.draft = Draft()  # of the operation that runs
         self._running = running
         self._settings = saved
 

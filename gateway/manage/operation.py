@@ -3,6 +3,9 @@
 Its first parameter is the Gateway. The others are JSON values, whose annotations define the request schema; one named
 ``upload`` is the request body, as a file. It returns a JSON value or a Download, and blocks. Its ``**keys``
 are the keys of a row: see ``key_arguments``.
+
+One that ``edits`` the settings also takes ``dry_run`` and ``if_digest``, without declaring them. Its change is then in
+``gateway.draft``.
 """
 
 import dataclasses
@@ -18,6 +21,7 @@ from typing import Any, BinaryIO, Concatenate, Final, Generic, NamedTuple, Param
 from gateway.common.errors import ForbiddenError
 from gateway.common.settings.lock import settings_lock
 from gateway.manage import audit
+from gateway.manage.draft import Draft, PreviewEnd
 from gateway.manage.gateway import Caller, Gateway
 
 P = ParamSpec("P")
@@ -34,6 +38,12 @@ _TYPES: Final[dict[object, str]] = {
     dict: "object",
     type(None): "null",
 }
+DRY_RUN: Final = "dry_run"
+IF_DIGEST: Final = "if_digest"  # refuses a change that differs from the preview with this digest
+_OF_EDITS: Final = (
+    inspect.Parameter(DRY_RUN, inspect.Parameter.KEYWORD_ONLY, default=False, annotation=bool),
+    inspect.Parameter(IF_DIGEST, inspect.Parameter.KEYWORD_ONLY, default="", annotation=str),
+)
 _changing: Final = threading.Lock()  # orders the changes of this process, with or without a settings file
 
 
@@ -65,6 +75,7 @@ class Operation(Generic[P, R]):
     upload_bytes_max: int  # of the file, or of a JSON body that may be larger than usual
     keys: Sequence[inspect.Parameter] = ()  # what the function takes as **keys
     for_viewers: bool = False  # a user who is read-only may call it too, since the user's ACL applies
+    edits: bool = False  # it has no effect before it calls ``settings_edit.save`` or ``recording.outside``
 
     @property
     def name(self) -> str:
@@ -72,6 +83,14 @@ class Operation(Generic[P, R]):
 
     @functools.cached_property
     def parameters(self) -> dict[str, inspect.Parameter]:
+        return self._own_parameters | {added.name: added for added in self._added_parameters}
+
+    @property
+    def _added_parameters(self) -> list[inspect.Parameter]:
+        return [added for added in _OF_EDITS if self.edits and added.name not in self._own_parameters]
+
+    @functools.cached_property
+    def _own_parameters(self) -> dict[str, inspect.Parameter]:
         _, *declared = inspect.signature(self.function).parameters.values()
         named = {parameter.name: parameter for parameter in declared if parameter.kind is not parameter.VAR_KEYWORD}
         return named | {key.name: key for key in self.keys if key.name not in named}
@@ -110,17 +129,26 @@ class Operation(Generic[P, R]):
             raise ForbiddenError(f"{caller.name} is {caller.role}: {name} requires the {self.role} role")
 
     def run(self, gateway: Gateway, arguments: Mapping[str, Any]) -> R:
-        """Check the caller's role, run the function and record a change in the audit log."""
+        """Check the caller's role, run the function and record a change in the audit log.
+
+        A dry run returns None, unless the function declares ``dry_run`` itself.
+        """
         self.authorize(gateway.caller)
         function: Callable[..., R] = self.function
+        given = dict(arguments)
+        added = {parameter.name: given.pop(parameter.name, parameter.default) for parameter in self._added_parameters}
+        gateway.draft = Draft(self.name, self.role, bool(added.get(DRY_RUN)), added.get(IF_DIGEST, ""))
         with ExitStack() as locks:
             if self.audited and not self.slow:
                 locks.enter_context(_changing)
                 if gateway.sources.config is not None:
                     locks.enter_context(settings_lock(gateway.sources.config))
-            result = function(gateway, **arguments)
-        if self.audited and not arguments.get("dry_run"):
-            details = {name: value for name, value in arguments.items() if name != UPLOAD}
+            try:
+                result = function(gateway, **given)
+            except PreviewEnd:
+                return typing.cast(R, None)
+        if self.audited and not arguments.get(DRY_RUN):
+            details = {name: value for name, value in given.items() if name != UPLOAD}
             if UPLOAD in arguments and isinstance(result, dict) and "fingerprint" in result:
                 details["fingerprint"] = result["fingerprint"]  # of the uploaded certificate
             audit.record(gateway, self.name, details)
@@ -138,11 +166,12 @@ def operation(
     upload_bytes_max: int = 0,
     keys: Sequence[inspect.Parameter] = (),
     for_viewers: bool = False,
+    edits: bool = False,
 ) -> Callable[[Callable[Concatenate[Gateway, P], R]], Operation[P, R]]:
     """Declare an operation. By default, every method but GET is audited."""
     recorded = method != "GET" if audited is None else audited
     return lambda function: Operation(
-        function, method, path, role, recorded, control, slow, upload_bytes_max, keys, for_viewers
+        function, method, path, role, recorded, control, slow, upload_bytes_max, keys, for_viewers, edits
     )
 
 

@@ -85,6 +85,7 @@ class Edit:
         self._path = gateway.settings_file
         self.text = planned(self._path, settings) if settings else read(self._path)
         self._warnings: list[str] = []  # which apply once it is saved
+        self.saved: settings_edit.Saved | None = None
 
     def rows(self, table: str) -> list[dict[str, Any]]:
         return list(parse(self.text.encode(), str(self._path)).get(table, []))
@@ -140,10 +141,17 @@ class Edit:
         return self
 
     def save(
-        self, *, discard: bool = False, prepare: Callable[[], object] = lambda: None, must_apply: bool = False
+        self,
+        *,
+        dry_run: bool = False,
+        discard: bool = False,
+        prepare: Callable[[], object] = lambda: None,
+        must_apply: bool = False,
     ) -> settings_edit.Saved:
         """See ``settings_edit.save``. A fault of the running broker is a warning, or with ``must_apply`` an error."""
-        saved = settings_edit.save(self._gateway, self.text, discard=discard, prepare=prepare)
+        saved = self.saved = settings_edit.save(self._gateway, self.text, dry_run, discard=discard, prepare=prepare)
+        if dry_run:
+            return saved
         settings_edit.warn_of_open_secrets(self._gateway, self.text)
         for warning in self._warnings:
             self._gateway.warn(warning)

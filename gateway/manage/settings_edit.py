@@ -28,6 +28,7 @@ from gateway.manage import output_warnings
 from gateway.manage.backlog_guard import deletions
 from gateway.manage.gateway import Gateway
 from gateway.manage.overrides import OVERRIDDEN, overridden
+from gateway.manage.recording import Recording
 from gateway.manage.tls_check import TlsCheck
 
 UPLOADS: Final = "certs"  # in the data folder
@@ -64,7 +65,7 @@ def save(
     discard: bool = False,
     prepare: Callable[[], object] = lambda: None,
 ) -> Saved:
-    """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
+    """Validate, record, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
     The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does.
 
@@ -93,36 +94,39 @@ def save(
         if old is not None:
             for warning in output_warnings.of_change(old, new):
                 gateway.warn(warning)
+        recording = Recording(gateway, before, text)
+        recording.review()
         if dry_run:
             return result
-        prepare()
-        on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
-        try:
-            write(path, text, stamp())
-        except SettingsError:
-            if on_trial:
-                listener_trial.end(gateway.data_dir)
-            raise
+        with recording.recorded():
+            prepare()
+            on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
+            try:
+                write(path, text, stamp())
+            except SettingsError:
+                if on_trial:
+                    listener_trial.end(gateway.data_dir)
+                raise
 
-        def undo() -> None:
-            write(path, before, "")  # without a stamp, the history gets no copy
-            if on_trial:
-                listener_trial.end(gateway.data_dir)
+            def undo() -> None:
+                write(path, before, "")  # without a stamp, the history gets no copy
+                if on_trial:
+                    listener_trial.end(gateway.data_dir)
 
-        try:
-            result = {**result, **_reload(gateway)} if reload else result
-        except RefusedError as error:
-            if on_trial or not _refused_before(gateway, before, text):
+            try:
+                result = {**result, **_reload(gateway)} if reload else result
+            except RefusedError as error:
+                if on_trial or not _refused_before(gateway, before, text):
+                    undo()
+                    raise RefusedError(f"{error}, and so is {path}") from None
+                result.update({"running": True, "fault": str(error)})
+            try:
+                also()
+            except Exception:
                 undo()
-                raise RefusedError(f"{error}, and so is {path}") from None
-            result.update({"running": True, "fault": str(error)})
-        try:
-            also()
-        except Exception:
-            undo()
-            with contextlib.suppress(RefusedError):
-                _reload(gateway)
-            raise
+                with contextlib.suppress(RefusedError):
+                    _reload(gateway)
+                raise
         gateway.reread_settings()
     if on_trial:
         result["confirm_within_s"] = gateway.settings.http_confirm_within

@@ -1,6 +1,7 @@
 """The management API: every operation under /api/v1, and the older POST /api/control.
 
-A response is ``{"result": ...}`` with optional ``warnings``, a download, or ``{"error": "one line", "code": "..."}``.
+A response is ``{"result": ...}`` with optional ``warnings`` and ``change``, a download, or
+``{"error": "one line", "code": "..."}``.
 """
 
 import asyncio
@@ -129,9 +130,10 @@ class Api:
 
 
 def respond(outcome: Outcome) -> Response:
-    result, warnings = outcome
+    result, warnings, change = outcome
     if not isinstance(result, Download):
-        return _json(200, {"result": result, **({"warnings": warnings} if warnings else {})})
+        extras = {"warnings": warnings, "change": change}
+        return _json(200, {"result": result} | {name: extra for name, extra in extras.items() if extra})
     headers = {
         "content-disposition": f'attachment; filename="{result.name}"',
         "forebay-warnings": json.dumps(warnings[:20]),

@@ -25,7 +25,11 @@ _SCHEMAS: Final = {
     "Result": {
         "type": "object",
         "required": ["result"],
-        "properties": {"result": {}, "warnings": {"type": "array", "items": {"type": "string"}}},
+        "properties": {
+            "result": {},
+            "warnings": {"type": "array", "items": {"type": "string"}},
+            "change": {"type": "object", "description": "What it changed in the settings, as in GET /changes."},
+        },
     },
     "Error": {
         "type": "object",

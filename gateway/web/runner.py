@@ -12,6 +12,7 @@ from gateway.common.installation.audit_log import REFUSED
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.util.log import Log
 from gateway.manage import audit
+from gateway.manage.draft import Change
 from gateway.manage.errors import FAILED, INVALID, UNREACHABLE, failure_of
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operation import UPLOAD, Operation
@@ -27,6 +28,7 @@ _STATUS: Final = {FAILED: 409, INVALID: 422, UNREACHABLE: 503}
 class Outcome(NamedTuple):
     result: Any
     warnings: list[str]
+    change: Change | None = None  # that it made, or in a dry run would make
 
 
 @final
@@ -78,7 +80,7 @@ class Runner:
         if operation.audited and not arguments.get("dry_run"):
             details = audit.details({name: value for name, value in arguments.items() if name != UPLOAD})
             self._log.info(f"{operation.name} {details}".strip() + f" by {caller}")
-        return Outcome(result, warnings)
+        return Outcome(result, warnings, gateway.draft.change)
 
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.broker.server import last_good
+from gateway.common.changes import records
 from gateway.common.installation import syslog_sender
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.settings.ports import displaced
@@ -56,6 +57,10 @@ class SettingsFaults:
                 self._log.warning(f"{fault['source']}: {fault['text']}")
         if self._supervised and not settings.http_listen_tls and not settings.http_listen:
             note_management([])
+        try:
+            records.note_loaded(settings)
+        except OSError as error:
+            self._log.warning(f"changes to the settings cannot be recorded: {error.filename}: {error.strerror}")
         if self._supervised and is_proven:
             try:
                 last_good.keep(settings, pending)

@@ -10,7 +10,7 @@ import os
 import sys
 from itertools import pairwise
 from pathlib import Path
-from typing import Final, NamedTuple, TypedDict, cast
+from typing import Final, NamedTuple, NotRequired, TypedDict, cast
 
 from gateway.common.util.files import copy_owner, locked, rename_durably, replace, sync_folder
 from gateway.common.util.times import utc_ms
@@ -40,6 +40,8 @@ class AuditEntry(TypedDict):
     operation: str
     details: str
     result: str
+    change: NotRequired[int]  # the number of its record
+    changes: NotRequired[list[str]]  # what it changed, in words
 
 
 class Deleted(NamedTuple):

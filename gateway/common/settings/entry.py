@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar, dataclass_transform, final
 
 from gateway.common.base.limits import Limits
 from gateway.common.messages import Message, message
+from gateway.common.settings.effects import Effect
 from gateway.common.settings.kinds import Kind
 from gateway.common.util.masking import MASK, mask_address, mask_path, mask_urls
 
@@ -96,6 +97,7 @@ class Entry:
     foreign_env: str = ""
     restart: bool = False  # a reload cannot apply it
     codes: Mapping[str, int] | None = None  # the core's number for each keyword
+    effect: Effect | None = None  # of a change, on the data
 
     @property
     def env(self) -> str:
@@ -106,9 +108,18 @@ class Entry:
         return self.name.replace(".", "_").replace("-", "_")
 
 
-def setting(name: str, kind: Kind, default: object, help: str, *, foreign_env: str = "", restart: bool = False) -> Any:
+def setting(
+    name: str,
+    kind: Kind,
+    default: object,
+    help: str,
+    *,
+    foreign_env: str = "",
+    restart: bool = False,
+    effect: Effect | None = None,
+) -> Any:
     """Declare a field of a group. ``default`` is written as in TOML."""
-    return _field(Entry(name, kind, help, "", default, foreign_env, restart))
+    return _field(Entry(name, kind, help, "", default, foreign_env, restart, effect=effect))
 
 
 def core_setting(
@@ -119,11 +130,12 @@ def core_setting(
     foreign_env: str = "",
     restart: bool = False,
     codes: Mapping[str, int] | None = None,
+    effect: Effect | None = None,
 ) -> Any:
     """Declare a setting that fills the field ``limit`` of the core's ``Limits``, which has its default."""
     value = getattr(_CORE_DEFAULTS, limit)
     value = value if codes is None else next(word for word, code in codes.items() if code == value)
-    return _field(Entry(name, kind, help, limit, json.loads(kind.show(value)), foreign_env, restart, codes))
+    return _field(Entry(name, kind, help, limit, json.loads(kind.show(value)), foreign_env, restart, codes, effect))
 
 
 def _field(entry: Entry) -> Any:

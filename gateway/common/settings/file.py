@@ -53,8 +53,13 @@ def edited(text: str, changes: Mapping[str, object]) -> str:
 
 def planned(path: Path, changes: Mapping[str, object]) -> str:
     """Return the file's text with these changes applied. The file need not exist. Raises SettingsError."""
+    return with_values(path, read(path), changes)
+
+
+def with_values(path: Path, text: str, changes: Mapping[str, object]) -> str:
+    """Like ``edited``, for a text of the file at ``path``. Raises SettingsError."""
     try:
-        return edited(read(path), changes)
+        return edited(text, changes)
     except ValueError as error:
         raise SettingsError(f"{path}: {error}: edit the file by hand") from None
     except RecursionError:

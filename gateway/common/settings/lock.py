@@ -19,7 +19,7 @@ _held: Final[set[tuple[int, Path]]] = set()  # with the thread that holds each
 
 
 @contextlib.contextmanager
-def settings_lock(path: Path) -> Iterator[None]:
+def settings_lock(path: Path, wait_s: float | None = None) -> Iterator[None]:
     """Hold this lock from reading the file until the change is applied. It can be nested. Raises SettingsError.
 
     The lock is a temporary file beside the settings. A user who cannot create it cannot write the settings either.
@@ -30,7 +30,7 @@ def settings_lock(path: Path) -> Iterator[None]:
         yield
         return
     with as_root_for(path):
-        descriptor = _acquire(lock, path)
+        descriptor = _acquire(lock, path, WAIT_S if wait_s is None else wait_s)
     _held.add(key)
     try:
         yield
@@ -42,9 +42,9 @@ def settings_lock(path: Path) -> Iterator[None]:
             os.close(descriptor)
 
 
-def _acquire(lock: Path, path: Path) -> int | None:
-    end = time.monotonic() + WAIT_S
-    while time.monotonic() < end:
+def _acquire(lock: Path, path: Path, wait_s: float) -> int | None:
+    end = time.monotonic() + wait_s
+    while True:
         try:
             descriptor = _open(lock, path)
         except OSError as error:
@@ -58,8 +58,9 @@ def _acquire(lock: Path, path: Path) -> int | None:
                 if os.path.samestat(os.fstat(descriptor), lock.lstat()):  # else its last holder has just removed it
                     return descriptor
             os.close(descriptor)
+        if time.monotonic() >= end:
+            raise SettingsError(f"{path}: another command has held {lock.name} for {wait_s:g} s; nothing was changed")
         time.sleep(_POLL_S)
-    raise SettingsError(f"{path}: another command has held {lock.name} for {WAIT_S:g} s; nothing was changed")
 
 
 def _open(lock: Path, path: Path) -> int:

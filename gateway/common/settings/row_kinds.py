@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from gateway.common.settings.effects import Effect
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.kinds import Boolean, Integer, Kind, Strings
 from gateway.common.settings.presentation import FormField, Option
@@ -40,6 +41,7 @@ class Key(NamedTuple):
     form: FormField | None = _PLAIN_FIELD  # likewise
     since: str = ""  # the release that added it to an existing row; see ``settings_gate``
     only_for: str = ""  # the variant of the row that has it, such as a protocol
+    effect: Effect | None = None  # of a change, on the data
 
     @property
     def json_type(self) -> Any:
@@ -86,9 +88,10 @@ def row_key(
     form: FormField | None = _PLAIN_FIELD,
     since: str = "",
     only_for: str = "",
+    effect: Effect | None = None,
 ) -> Any:
     """Declare a field of a row's dataclass; see ``Key``. ``name`` is its key, if that differs from the field's name."""
-    key = Key(kind, default, help, "", secret, option, form, since, only_for)
+    key = Key(kind, default, help, "", secret, option, form, since, only_for, effect)
     metadata = {"key": key, "name": name}
     if default is None:
         return dataclasses.field(repr=not secret, metadata=metadata)
@@ -138,6 +141,8 @@ class Rows(Generic[R]):
     allowed: str
     keys: Mapping[str, Key]
     unique = ""
+    removal: Effect | None = None  # of a row, on the data
+    addition: Effect | None = None
 
     def row(self, given: Mapping[str, object], at: str) -> R:
         """Parse one table with ``parse_table``, and check its keys against each other. Raises RowError."""

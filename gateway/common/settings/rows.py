@@ -1,5 +1,6 @@
 """Add and remove rows such as ``[[client_type]]``, preserving the rest of the settings file."""
 
+import difflib
 import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -66,6 +67,48 @@ def with_keys(path: Path, text: str, table: str, picked: Callable[[Row], bool], 
 
     update(wanted)
     return _changed(path, text, wanted, update)
+
+
+def with_table(path: Path, text: str, table: str, rows: list[Row]) -> str:
+    """Return the text with exactly these rows in a table. Those that stay keep their comments. Raises SettingsError."""
+    if not rows:
+        return without_rows(path, text, {table: lambda row: True})
+    wanted = parse(text.encode(), str(path))
+    old, wanted[table] = wanted.get(table, []), rows
+    matcher = difflib.SequenceMatcher(None, list(map(repr, old)), list(map(repr, rows)), autojunk=False)
+
+    def update(document: Any) -> None:
+        if table not in document:
+            document.add(table, tomlkit.aot())
+        there = document[table]
+        for kind, start, end, new_start, new_end in reversed(matcher.get_opcodes()):
+            if kind == "equal":
+                continue
+            new = rows[new_start:new_end]
+            if len(new) == end - start:
+                for at, row in enumerate(new, start):
+                    _make_equal(there[at], old[at], row)
+                continue
+            for at in reversed(range(start, end)):
+                del there[at]
+            for at, row in enumerate(new, start):
+                there.insert(at, {key: _for_file(value) for key, value in row.items()})
+
+    return _changed(path, text, wanted, update)
+
+
+def _make_equal(in_file: Any, old: Row, new: Row) -> None:
+    for key in old.keys() - new.keys():
+        del in_file[key]
+    for key, value in new.items():
+        if old.get(key) != value:
+            in_file[key] = _for_file(value)
+
+
+def _for_file(value: object) -> object:
+    """Write a table of tags with one tag on each line."""
+    is_table = isinstance(value, str) and value.endswith("\n") and "\r" not in value and not value.startswith("\n")
+    return tomlkit.string(str(value), multiline=True) if is_table else value
 
 
 def _changed(path: Path, text: str, wanted: dict[str, Any], change: Callable[[Any], None]) -> str:

@@ -116,7 +116,7 @@ def list_(gateway: Gateway) -> list[CollectorRow]:
     ]
 
 
-@operation("POST", "/collectors", ADMIN, keys=key_arguments(OPTIONS))
+@operation("POST", "/collectors", ADMIN, keys=key_arguments(OPTIONS), edits=True)
 def add(
     gateway: Gateway,
     /,
@@ -218,7 +218,7 @@ def add(
     }
 
 
-@operation("POST", "/collectors/set", ADMIN, keys=key_arguments(OPTIONS, changes=True))
+@operation("POST", "/collectors/set", ADMIN, keys=key_arguments(OPTIONS, changes=True), edits=True)
 def set_(
     gateway: Gateway,
     /,
@@ -290,6 +290,7 @@ def set_(
     access = Access(settings.access_file)
     is_restricted = any(other.username == name for other in access.rules)  # a first rule would deny it everything else
     if is_restricted and ("topics" in keys or host_id):
+        gateway.draft.lasting.append(f"The access rules that {name} has gained stay.")
         return edit.save(prepare=lambda: grant(access, wanted))
     return edit.save()
 
@@ -374,7 +375,7 @@ def show(
     }
 
 
-@operation("DELETE", "/collectors", ADMIN)
+@operation("DELETE", "/collectors", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a collector's user and settings. Its session and queue stay."""
     settings = gateway.settings
@@ -383,7 +384,15 @@ def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     ours = is_ours(name, rule.client_id)
     if any(other.client_id == rule.client_id for other in settings.collector if other.name != name):
         del ours["min_session_expiry"]
-    edit.remove(COLLECTORS, name).remove_rows(ours).save()
+    save_without(gateway, edit.remove(COLLECTORS, name).remove_rows(ours), name)
+    return {"name": name, "removed": True}
+
+
+def save_without(gateway: Gateway, edit: Edit, name: str) -> None:
+    """Save an edit that removes a collector, and remove its user."""
+    settings = gateway.settings
+    gateway.draft.lasting.append(f"The login of {name} cannot return, nor can its access rules. Add both again.")
+    edit.save()
     passwords = Passwords(settings.passwords)
     if name in Access(settings.access_file).admins:  # it may be the only one
         gateway.warn(
@@ -399,7 +408,6 @@ def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
             passwords.remove(name)
         _forbid(settings, name)
     gateway.reload_users()
-    return {"name": name, "removed": True}
 
 
 def _save_with_user(gateway: Gateway, edit: Edit, wanted: CollectorSpec, secret: bytes) -> Saved:

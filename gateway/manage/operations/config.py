@@ -13,7 +13,7 @@ from gateway.common.settings import file
 from gateway.common.settings.entry import Entry
 from gateway.common.settings.table import TABLE, SettingsError, as_toml
 from gateway.common.system.clock import read_clocks
-from gateway.manage import masked
+from gateway.manage import masked, recording
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.settings_edit import Saved, save
@@ -40,7 +40,7 @@ def running(gateway: Gateway) -> dict[str, str]:
     return gateway.ask(commands.settings)
 
 
-@operation("POST", "/settings", OPERATOR, control="config")
+@operation("POST", "/settings", OPERATOR, control="config", edits=True)
 def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False, discard: bool = False) -> Saved:
     """Change settings in the file and apply them. Keys are dotted names; null restores the default.
 
@@ -96,10 +96,21 @@ def history(gateway: Gateway) -> list[str]:
     return [path.stem for path in file.history(gateway.settings_file)]
 
 
-@operation("POST", "/settings/rollback", OPERATOR)
+@operation("POST", "/settings/rollback", OPERATOR, edits=True)
 def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: bool = False) -> Saved:
-    """Restore an earlier version of the settings file, by default the newest."""
+    """Restore an earlier version of the settings file, by default the newest.
+
+    Without `to`, if the last change was the rename of a source, that rename is taken back instead.
+    """
+    from gateway.manage.operations import changes, source_changes  # most commands of this module need neither
+
     path = gateway.settings_file
+    records = [] if to else changes.read_records(gateway)
+    for last in records[:1]:
+        if any(difference["path"][0] == source_changes.NAME for difference in last["differences"]):
+            return changes.take_back(gateway, last, records, discard, dry_run)
+        if "undoes" not in last:
+            gateway.draft.lasting += last["lasting"]
     versions = {found.stem: found for found in file.history(path)}
     if not versions:
         raise UsageError(f"{path}: no earlier version to roll back to")
@@ -112,7 +123,9 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
 @operation("POST", "/settings/reload", OPERATOR, control="reload")
 def reload(gateway: Gateway) -> list[str]:
     """Read the settings file again, and return the changed settings that need a restart."""
-    return gateway.ask(commands.reload)
+    later = gateway.ask(commands.reload)
+    recording.caught_up(gateway)  # the broker cannot record an edit by hand while this operation has the lock
+    return later
 
 
 @operation("DELETE", "/settings/faults", OPERATOR)

@@ -7,6 +7,7 @@ from typing import BinaryIO, Final
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import RefusedError
 from gateway.common.settings import file, sources
+from gateway.manage import recording
 from gateway.manage.desired import Difference, Plan, exported
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -37,7 +38,7 @@ def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool 
     return Plan(gateway, sources.parse(upload.read(), name), name, prune).differences
 
 
-@operation("PUT", "/settings/apply", ADMIN, upload_bytes_max=BYTES_MAX)
+@operation("PUT", "/settings/apply", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
 def apply(
     gateway: Gateway,
     upload: BinaryIO,
@@ -66,9 +67,14 @@ def apply(
         "remote_clients": plan.remote_clients(),
         "grants": list(plan.warnings()),
     }
+    if plan.roles or plan.rules is not None:
+        gateway.draft.outside += plan.access_differences()
+        gateway.draft.lasting.append("Roles and access rules stay as the applied file has set them.")
     if plan.settings:
         text = file.planned(path, plan.settings)
         return {**result, **save(gateway, text, dry_run, also=plan.write_access, discard=discard)}
+    change = recording.outside(gateway)
     if not dry_run:
-        plan.write_access()
+        with change.recorded():
+            plan.write_access()
     return result

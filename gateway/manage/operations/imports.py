@@ -44,7 +44,7 @@ class ImportResult(Saved):
     database: str | None  # a summary of its content
 
 
-@operation("PUT", "/import/mosquitto", ADMIN, slow=True, upload_bytes_max=archive.BYTES_MAX)
+@operation("PUT", "/import/mosquitto", ADMIN, slow=True, upload_bytes_max=archive.BYTES_MAX, edits=True)
 def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_run: bool = False) -> ImportResult:
     """Apply an archive from `forebay config import mosquitto`, all of it or nothing, and restart the gateway.
 
@@ -76,6 +76,7 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
             # Settings first: without their ACL, the users would be unrestricted. No reload, because the old listeners
             # would get the new rules, and an uplink would queue messages before its own are imported.
             passwords = Passwords(old.passwords)
+            gateway.draft.lasting.append("Imported users, files, sessions and messages stay.")
             with warning_of_lockout(gateway, hashes):
                 result = save(gateway, text, dry_run, also=lambda: passwords.put(hashes), reload=False)
     if not dry_run:

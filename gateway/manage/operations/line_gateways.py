@@ -29,7 +29,7 @@ class Admitted(TypedDict):
     ca: str  # the content of the CA file that the command names, if any
 
 
-@operation("POST", "/uplinks/admit", ADMIN)
+@operation("POST", "/uplinks/admit", ADMIN, edits=True)
 def admit(
     gateway: Gateway,
     name: str,
@@ -63,6 +63,7 @@ def admit(
             passwords.add(name, secret)
         undo.callback(passwords.remove, name)
 
+    gateway.draft.lasting.append(f"The login {name} and its access rules stay.")
     with contextlib.ExitStack() as undo:
         edit.save(prepare=create_user)
         undo.pop_all()

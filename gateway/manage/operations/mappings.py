@@ -81,7 +81,7 @@ def show(gateway: Gateway, name: str) -> ShownMapping:
     return {"name": name, "settings": row.as_table(), "status": status}
 
 
-@operation("POST", "/mappings", ADMIN)
+@operation("POST", "/mappings", ADMIN, edits=True)
 def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on.
 
@@ -103,7 +103,7 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     return {"name": row.name, "file": saved["file"], "running": saved["running"]}
 
 
-@operation("POST", "/mappings/set", ADMIN)
+@operation("POST", "/mappings/set", ADMIN, edits=True)
 def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> AddedMapping:
     """Change the given keys of a mapping, except its name. Null restores a key's default."""
     edit = Edit(gateway)
@@ -114,7 +114,7 @@ def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> AddedMapping:
     return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
-@operation("DELETE", "/mappings", ADMIN)
+@operation("DELETE", "/mappings", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten. Dead letters stay."""
     Edit(gateway).remove(MAPPINGS, name).save()

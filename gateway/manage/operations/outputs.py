@@ -100,7 +100,7 @@ def show(gateway: Gateway, name: str) -> ShownOutput:
     }
 
 
-@operation("POST", "/outputs", ADMIN)
+@operation("POST", "/outputs", ADMIN, edits=True)
 def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
     """Add an output, which has the keys of an `[[output]]` table. The database need not be reachable."""
     output = _with_new_defaults(output)
@@ -114,7 +114,7 @@ def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
     return changed
 
 
-@operation("POST", "/outputs/set", ADMIN)
+@operation("POST", "/outputs/set", ADMIN, edits=True)
 def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
     """Change keys of an output; null restores a default. Its queue stays, and so does a secret given as `***`."""
     edit, changes = Edit(gateway), _without_masks(changes)
@@ -126,7 +126,7 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
     return _save(gateway, row, edit.change(OUTPUTS, name, changes))
 
 
-@operation("POST", "/outputs/pause", ADMIN, slow=True)
+@operation("POST", "/outputs/pause", ADMIN, slow=True, edits=True)
 def pause(gateway: Gateway, name: str) -> ChangedOutput:
     """Disconnect an output from its database, as for a restore. Its messages are queued, also after a restart."""
     changed, deadline = set_.function(gateway, name, {"paused": True}), time.monotonic() + PAUSE_S
@@ -137,19 +137,25 @@ def pause(gateway: Gateway, name: str) -> ChangedOutput:
     return changed
 
 
-@operation("POST", "/outputs/resume", ADMIN)
+@operation("POST", "/outputs/resume", ADMIN, edits=True)
 def resume(gateway: Gateway, name: str) -> ChangedOutput:
     """End an output's pause. It compares the database, and writes again what that has lost."""
     return set_.function(gateway, name, {"paused": None})
 
 
-@operation("DELETE", "/outputs", ADMIN)
+@operation("DELETE", "/outputs", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
     """Remove an output and its queue. If it has a backlog or dead letters, `discard` must allow their deletion.
 
     Messages that arrive during the removal are deleted in any case, and counted.
     """
-    row, edit = OUTPUTS.named(gateway.settings, name), Edit(gateway).remove(OUTPUTS, name)
+    return save_without(gateway, Edit(gateway).remove(OUTPUTS, name), name, discard)
+
+
+def save_without(gateway: Gateway, edit: Edit, name: str, discard: bool) -> RemovedOutput:
+    """Save an edit that removes an output, and delete its queue."""
+    row = OUTPUTS.named(gateway.settings, name)
+    gateway.draft.lasting.append(f"The deleted queue of {name} cannot return. A resend fills in what the history has.")
     queues = (row.client_id, dead_queue_of(row.client_id))
     if not discard:
         count = _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))

@@ -7,12 +7,14 @@ from gateway.broker.services.report.coverage import index_of
 from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
+from gateway.common.changes.differences import Difference
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import invalid, message
 from gateway.common.settings.groups.source import FIELDS
 from gateway.common.status.sources import ADDED, DEVICE, NODE, TOPICS, Removals, SourceSummary
 from gateway.common.util.times import utc_ms
+from gateway.manage import recording
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations import certificates, sources, users
@@ -22,6 +24,7 @@ from gateway.manage.source_directory import find_source
 from gateway.manage.source_lookup import read_overview, require_source
 
 DRAIN_S: Final = 30  # for the destinations to take a node's last messages
+NAME: Final = "name of a source"  # begins the path of a difference, and is followed by the login
 
 
 class Retired(Removals):
@@ -32,29 +35,46 @@ class Retired(Removals):
     certificates: int  # that are revoked
 
 
-@operation("POST", "/sources/rename", ADMIN)
+@operation("POST", "/sources/rename", ADMIN, edits=True)
 def rename(gateway: Gateway, name: str, to: str) -> dict[str, str]:
     """Give a source another name. Its login, topics and series stay. One that was not added becomes declared."""
-    everyone = read_overview(gateway)["sources"]
-    source = require_source(everyone, name)
+    source = require_source(read_overview(gateway)["sources"], name)
     try:
         FIELDS["name"].kind.parse(to)
     except ValueError:
         raise UsageError(invalid("to", to, FIELDS["name"].kind.allowed)) from None
-    if find_source((other for other in everyone if other is not source and other["kind"] in ADDED), to):
-        raise UsageError(message("name_taken", "{name}: source already exists", about="to", name=to))
-    if source["login"]:
-        gateway.ask(commands.alarms)  # fails before any change if the broker is not running
+    plan_name(gateway, source, to)
     if source["declaration"]:
         Edit(gateway).change(SOURCES, source["declaration"], {"name": to}).save()
-    if source["login"]:
-        await_commit(gateway, gateway.ask(commands.source_rename, user=source["login"], name=to))
-    elif not source["declaration"]:
+        if source["login"]:
+            rename_login(gateway, source["login"], to)
+    elif source["login"]:
+        with recording.outside(gateway).recorded():
+            rename_login(gateway, source["login"], to)
+    else:
         sources.add.function(gateway, to, silence="never", **sources.subject_of(source))
     return {"name": to, "former": source["name"]}
 
 
-@operation("POST", "/sources/retire", ADMIN)
+def plan_name(gateway: Gateway, source: SourceSummary, to: str) -> None:
+    """Check a source's next name. The broker keeps the name of a login, so the change's draft is told of it."""
+    others = (other for other in read_overview(gateway)["sources"] if other["name"] != source["name"])
+    if find_source((other for other in others if other["kind"] in ADDED), to):
+        raise UsageError(message("name_taken", "{name}: source already exists", about="to", name=to))
+    if source["login"]:
+        gateway.ask(commands.alarms)  # fails before any change if the broker is not running
+    if source["login"] and to != source["name"]:
+        text = f"{source['name']}: source renamed to {to}"
+        gateway.draft.outside.append(
+            Difference(path=[NAME, source["login"]], before=source["name"], after=to, text=text)
+        )
+
+
+def rename_login(gateway: Gateway, login: str, to: str) -> None:
+    await_commit(gateway, gateway.ask(commands.source_rename, user=login, name=to))
+
+
+@operation("POST", "/sources/retire", ADMIN, edits=True)
 def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     """Remove a machine's login, certificates, input, declaration, sessions, retained messages and births.
 
@@ -68,9 +88,8 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     login = source["login"] if source["kind"] == DEVICE else None
     issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
     valid = sum(not row.revoked and 1000 * row.expires > utc_ms() for row in issued)
+    _record_retirement(gateway, source, login, dry_run)
     if not dry_run:
-        if source["declaration"] or source["input"]:
-            _remove_rows(gateway, source)
         if login:
             _remove_login(gateway, login, source["has_account"], valid > 0)
         deadline = time.monotonic() + DRAIN_S
@@ -139,13 +158,31 @@ def _require_drained(source: SourceSummary, removals: Removals) -> None:
         )
 
 
-def _remove_rows(gateway: Gateway, source: SourceSummary) -> None:
+def _record_retirement(gateway: Gateway, source: SourceSummary, login: str | None, dry_run: bool) -> None:
+    """Remove the source's rows, if it has any. The rest of a retirement is recorded, but has no undo."""
+    name = source["name"]
+    retired = Difference(path=["retirement", name], before=None, after=None, text=f"{name}: source retired")
+    gateway.draft.lasting.append(f"The sessions, retained messages and births of {name} cannot return.")
+    if login:
+        retired["effect"] = "It can no longer connect."
+        gateway.draft.lasting.append(f"The login {login} and its certificates cannot return. Add the device again.")
+    gateway.draft.outside.append(retired)
+    if source["declaration"] or source["input"]:
+        _without_rows(gateway, source).save(dry_run=dry_run)
+        return
+    change = recording.outside(gateway)
+    if not dry_run:
+        with change.recorded():
+            pass  # the caller's steps follow, and may take long
+
+
+def _without_rows(gateway: Gateway, source: SourceSummary) -> Edit:
     edit = Edit(gateway)
     if source["declaration"]:
         edit.remove(SOURCES, source["declaration"])
     if source["input"]:
         edit.remove(INPUTS, source["input"])
-    edit.save()
+    return edit
 
 
 def _remove_login(gateway: Gateway, login: str, has_account: bool, has_certificate: bool) -> None:

@@ -21,7 +21,7 @@ from gateway.common.status.sparkplug import ReplayRow
 from gateway.common.status.uplinks import ListedUplink
 from gateway.common.util.masking import MASK, mask_urls_in
 from gateway.connectors.presets.collector_presets import decoded_rules, sends_sparkplug
-from gateway.manage import masked
+from gateway.manage import masked, recording
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.collectors import decoding_settings
@@ -69,7 +69,7 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
     return gateway.ask(commands.uplinks)
 
 
-@operation("POST", "/uplinks", OPERATOR)
+@operation("POST", "/uplinks", OPERATOR, edits=True)
 def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it.
 
@@ -127,7 +127,7 @@ def show(gateway: Gateway, name: str) -> dict[str, Any]:
     return table_of(Uplinks().show_row(UPLINKS.named(gateway.settings, name)))
 
 
-@operation("POST", "/uplinks/set", OPERATOR)
+@operation("POST", "/uplinks/set", OPERATOR, edits=True)
 def set_(
     gateway: Gateway,
     name: str,
@@ -171,15 +171,21 @@ def _decoded(gateway: Gateway, uplink: dict[str, Any], row: UplinkRow) -> Sequen
     return decoded_rules(gateway.settings.decoded_prefix, uplink["rules"])
 
 
-@operation("DELETE", "/uplinks", OPERATOR)
+@operation("DELETE", "/uplinks", OPERATOR, edits=True)
 def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedUplink:
     """Remove an uplink or an orphaned backlog. If it has queued messages, `discard` must allow their deletion."""
     if orphan := _orphan(gateway, name):
         if not discard:
             raise RefusedError(orphan["error"] or "")
+        recording.outside(gateway)  # a dry run ends here
         _remove_sessions(gateway, name)
         return {"name": name, "removed": True, "discarded": orphan["orphaned_messages"]}
-    edit = Edit(gateway).remove(UPLINKS, name)
+    return save_without(gateway, Edit(gateway).remove(UPLINKS, name), name, discard)
+
+
+def save_without(gateway: Gateway, edit: Edit, name: str, discard: bool) -> RemovedUplink:
+    """Save an edit that removes an uplink, and delete its queue."""
+    gateway.draft.lasting.append(f"The deleted queue of {name} cannot return. A resend fills in what the history has.")
     history = _sparkplug_backlog(gateway, name)
     if not discard:
         _refuse_stopped_replay(gateway, name, "use {option[discard]}")
@@ -201,22 +207,21 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedUplink:
     return {"name": name, "removed": True, "discarded": queued + history}
 
 
-@operation("POST", "/uplinks/rename", OPERATOR)
+@operation("POST", "/uplinks/rename", OPERATOR, edits=True)
 def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     """Rename an uplink with its queue, or move an orphaned backlog to the end of the queue of the uplink `to`."""
     rows = {row["name"]: row for row in gateway.ask(commands.uplinks)}
     if orphan := _orphan(gateway, name):
+        recording.outside(gateway)  # a dry run ends here
         return {"name": to, "from": name, "moved": _move(gateway, orphan, to)}
     old = UPLINKS.named(gateway.settings, name)
-    if to in rows:
-        raise RefusedError(rows[to]["error"] if rows[to]["state"] == "orphaned" else f"the uplink {to} exists already")
+    _require_unused(gateway, to)
     if name not in rows:
         raise RefusedError(f"the running broker has no uplink {name}: reload its settings first")
     _refuse_stopped_replay(gateway, name, "drop them with forebay sessions remove '{session}'")
     # A derived client id contains the name, and the remote session must stay the same.
     keys = {"name": to, "client_id": old.client_id or rows[name]["remote_client_id"]}
-    edit = Edit(gateway).change(UPLINKS, name, keys)
-    edit.save(prepare=lambda: gateway.ask(commands.uplink_rename, name=name, to=to), must_apply=True)
+    save_renamed(gateway, Edit(gateway).change(UPLINKS, name, keys), name, to)
     if orphan := _orphan(gateway, name):
         gateway.warn(orphan["error"] or "")
     return {
@@ -224,6 +229,18 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
         "from": name,
         "moved": (_backlog(gateway, uplink_id(to)) or 0) + _sparkplug_backlog(gateway, to),
     }
+
+
+def save_renamed(gateway: Gateway, edit: Edit, name: str, to: str) -> None:
+    """Save an edit that renames an uplink, whose queue goes with it."""
+    _require_unused(gateway, to)
+    edit.save(prepare=lambda: gateway.ask(commands.uplink_rename, name=name, to=to), must_apply=True)
+
+
+def _require_unused(gateway: Gateway, name: str) -> None:
+    for row in gateway.ask(commands.uplinks):
+        if row["name"] == name:
+            raise RefusedError(row["error"] if row["state"] == "orphaned" else f"the uplink {name} exists already")
 
 
 def _move(gateway: Gateway, orphan: ListedUplink, to: str) -> int:

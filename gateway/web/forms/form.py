@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
 from gateway.common.util.json_schema import check
+from gateway.manage.draft import Change
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Operation
 from gateway.manage.operations import certificates
@@ -77,6 +78,7 @@ class Job:
         self.warnings: list[str] = []
         self.remarks: list[str] = []  # shown like warnings, and kept from a check to the page of the result
         self.step = ""  # what the button that asked for a preview stands for
+        self.change: Change | None = None  # the last that an operation has made or previewed
         self._runner = runner
 
     @property
@@ -96,7 +98,8 @@ class Job:
         """Check the arguments as the API does, and return the operation's result. Raises HttpError."""
         if faults := check(arguments, operation.schema):
             raise HttpError(422, faults[0])
-        result, warnings = await self._runner.run(operation, self.caller, arguments)
+        result, warnings, change = await self._runner.run(operation, self.caller, arguments)
+        self.change = change or self.change
         self.warnings += warnings
         return result
 

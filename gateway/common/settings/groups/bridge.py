@@ -2,6 +2,7 @@
 
 from typing import Final, final
 
+from gateway.common.settings.effects import Effect, is_switched_off
 from gateway.common.settings.entry import core_setting, group, setting
 from gateway.common.settings.kinds import Boolean, Duration, Integer, String, quoted
 from sparkplug.topic import build_state, check_id
@@ -41,6 +42,7 @@ class BridgeSettings:
         "bridge",
         "Store Sparkplug messages on disk and deliver them to persistent sessions at QoS 1, whatever their publish "
         "QoS.",
+        effect=Effect("Sparkplug messages are no longer tracked or decoded.", is_switched_off),
     )
     bridge_elide: bool | str = setting(
         "bridge.elide",

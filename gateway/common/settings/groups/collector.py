@@ -12,6 +12,7 @@ from gateway.common.base.limits import UNSET, Collector, Limits
 from gateway.common.base.stamp import JSON_VALUES, NO_STAMP, Stamp, line_values, with_values
 from gateway.common.base.topics import SHARE, check_filter, without_share
 from gateway.common.base.value_options import Options
+from gateway.common.settings.effects import NARROWS, REDATES, RENAMES, REREADS, STOPS_DELIVERY
 from gateway.common.settings.entry import group, setting
 from gateway.common.settings.groups import timestamps
 from gateway.common.settings.groups.values import VALUES
@@ -35,7 +36,8 @@ class CollectorRule:
     client_id: str = bare_key(String("a pattern with * and ?", bool))
     product: str = bare_key(String(one_of(tuple(PRODUCTS)), lambda word: word in PRODUCTS))
     topics: tuple[str, ...] = bare_key(
-        Strings("a list of topic filters", lambda topic: check_filter(without_share(topic), 0), frozen=True)
+        Strings("a list of topic filters", lambda topic: check_filter(without_share(topic), 0), frozen=True),
+        effect=NARROWS,
     )
     failover_client_id: str = row_key(
         String("a client id in quotes"),
@@ -45,11 +47,15 @@ class CollectorRule:
         form=FormField(hint="A standby that takes turns on the same queue.", section=DELIVERY_SECTION),
     )
     timestamp: str = bare_key(
-        timestamps.PLACE, NO_STAMP.place, "Where it gets the [arrival time](values.md#arrival-time)."
+        timestamps.PLACE, NO_STAMP.place, "Where it gets the [arrival time](values.md#arrival-time).", effect=REDATES
     )
-    timestamp_field: str = bare_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.")
-    timestamp_format: str = bare_key(timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.")
-    values: Options | None = bare_key(VALUES, False, "Deliver named, dated [values](values.md).", since="0.4.0")
+    timestamp_field: str = bare_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.", effect=REDATES)
+    timestamp_format: str = bare_key(
+        timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.", effect=REDATES
+    )
+    values: Options | None = bare_key(
+        VALUES, False, "Deliver named, dated [values](values.md).", since="0.4.0", effect=REREADS
+    )
     queue_qos0: bool = row_key(
         Boolean(),
         False,
@@ -83,6 +89,7 @@ class CollectorRule:
         "With values, deliver Sparkplug messages as values too, without decoded topics; always on for Telegraf.",
         form=None,
         since="0.5.0",
+        effect=RENAMES,
     )
     accept_undated: bool = row_key(
         Boolean(),
@@ -101,6 +108,7 @@ class CollectorRule:
         "For Telegraf with values, give points exactly their millisecond, without a checksum; on when added.",
         form=None,
         since="0.6.0",
+        effect=REDATES,
     )
     by_login: bool = row_key(
         Boolean(),
@@ -196,6 +204,7 @@ class Collectors(Rows[CollectorRule]):
     )
     keys = FIELDS
     unique = "name"
+    removal = STOPS_DELIVERY
 
     def row(self, given: Mapping[str, object], at: str) -> CollectorRule:
         return parse_table(CollectorRule, self.keys, given, at, client_id=given.get("name"), product="other", topics=[])

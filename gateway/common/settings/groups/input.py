@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.base.decoded_topics import metric_levels
+from gateway.common.settings.effects import ALTERS, REDATES, RENAMES, STOPS_READING, THINS, Cells, TagTable
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.source import SourceRule, working_hours_key
 from gateway.common.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, quoted
@@ -93,8 +94,16 @@ class _Deadband(Kind):
 
 
 @final
-class _Tags(Kind):
+class _Tags(TagTable, Kind):
     allowed = "the text of a CSV table"
+    removal = STOPS_READING
+    effects = dict.fromkeys(set(Tag._fields) - {"unit"}, ALTERS) | {"name": RENAMES, "deadband": THINS}
+
+    def cells(self, text: str) -> list[Cells]:
+        return [{column: cell for column, cell in tag._asdict().items() if cell} for tag in read_table(text)]
+
+    def text(self, tags: list[Cells]) -> str:
+        return write_table(Tag(**cells) for cells in tags)
 
     def parse(self, value: object) -> tuple[Tag, ...]:
         if not isinstance(value, str):
@@ -149,7 +158,10 @@ class InputRow:
     """One ``[[input]]``. Times are in ms."""
 
     name: str = bare_key(
-        Text("a name of letters, digits and . _ -", re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,47}")), None, "Its name."
+        Text("a name of letters, digits and . _ -", re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,47}")),
+        None,
+        "Its name.",
+        effect=RENAMES,
     )
     address: Address = row_key(
         _Address(),
@@ -165,6 +177,7 @@ class InputRow:
         "The topic on which it publishes the values of all tags; `inputs/NAME` if empty.",
         option=Option("TOPIC"),
         form=FormField(hint="Empty for inputs/NAME.", section=_OTHER_SECTION),
+        effect=RENAMES,
     )
     tag_topics: str = row_key(
         Text("a topic without + # %, outside $ and Sparkplug topics", _is_topic),
@@ -196,7 +209,12 @@ class InputRow:
         since="0.5.0",
     )
     changes_only: bool = row_key(
-        Boolean(), False, "Publish only the values that a poll finds changed.", only_for=FOR_POLLING, since="0.5.0"
+        Boolean(),
+        False,
+        "Publish only the values that a poll finds changed.",
+        only_for=FOR_POLLING,
+        since="0.5.0",
+        effect=THINS,
     )
     deadband: float | None = row_key(
         _Deadband(),
@@ -206,6 +224,7 @@ class InputRow:
         option=Option("NUMBER"),
         form=FormField(hint="Leaves out changes up to this size, in each tag's unit. Empty to publish every value."),
         since="0.7.0",
+        effect=THINS,
     )
     text_encoding: str = row_key(
         Text("an encoding that includes ASCII, such as windows-1251 or gbk", _is_encoding),
@@ -214,6 +233,7 @@ class InputRow:
         only_for=FOR_POLLING,
         option=Option("NAME"),
         since="0.6.0",
+        effect=ALTERS,
     )
     security: str = row_key(
         Choice(ENCRYPT, SIGN, NONE),
@@ -284,6 +304,7 @@ class InputRow:
         "The clock that dates the values.",
         only_for=FOR_OPCUA,
         since="0.5.0",
+        effect=REDATES,
     )
     unit_id: int = row_key(
         Integer(0, 255),
@@ -292,6 +313,7 @@ class InputRow:
         only_for=FOR_MODBUS,
         option=Option("N"),
         form=FormField(hint="Empty for 1."),
+        effect=ALTERS,
     )
     word_order: str = row_key(
         Choice(HIGH_FIRST, LOW_FIRST, BADC, DCBA),
@@ -308,6 +330,7 @@ class InputRow:
                 DCBA: "DCBA",
             },
         ),
+        effect=ALTERS,
     )
     first_address: int | None = row_key(
         Integer(0, 1),
@@ -316,6 +339,7 @@ class InputRow:
         only_for=FOR_MODBUS,
         option=Option("0|1"),
         form=FormField(hint="0 or 1, for addresses such as holding:5. Empty for 0."),
+        effect=ALTERS,
     )
     max_registers: int = row_key(
         Integer(1, REGISTERS_MAX),
@@ -425,6 +449,7 @@ class Inputs(Rows[InputRow]):
     allowed = f"at most {INPUTS_MAX} tables with name, address and tags"
     keys = FIELDS
     unique = "name"
+    removal = STOPS_READING
 
     def __init__(self) -> None:
         self._last_parsed: dict[str, InputRow] = {}  # by the repr of its table, which tells 1 from true and 1.0

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from gateway.common.settings.effects import CLOSES
 from gateway.common.settings.entry import group, setting
 from gateway.common.settings.kinds import Address, Addresses, Boolean, Choice, FilePath
 from gateway.common.settings.realm_kinds import CERTIFICATE_USER
@@ -10,9 +11,16 @@ from gateway.common.settings.uplink_kinds import Text
 
 @group("Listeners and TLS")
 class ListenerSettings:
-    listen: list[Address] = setting("listen", Addresses(), ["127.0.0.1:1883"], "Plain TCP listeners.", restart=True)
+    listen: list[Address] = setting(
+        "listen", Addresses(), ["127.0.0.1:1883"], "Plain TCP listeners.", restart=True, effect=CLOSES
+    )
     listeners_tls: list[Address] = setting(
-        "listeners.tls", Addresses(8883), [], "TLS listeners; they need tls.cert and tls.key.", restart=True
+        "listeners.tls",
+        Addresses(8883),
+        [],
+        "TLS listeners; they need tls.cert and tls.key.",
+        restart=True,
+        effect=CLOSES,
     )
     tls_cert: Path | None = setting(
         "tls.cert", FilePath(), "", "Certificate chain of the TLS listeners: PEM, DER, PKCS#7 or PKCS#12."
@@ -27,14 +35,18 @@ class ListenerSettings:
         [],
         "Mutual TLS listeners, which require a client certificate; they also need tls.client_ca.",
         restart=True,
+        effect=CLOSES,
     )
-    listeners_ws: list[Address] = setting("listeners.ws", Addresses(8083), [], "WebSocket listeners.", restart=True)
+    listeners_ws: list[Address] = setting(
+        "listeners.ws", Addresses(8083), [], "WebSocket listeners.", restart=True, effect=CLOSES
+    )
     listeners_wss: list[Address] = setting(
         "listeners.wss",
         Addresses(8084),
         [],
         "WebSocket listeners over TLS; they need tls.cert and tls.key.",
         restart=True,
+        effect=CLOSES,
     )
     listeners_unix: Path | None = setting(
         "listeners.unix",

@@ -7,6 +7,7 @@ from typing import Any, Final, final
 
 from gateway.common.base.topics import check_filter, overlap
 from gateway.common.base.value_options import Options
+from gateway.common.settings.effects import ALTERS, REDATES, RENAMES, Effect
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.kinds import Choice, Duration, Integer, Kind, quoted
@@ -60,6 +61,7 @@ class MappingRow:
         "The messages to map. The first mapping that matches a message applies.",
         option=Option("FILTER", "Topic filter of the plain messages.", flags=("--topic", "-t")),
         form=FormField("Topic filter", "The plain messages to map, such as line4/#"),
+        effect=RENAMES,
     )
     group: str = row_key(
         _REQUIRED_ID,
@@ -67,6 +69,7 @@ class MappingRow:
         "The Sparkplug group id.",
         option=Option("ID", "Group id; {N} stands for level N of the topic."),
         form=FormField("Group id", "{1} stands for the first level of the topic, {2} for the second."),
+        effect=RENAMES,
     )
     node: str = row_key(
         _REQUIRED_ID,
@@ -74,6 +77,7 @@ class MappingRow:
         "The edge node id.",
         option=Option("ID", "Edge node id; {N} stands for level N of the topic."),
         form=FormField("Edge node id", "Such as {1}."),
+        effect=RENAMES,
     )
     device: str = row_key(
         Text(f"text without + # /, {_TEMPLATE}", re.compile(_ID + "{0,128}")),
@@ -81,6 +85,7 @@ class MappingRow:
         "The device id; empty = the metrics belong to the node.",
         option=Option("ID", "Device id, also with {N}; without it, the metrics are the node's."),
         form=FormField("Device id", "Empty if the metrics belong to the node."),
+        effect=RENAMES,
     )
     metric: str = row_key(
         Text(f"text {_TEMPLATE}", re.compile(rf"(?:[^{{}}]|{LEVEL.pattern}){{0,128}}")),
@@ -88,12 +93,14 @@ class MappingRow:
         "The name of a bare value, and the folder of JSON fields; empty = the wildcard levels that no id uses.",
         option=Option("NAME", "Name of a bare value, or folder of the JSON fields; also with {N}."),
         form=FormField("Metric name", "Of a bare value, and the folder of JSON fields. Empty for unused levels."),
+        effect=RENAMES,
     )
     values: Options | None = bare_key(
         VALUES,
         False,
         "Read [values](values.md) with their own names, times and qualities; false = plain JSON fields.",
         since="0.4.0",
+        effect=RENAMES,
     )
     time_field: str = row_key(
         Text("the name of a JSON field"),
@@ -101,9 +108,10 @@ class MappingRow:
         "The field with the values' time; empty = any usual one with values, or else none.",
         option=Option("FIELD", "JSON field with the values' time, or its path, such as 0/bt."),
         form=FormField(hint="The JSON field with the time. Empty for any usual one.", section=LIMITS_SECTION),
+        effect=REDATES,
     )
     types: dict[str, str] = bare_key(
-        _Types(), {}, "Fixed datatypes. Any other metric gets the type of its first value."
+        _Types(), {}, "Fixed datatypes. Any other metric gets the type of its first value.", effect=ALTERS
     )
     silence: int = row_key(
         Duration(low=0.1, words={"never": 0}, ms=True),
@@ -150,6 +158,7 @@ class Mappings(Rows[MappingRow]):
     allowed = "tables with name, topic, group and node, and the optional keys of a mapping"
     keys = FIELDS
     unique = "name"
+    removal = Effect("Its messages no longer become Sparkplug metrics.")
 
     def row(self, given: Mapping[str, object], at: str) -> MappingRow:
         return mapping_of(given, at)

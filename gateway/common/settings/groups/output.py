@@ -1,6 +1,7 @@
 """The outputs, which write values to databases (docs/reference/outputs.md)."""
 
 import dataclasses
+import math
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -12,6 +13,7 @@ from gateway.common.base.limits import ClientRule, Collector, Limits
 from gateway.common.base.stamp import line_values
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options
+from gateway.common.settings.effects import MOVES, NARROWS, REDATES, RENAMES, REREADS, STOPS_DELIVERY, Effect
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.values import VALUES
@@ -152,12 +154,14 @@ class OutputRow:
         Strings("a list of topic filters that do not begin with $", _is_filter, least=1, frozen=True),
         None,
         "The topic filters whose values it stores.",
+        effect=NARROWS,
     )
     database: str = row_key(
         Text("the name of a database"),
         "",
         "The database or bucket, which must exist. For PostgreSQL, the URL may name it.",
         option=Option("NAME", flags=("--database", "--bucket")),
+        effect=MOVES,
     )
     user: str = row_key(
         Text("a user name"), "", "The user to log in as.", option=Option("NAME"), form=FormField(hint="")
@@ -202,6 +206,7 @@ class OutputRow:
         only_for=FOR_INFLUXDB,
         option=Option("NAME"),
         form=FormField(section=_OTHER_SECTION),
+        effect=MOVES,
     )
     layout: str = row_key(
         Choice(VALUES_LAYOUT, FIELDS_LAYOUT),
@@ -216,6 +221,7 @@ class OutputRow:
             choices={"": "One point for each value", FIELDS_LAYOUT: "One point for each message, a field for each tag"},
         ),
         since="0.7.0",
+        effect=RENAMES,
     )
     measurement: str = row_key(
         Text("a name that begins with a letter or digit, without a backslash", re.compile(r"([^\W_][^\\]{0,127})?")),
@@ -224,6 +230,7 @@ class OutputRow:
         only_for=FOR_INFLUXDB,
         option=Option("NAME"),
         form=FormField(section=_OTHER_SECTION),
+        effect=RENAMES,
     )
     tags: tuple[str, ...] = bare_key(
         Strings("a list of KEY=VALUE, without a backslash or a key that the points have", _is_tag, frozen=True),
@@ -231,6 +238,7 @@ class OutputRow:
         "Fixed tags for every point, each as `KEY=VALUE`.",
         form=FormField("Fixed tags", "One KEY=VALUE on each line.", _OTHER_SECTION),
         only_for=FOR_INFLUXDB,
+        effect=RENAMES,
     )
     table: str = row_key(
         Text("TABLE or SCHEMA.TABLE, in lower case", re.compile(r"([a-z_][a-z0-9_]{0,62}\.)?[a-z_][a-z0-9_]{0,62}")),
@@ -244,6 +252,7 @@ class OutputRow:
             "For a plain table, use forebay output add --no-partitioned.",
             section=_OTHER_SECTION,
         ),
+        effect=MOVES,
     )
     gateway_name: str = row_key(
         Text("a name of at most 64 characters", lambda name: len(name) <= 64),
@@ -252,6 +261,7 @@ class OutputRow:
         only_for=FOR_POSTGRESQL,
         option=Option("NAME"),
         form=FormField(section=_OTHER_SECTION),
+        effect=RENAMES,
     )
     ca: Path | None = row_key(
         FilePath(),
@@ -272,6 +282,7 @@ class OutputRow:
         "Store readings at exactly their millisecond, without a checksum; on when added.",
         form=None,
         since="0.6.0",
+        effect=REDATES,
     )
     partitioned: bool = row_key(
         Boolean(),
@@ -288,6 +299,9 @@ class OutputRow:
         only_for=FOR_POSTGRESQL,
         form=FormField(section=_OTHER_SECTION),
         since="0.6.0",
+        effect=Effect(
+            "Older rows are deleted from the database.", lambda edited: 0 < edited.after < (edited.before or math.inf)
+        ),
     )
     libpq_url: bool = row_key(
         Boolean(),
@@ -304,6 +318,7 @@ class OutputRow:
         form=None,
         since="0.6.0",
         only_for=FOR_INFLUXDB,
+        effect=RENAMES,
     )
     gzip: bool = row_key(
         Boolean(), False, "Compress the requests; on when added.", form=None, since="0.6.0", only_for=FOR_INFLUXDB
@@ -340,7 +355,7 @@ class OutputRow:
         Boolean(), True, "Write rows that the database has lost again, from the history.", form=None, since="0.6.0"
     )
     paused: bool = bare_key(Boolean(), False, "Leave the database alone, and queue the messages.", since="0.6.0")
-    values: Options = bare_key(VALUES, True, "The options for [reading payloads](values.md).")
+    values: Options = bare_key(VALUES, True, "The options for [reading payloads](values.md).", effect=REREADS)
 
     @property
     def database_type(self) -> DatabaseType:
@@ -451,6 +466,7 @@ class Outputs(Rows[OutputRow]):
     allowed = f"at most {OUTPUTS_MAX} tables with name, type, url and topics"
     keys = FIELDS
     unique = "name"
+    removal = STOPS_DELIVERY
 
     def parse(self, value: object) -> list[OutputRow]:
         if isinstance(value, list) and len(value) > OUTPUTS_MAX:

@@ -14,6 +14,7 @@ from gateway.common.base.limits import NEVER
 from gateway.common.base.stamp import NO_STAMP, PROPERTY
 from gateway.common.base.uplink_config import AUTO_WINDOW, IN, Rule, host_rules, looping
 from gateway.common.base.value_options import Options
+from gateway.common.settings.effects import REDATES, REREADS, STOPS_DELIVERY, Effect, loses_entries
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups import timestamps
 from gateway.common.settings.groups.replay import SparkplugRow, SparkplugTable
@@ -68,7 +69,12 @@ class UplinkRow:
     addresses: tuple[Remote, ...] = bare_key(
         Remotes(), None, "Broker addresses in failover order. The gateway fails back to the first."
     )
-    rules: tuple[Rule, ...] = bare_key(Rules(), None, "Topics to forward, and their direction.")
+    rules: tuple[Rule, ...] = bare_key(
+        Rules(),
+        None,
+        "Topics to forward, and their direction.",
+        effect=Effect("Topics are no longer forwarded by the former rules.", loses_entries),
+    )
     preset: str = row_key(
         Text(f"one of {', '.join(PRESETS)}, or empty", re.compile("|".join([*PRESETS, ""]))),
         "",
@@ -258,14 +264,18 @@ class UplinkRow:
         timestamps.PLACE,
         NO_STAMP.place,
         "Send each message's arrival time in its payload, or as the user property forebay-received.",
+        effect=REDATES,
     )
-    timestamp_field: str = bare_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.")
-    timestamp_format: str = bare_key(timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.")
+    timestamp_field: str = bare_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.", effect=REDATES)
+    timestamp_format: str = bare_key(
+        timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.", effect=REDATES
+    )
     values: Options | None = bare_key(
         VALUES,
         False,
         "Send plain messages as named, dated [values](values.md). This replaces timestamp.",
         since="0.4.0",
+        effect=REREADS,
     )
     trust_timestamp: bool = bare_key(
         Boolean(),
@@ -327,6 +337,7 @@ class Uplinks(Rows[UplinkRow]):
     )
     keys = FIELDS
     unique = "name"
+    removal = STOPS_DELIVERY
 
     def row(self, given: Mapping[str, object], at: str) -> UplinkRow:
         return parsed(given, at)

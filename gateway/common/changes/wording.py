@@ -1,0 +1,123 @@
+"""Put differences into words, such as "oven: scale of Zone150 from 0.1 to 0.01"."""
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from gateway.common.base.wording import first_few
+from gateway.common.changes.differences import CELL, KEY, ROW, SETTING, TAG, Difference, Path, key_at, tags_at
+from gateway.common.changes.snapshot import is_stand_in, public
+from gateway.common.settings.row_kinds import Unset
+from gateway.common.settings.table import TABLE
+
+LINES_MAX: Final = 20  # of a summary
+_NAMES_MAX: Final = 5
+_VALUE_CHARS_MAX: Final = 200
+
+
+def summary(differences: Sequence[Difference]) -> list[str]:
+    """Return a few lines. The tags that a machine gains share one line, and so do those that it loses."""
+    groups: dict[object, list[Difference]] = {}
+    for number, difference in enumerate(differences):
+        path = difference["path"]
+        is_whole_tag = len(path) == TAG and tags_at(path)
+        groups.setdefault((*path[:KEY], difference["after"] is None) if is_whole_tag else number, []).append(difference)
+    shown, rest = list(groups.values())[:LINES_MAX], list(groups.values())[LINES_MAX:]
+    lines = [_of_tags(group) if len(group) > 1 else line(group[0]) for group in shown]
+    lines = list(dict.fromkeys(lines))  # a source and its declaration are renamed together
+    return [*lines, f"and {sum(map(len, rest))} more"] if rest else lines
+
+
+def effects(differences: Sequence[Difference]) -> list[str]:
+    """Say what the differences do to the data, once for all things that share an effect."""
+    things: dict[str, dict[str, None]] = {}
+    for difference in differences:
+        if "effect" in difference:
+            things.setdefault(difference["effect"], {})[thing_of(difference["path"])] = None
+    return [f"{first_few(list(names), _NAMES_MAX)}: {effect}" for effect, names in things.items()]
+
+
+def line(difference: Difference) -> str:
+    if "text" in difference:
+        return difference["text"]
+    path, before, after = difference["path"], difference["before"], difference["after"]
+    thing = thing_of(path)
+    if "is_order" in difference:
+        return f"{thing}: order of the {path[-1] if len(path) == KEY else 'rows'} changed"
+    if len(path) == ROW:
+        return f"{thing}: {path[0].replace('_', ' ')} {_verb(difference)}{_keys(after or before, path)}"
+    if len(path) == TAG and tags_at(path):
+        return f"{thing}: tag {path[-1]} {_verb(difference)}{_keys(after or before, path)}"
+    if len(path) == KEY and path[-1] == "name":
+        return f"{before}: {path[0]} renamed to {after}"
+    return f"{place_of(path)}{':' if len(path) == SETTING else ''} {_from_to(path, before, after)}"
+
+
+def thing_of(path: Path) -> str:
+    """Name the row or the setting."""
+    return path[ROW - 1] if len(path) >= ROW else path[0]
+
+
+def place_of(path: Path) -> str:
+    if len(path) <= ROW:
+        return thing_of(path)
+    if len(path) == CELL:
+        return f"{thing_of(path)}: {path[-1]} of {path[TAG - 1]}"
+    return f"{thing_of(path)}: {'tag ' if len(path) == TAG and tags_at(path) else ''}{path[-1]}"
+
+
+def _verb(difference: Difference) -> str:
+    return "removed" if difference["after"] is None else "added"
+
+
+def _of_tags(group: list[Difference]) -> str:
+    names = first_few([difference["path"][-1] for difference in group], _NAMES_MAX)
+    return f"{thing_of(group[0]['path'])}: {len(group)} tags {_verb(group[0])}: {names}"
+
+
+def _keys(member: dict[str, Any], path: Path) -> str:
+    """Describe a whole row or tag by its first keys."""
+
+    def parts() -> Iterator[str]:
+        for key, value in member.items():
+            if len(path) == ROW and (tags := tags_at([*path, key])):
+                try:
+                    count = len(tags.cells(str(value)))
+                except ValueError:
+                    continue
+                yield f"{count} tag" if count == 1 else f"{count} tags"
+            elif value != path[-1]:
+                yield f"{key} {_shown(value)}"
+
+    listed = first_few(list(parts()), _NAMES_MAX)
+    return f" ({listed})" if listed else ""
+
+
+def _from_to(path: Path, before: Any, after: Any) -> str:
+    old, new = (_unset(path) if value is None else _shown(value) for value in (before, after))
+    if old == new and (is_stand_in(before) or is_stand_in(after)):
+        return "changed"
+    return f"from {old} to {new}"
+
+
+def _unset(path: Path) -> str:
+    declared = TABLE.get(path[0]) if len(path) == SETTING else key_at(path) if len(path) == KEY else None
+    default = None if declared is None else declared.default
+    if isinstance(default, Unset):
+        return "the default"
+    return "none" if default in (None, "", [], {}) else f"{_shown(default)} (default)"
+
+
+def _shown(value: Any) -> str:
+    text = _plain(public(value))
+    return text if len(text) <= _VALUE_CHARS_MAX else text[: _VALUE_CHARS_MAX - 3] + "..."
+
+
+def _plain(value: Any) -> str:
+    if value in ("", [], {}):
+        return "none"
+    if isinstance(value, list):
+        return ", ".join(map(_plain, value)) if len(value) == 1 else f"[{', '.join(map(_plain, value))}]"
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key} {_plain(inner)}" for key, inner in value.items()) + "}"
+    return value if isinstance(value, str) and value.isprintable() else json.dumps(value, ensure_ascii=False)

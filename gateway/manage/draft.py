@@ -1,0 +1,79 @@
+"""The change that one call of an operation makes, and how a caller sees it."""
+
+import dataclasses
+from typing import Any, Final, NotRequired, TypedDict, final
+
+from gateway.common.changes import wording
+from gateway.common.changes.differences import Difference
+from gateway.common.changes.records import Record
+from gateway.common.changes.snapshot import digest, public
+
+DIFFERENCES_MAX: Final = 1000  # that are returned with a change, unless all are asked for
+
+
+class ShownDifference(TypedDict):
+    path: list[str]
+    before: Any  # None = not set; a secret is ***
+    after: Any
+    text: str
+
+
+class Change(TypedDict):
+    """A record or a preview, as the browser, the command line and the API get it."""
+
+    number: int | None  # None in a preview, and if it could not be recorded
+    time_ms: int
+    author: str
+    operation: str
+    needs: str  # the role that may make or undo it
+    lines: list[str]
+    effects: list[str]  # on the data; a person is asked before a change that has any
+    lasting: list[str]  # what an undo cannot take back
+    digest: str  # for ``if_digest``
+    differences: list[ShownDifference]
+    undoes: int | None
+    undone_by: NotRequired[int | None]  # only in the list of changes
+
+
+def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
+    differences = record["differences"]
+    return {
+        "number": record["number"] or None,
+        "time_ms": record["time_ms"],
+        "author": record["author"] + (f" from {record['address']}" if record["address"] else ""),
+        "operation": record["operation"],
+        "needs": record["needs"],
+        "lines": wording.summary(differences),
+        "effects": wording.effects(differences),
+        "lasting": record["lasting"],
+        "digest": digest(public(differences)),
+        "differences": [
+            {
+                "path": difference["path"],
+                "before": public(difference["before"]),
+                "after": public(difference["after"]),
+                "text": wording.line(difference),
+            }
+            for difference in differences[:most]
+        ],
+        "undoes": record.get("undoes"),
+    }
+
+
+class PreviewEnd(Exception):  # it is no error
+    """Ends a dry run at the point where the operation would have its first effect."""
+
+
+@final
+@dataclasses.dataclass
+class Draft:
+    """An operation adds to ``outside`` and ``lasting`` before it saves."""
+
+    operation: str = ""
+    needs: str = "admin"
+    ends_at_preview: bool = False
+    if_digest: str = ""
+    outside: list[Difference] = dataclasses.field(default_factory=list)  # what it changes besides the settings file
+    lasting: list[str] = dataclasses.field(default_factory=list)  # sentences: what an undo would not take back
+    undoes: int | None = None
+    change: Change | None = None  # the outcome, if anything differs

@@ -1,0 +1,169 @@
+"""The record of changes to the settings, and their undo."""
+
+import contextlib
+from collections.abc import Iterator
+from typing import Annotated, Final
+
+from gateway.common.auth.tokens import OPERATOR
+from gateway.common.changes import wording
+from gateway.common.changes.differences import KEY, ROW, Difference
+from gateway.common.changes.records import RECORDS_MAX, Record
+from gateway.common.errors import ForbiddenError, RefusedError, UsageError
+from gateway.common.messages import message
+from gateway.common.settings.lock import settings_lock
+from gateway.manage import recording
+from gateway.manage.draft import Change, shown_change
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Range, operation
+from gateway.manage.operations import collectors, outputs, source_changes, uplinks
+from gateway.manage.row_editor import Edit
+from gateway.manage.settings_edit import Saved
+from gateway.manage.source_lookup import look_up
+from gateway.manage.undo import changed_since, reverting_edit
+
+_OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
+
+
+class Undone(Saved):
+    undone: int  # the number of the change
+
+
+@operation("GET", "/changes", OPERATOR)
+def list_(gateway: Gateway, count: Annotated[int, Range(1, RECORDS_MAX)] = 20) -> list[Change]:
+    """List the last changes to the settings, oldest first. Their `differences` are in `/changes/show`."""
+    records = read_records(gateway)
+    undone_by = _undone_by(records)
+    return [_for_caller(gateway, record, undone_by, 0) for record in reversed(records[:count])]
+
+
+@operation("GET", "/changes/show", OPERATOR)
+def show(gateway: Gateway, number: int) -> Change:
+    """Return a change, with each value before and after it. Secrets are masked."""
+    records = read_records(gateway)
+    return _for_caller(gateway, _numbered(records, number), _undone_by(records), None)
+
+
+@operation("POST", "/changes/undo", OPERATOR, edits=True)
+def undo(gateway: Gateway, number: int | None = None, discard: bool = False) -> Undone:
+    """Take back one change, and keep the later ones. The default is the last that is neither undone nor an undo.
+
+    It needs the role that the change needs, and is refused if the same thing has changed since.
+    `discard` allows it to delete queued messages. The change's `lasting` says what does not return.
+    """
+    records = read_records(gateway)
+    undone_by = _undone_by(records)
+    if number is None:
+        candidates = (record for record in records if record["number"] not in undone_by and "undoes" not in record)
+        if (record := next(candidates, None)) is None:
+            raise UsageError(message("not_found", "there is no change to undo"))
+    else:
+        record = _numbered(records, number)
+    if by := undone_by.get(record["number"]):
+        raise RefusedError(f"change {record['number']} is already undone, by change {by}")
+    return {**take_back(gateway, record, records, discard), "undone": record["number"]}
+
+
+def take_back(gateway: Gateway, record: Record, records: list[Record], discard: bool, dry_run: bool = False) -> Saved:
+    caller, draft = gateway.caller, gateway.draft
+    if not caller.has(record["needs"]):
+        raise ForbiddenError(
+            f"{caller.name} is {caller.role}: undoing change {record['number']} requires the {record['needs']} role"
+        )
+    later = [other for other in records if other["number"] > record["number"]]
+    draft.undoes, draft.needs = record["number"], record["needs"]
+    if "undoes" not in record:
+        draft.lasting += record["lasting"]
+    if wording.effects(record["differences"]):
+        draft.lasting.append("Values that were stored or missed in the meantime stay as they are.")
+    names = list(_former_names(gateway, record, later))
+    edit = reverting_edit(gateway, record, later)
+    if edit is None and not names:
+        raise RefusedError(f"nothing of change {record['number']} can return. {' '.join(record['lasting'])}".strip())
+
+    def rename_logins() -> None:
+        for login, name in names:
+            source_changes.rename_login(gateway, login, name)
+
+    if edit is None:
+        change = recording.outside(gateway)
+        if not dry_run:
+            with change.recorded():
+                rename_logins()
+        return Saved(file=str(gateway.sources.config or ""), diff=[], later=[], fault="", running=True)
+    if dry_run:
+        return edit.save(dry_run=True, discard=discard)
+    saved = _save(gateway, record, edit, discard)
+    rename_logins()
+    return saved
+
+
+def _former_names(gateway: Gateway, record: Record, later: list[Record]) -> Iterator[tuple[str, str]]:
+    """Yield each login whose source the change has renamed, with its former name."""
+    for difference in record["differences"]:
+        if difference["path"][0] == source_changes.NAME:
+            login, former = difference["path"][1], difference["before"]
+            source = look_up(gateway, login)
+            if source is None or source["name"] != difference["after"]:
+                raise changed_since(record, difference, later)
+            source_changes.plan_name(gateway, source, former)
+            yield login, former
+
+
+def _save(gateway: Gateway, record: Record, edit: Edit, discard: bool) -> Saved:
+    """Save the edit. The removal or the rename of one destination goes the way of its own operation, with its queue."""
+    steps = [difference for difference in record["differences"] if _concerns_queue(record, difference)]
+    if len(steps) != 1:
+        return edit.save(discard=discard)
+    (table, name, *renamed), former = steps[0]["path"], steps[0]["before"]
+    if renamed:
+        uplinks.save_renamed(gateway, edit, name, former)
+    elif table == "uplink":
+        uplinks.save_without(gateway, edit, name, discard)
+    elif table == "output":
+        outputs.save_without(gateway, edit, name, discard)
+    else:
+        collectors.save_without(gateway, edit, name)
+    assert edit.saved is not None
+    return edit.saved
+
+
+def _concerns_queue(record: Record, difference: Difference) -> bool:
+    path = difference["path"]
+    if len(path) == KEY:
+        return (path[0], path[-1]) == ("uplink", "name") and record["operation"] in (uplinks.rename.name, undo.name)
+    if len(path) != ROW or difference["before"] is not None:
+        return False
+    # A collector's user goes only if it came with this change.
+    return path[0] in ("output", "uplink") or (path[0] == "collector" and record["operation"] == collectors.add.name)
+
+
+def read_records(gateway: Gateway) -> list[Record]:
+    """Return the records, newest first, including an edit by hand that no broker has loaded yet."""
+    path = gateway.sources.config
+    with contextlib.nullcontext() if path is None else settings_lock(path):
+        return recording.caught_up(gateway)
+
+
+def _numbered(records: list[Record], number: int) -> Record:
+    for record in records:
+        if record["number"] == number:
+            return record
+    advice = "; forebay changes lists them"
+    raise UsageError(message("not_found", "{number}: no such change is kept", advice=advice, number=number))
+
+
+def _undone_by(records: list[Record]) -> dict[int, int]:
+    """Map each change that is undone to its undo. An undo that is itself undone does not count."""
+    found: dict[int, int] = {}
+    for record in records:
+        if "undoes" in record and record["number"] not in found:
+            found.setdefault(record["undoes"], record["number"])
+    return found
+
+
+def _for_caller(gateway: Gateway, record: Record, undone_by: dict[int, int], most: int | None) -> Change:
+    change = shown_change(record, most)
+    change["undone_by"] = undone_by.get(record["number"])
+    if record["role"] and not gateway.caller.is_admin and record["author"] != gateway.caller.name:
+        change["author"] = _OTHER_AUTHOR
+    return change

@@ -1,0 +1,123 @@
+"""Work out the settings that take back one recorded change, and keep all later ones."""
+
+import contextlib
+import functools
+from collections.abc import Sequence
+from typing import Any, final
+
+from gateway.common.changes import wording
+from gateway.common.changes.differences import ROW, ChangedSinceError, Difference, require_unchanged, reverted, rows_at
+from gateway.common.changes.records import Record
+from gateway.common.changes.snapshot import FINGERPRINT, is_stand_in, snapshot, values_of
+from gateway.common.errors import RefusedError
+from gateway.common.messages import message
+from gateway.common.settings import file
+from gateway.common.settings.rows import with_table
+from gateway.common.settings.table import SettingsError
+from gateway.common.util.masking import MASK
+from gateway.manage import masked
+from gateway.manage.gateway import Gateway
+from gateway.manage.row_editor import Edit
+
+
+def reverting_edit(gateway: Gateway, record: Record, later: Sequence[Record]) -> Edit | None:
+    """Return None if the change has left the file alone. Raises RefusedError and ForbiddenError."""
+    differences = [difference for difference in record["differences"] if "text" not in difference]
+    if not differences:
+        return None
+    edit, path = Edit(gateway), gateway.settings_file
+    present = values_of(edit.text)
+    try:
+        require_unchanged(snapshot(present), differences)
+    except ChangedSinceError as error:
+        raise changed_since(record, error.difference, later) from None
+    secrets = _Secrets(gateway)
+    returning = [secrets.filled(difference) for difference in differences]
+    wanted = reverted(present, [difference for difference in returning if difference is not None])
+    _require_same_peers(gateway, present.get("uplink", []), wanted.get("uplink", []), differences)
+    for name in present | wanted:
+        if wanted.get(name) == present.get(name):
+            continue
+        if rows_at([name]):
+            edit.text = with_table(path, edit.text, name, wanted.get(name, []))
+        else:
+            edit.text = file.with_values(path, edit.text, {name: wanted.get(name)})
+    return edit
+
+
+def changed_since(record: Record, difference: Difference, later: Sequence[Record]) -> RefusedError:
+    """Say which of the later changes, newest first, is in the way."""
+    path = difference["path"]
+
+    def touches(other: Difference) -> bool:
+        shared = min(len(path), len(other["path"]))
+        is_its_rename = other["path"][-1] == "name" and other["before"] in path
+        return is_its_rename or ("is_order" not in other and other["path"][:shared] == path[:shared])
+
+    cause = ""
+    for other in later:
+        if found := next(filter(touches, other["differences"]), None):
+            cause = f", in change {other['number']} ({wording.line(found)}). Undo that one first"
+            break
+    return RefusedError(
+        message(
+            "changed_since",
+            "change {number} cannot be undone: {place} has changed since{cause}",
+            number=record["number"],
+            place=wording.place_of(path),
+            cause=cause,
+        )
+    )
+
+
+@final
+class _Secrets:
+    """A record has no secret, but one of the earlier versions of the settings file may still have it."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+
+    @functools.cached_property
+    def _by_fingerprint(self) -> dict[str, Any]:
+        path = self._gateway.settings_file
+        found: dict[str, Any] = {}
+        for version in file.history(path):
+            with contextlib.suppress(SettingsError):
+                snapshot(values_of(file.read_version(path, version)), found)
+        return found
+
+    def filled(self, difference: Difference) -> Difference | None:
+        """Put the secrets into its former value. Return None if that value is a secret which cannot return."""
+        path, before = difference["path"], difference["before"]
+        if is_stand_in(before):
+            # An operator must not get a stored password into a row whose address that operator has chosen since.
+            value = self._secret(path, before, self._gateway.caller.is_admin or len(path) < ROW)
+            return None if value is None else {**difference, "before": value}
+        return {**difference, "before": self._within(path, before)}
+
+    def _within(self, path: list[str], value: Any) -> Any:
+        if is_stand_in(value):
+            return self._secret(path, value, True)
+        if isinstance(value, dict):
+            filled = {key: self._within([*path, key], inner) for key, inner in value.items()}
+            return {key: inner for key, inner in filled.items() if inner is not None}
+        return [self._within(path, inner) for inner in value] if isinstance(value, list) else value
+
+    def _secret(self, path: list[str], stand_in: dict[str, Any], is_allowed: bool) -> Any:
+        secret = self._by_fingerprint.get(stand_in[FINGERPRINT]) if is_allowed else None
+        if secret is None:
+            why = "it is no longer stored" if is_allowed else "only an admin can restore a secret"
+            self._gateway.draft.lasting.append(f"{wording.place_of(path)} cannot return, because {why}. Set it again.")
+        return secret
+
+
+def _require_same_peers(
+    gateway: Gateway, present: list[dict[str, Any]], wanted: list[dict[str, Any]], differences: list[Difference]
+) -> None:
+    """As in any edit of an uplink, only an admin can send its stored password to another broker."""
+    edited = {difference["path"][1] for difference in differences if difference["path"][:-2] == ["uplink"]}
+    passwords = {row.get("name"): row.get("password") for row in present}
+    for row in wanted:
+        if row["name"] in edited and row.get("password") and row["password"] == passwords.get(row["name"]):
+            own = next(own for own in present if own["name"] == row["name"])
+            masked.unmasked(gateway, "uplink", [row | {"password": MASK, "user": own.get("user")}], [])
