@@ -1,19 +1,19 @@
 """Join logins, clients, topics, Sparkplug nodes, inputs and declarations into sources: one for each machine.
 
 A device or an input has the topics on which its login has published. A declaration belongs to the login of the same
-name, or to the only one that sends nothing else. Any other client belongs to the one source on whose topics it
-publishes, or is a source itself. The remaining topics are grouped by their node or parent.
+name, or to the only one that sends nothing else. ``report/machines.py`` names the other machines. Topics whose client
+is not known are grouped by their node or parent.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, islice
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.services.report.coverage import FilterIndex
-from gateway.broker.services.report.known_sources import MACHINE_PREFIX, KnownSource, machine_in, stored_sources
+from gateway.broker.services.report.known_sources import NO_LOGIN, KnownSource, is_not_added, machine_in, stored_sources
+from gateway.broker.services.report.machines import Machine, Machines, machines_in
 from gateway.broker.services.report.sources import node_of, of_node
-from gateway.broker.services.report.traffic_summary import Seen, machine_of
+from gateway.broker.services.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
 from gateway.common.base import acl
@@ -77,6 +77,7 @@ def overview_of(
 ) -> SourceOverview:
     """``seen`` has the recorded topics, with their messages of the last day."""
     directory = _Directory(settings, facts, accounts)
+    directory.add_machines(now)
     directory.add_clients(facts["clients"])
     directory.add_traffic(seen, now)
     directory.add_states(now)
@@ -104,12 +105,17 @@ def _masked(source: SourceSummary) -> list[RefusalRow]:
 
 
 def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | None:
-    """Look a source up by its name, or else by that of its login, input or declaration, or else by a client id."""
+    """Look a source up by its name, or else by that of its login, input or declaration, or else by a client id.
+
+    A machine that was not added is also found by the filter of its topics, which earlier releases took for its name.
+    """
     added_first = sorted(sources, key=lambda source: source["kind"] not in ADDED)
     by_name = (source for source in added_first if source["name"] == name)
     by_part = (source for source in added_first if name in (source["login"], source["input"], source["declaration"]))
     by_client = (source for source in added_first if any(row["client_id"] == name for row in source["clients"]))
-    return next(chain(by_name, by_part, by_client), None)
+    clients = (source for source in added_first if source["kind"] == CLIENT)
+    by_filter = (source for source in clients if set(map(topic_group, source["topics"])) == {name})
+    return next(chain(by_name, by_part, by_client, by_filter), None)
 
 
 def by_traffic(source: SourceSummary) -> tuple[float, int, str]:
@@ -125,6 +131,7 @@ class _Directory:
         self._index = FilterIndex[tuple[str, SourceSummary]]()
         self._by_login: dict[str, SourceSummary] = {}
         self._others: dict[str, SourceSummary] = {}  # the nodes and groups of topics, by filter
+        self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
         for login in accounts.devices:
             self._add_login(login, login, DEVICE)["has_account"] = True
         for login in accounts.without_role:
@@ -206,27 +213,64 @@ class _Directory:
             self._others[filter]["topics"] = [filter]
         return self._others[filter]
 
+    def add_machines(self, now: int) -> None:
+        """Add the clients that were not added, and those that share the login of a device."""
+        names = Machines(self._settings.expected_sources, self._known)
+        declared = {source["declaration"]: source for source in self.sources}
+        for key, known in self._known.items():
+            for machine in machines_in(key, known) if is_not_added(key) or key in self._by_login else ():
+                has_problem = any(topic.is_lost for topic in machine.topics.values())
+                if machine_in(key):
+                    if has_problem:
+                        self._other(machine_in(key))
+                elif machine.client is not None and not machine.is_login and machine.topics:
+                    if has_problem or now - machine.client.heard < LISTED_MS:
+                        source = self._declared_as(machine, names, declared) or self._new_machine(machine)
+                        for client_id in (machine.client.client_id, machine.client.name):
+                            self._by_client[machine.client.login, client_id] = source
+
+    def _declared_as(
+        self, machine: Machine, names: Machines, declared: Mapping[str | None, SourceSummary]
+    ) -> SourceSummary | None:
+        """Return the declared source that has all of a machine's topics."""
+        own = {name for topic in machine.topics for name in names.names_of(topic)}
+        return declared.get(own.pop()) if len(own) == 1 else None
+
+    def _new_machine(self, machine: Machine) -> SourceSummary:
+        source = self._new(machine.name, CLIENT)
+        for topic in sorted(machine.topics):
+            self._claim(source, topic)
+        return source
+
     def add_clients(self, clients: Iterable[ClientRow]) -> None:
+        """A client with the login of a device belongs to that, and may be a machine of its own too."""
         collectors = {rule.name for rule in self._settings.all_collectors}
         for client in sorted(clients, key=lambda row: (-row["rate"], not row["connected"], row["client_id"])):
             if client["user"] in collectors and not client["topics"]:
                 continue
-            source = self._by_login.get(client["user"]) or self._source_of(client)
-            source["clients"].append(client)
-            source["rate"] = round((source["rate"] or 0) + client["rate"], 2)
-            if source["kind"] in (CLIENT, DEVICE):
-                for topic in client["topics"]:
-                    self._claim(source, topic)
+            of_login = self._by_login.get(client["user"])
+            machine = self._by_client.get((client["user"], client["client_id"]))
+            self._add_client(of_login or machine or self._source_of(client), client)
+            if of_login is not None and machine is not None and machine is not of_login:
+                self._add_client(machine, client)
+
+    def _add_client(self, source: SourceSummary, client: ClientRow) -> None:
+        source["clients"].append(client)
+        source["rate"] = round((source["rate"] or 0) + client["rate"], 2)
+        if source["kind"] in (CLIENT, DEVICE):
+            for topic in client["topics"]:
+                self._claim(source, topic)
 
     def _source_of(self, client: ClientRow) -> SourceSummary:
+        """Place a client that is no known machine, such as an earlier id of one."""
         topics = client["topics"]
         owners = self._owners(topics[0]) if topics else []
         for owner in owners:
-            if owner["kind"] == EXPECTED and all(acl.covers(owner["topics"][0], topic) for topic in topics):
+            has_all = all(any(acl.covers(own, topic) for own in owner["topics"]) for topic in topics)
+            if owner["kind"] in (EXPECTED, CLIENT) and has_all:
                 return owner
-        machines = set(map(machine_of, topics))
-        if len(machines) == 1 and "" not in machines and not owners:
-            return self._other(machines.pop())
+        if len(topics) == 1 and node_of(topics[0]) and not owners:
+            return self._other(topics[0])
         return self._new(client["client_id"], CLIENT)
 
     def add_traffic(self, seen: Mapping[str, Seen], now: int) -> None:
@@ -236,22 +280,16 @@ class _Directory:
                 for topic in known.topics:
                     retired.add(topic, known.retired)
         nodes = {of_node(key): Seen() for key in self._facts["nodes"]}
-        for machine in filter(None, map(machine_in, self._known)):  # it stays listed for as long as it has a problem
-            if machine in self._facts["uncollected"] and not any(map(self._owners, self._known_topics(machine))):
-                self._other(machine)
         for topic, traffic in (nodes | dict(seen)).items():
             owners = self._owners(topic)
             is_recent = now - traffic.last < LISTED_MS and traffic.last > max(retired.overlapping(topic), default=0)
             # Each node of a login that several machines share is a source too.
             is_a_part = topic in nodes and all(map(_has_several_nodes, owners))
-            if machine_of(topic) and (is_a_part or (is_recent and not owners)):
-                owners.append(self._other(machine_of(topic)))
+            if topic_group(topic) and (is_a_part or (is_recent and not owners)):
+                owners.append(self._other(topic_group(topic)))
             for source in owners:
                 source["messages"] += traffic.messages
                 source["last_seen"] = max(source["last_seen"] or 0, traffic.last) or None
-
-    def _known_topics(self, machine: str) -> Iterable[str]:
-        return self._known[MACHINE_PREFIX + machine].topics
 
     def add_states(self, now: int) -> None:
         uncollected = set(self._facts["uncollected"])
@@ -303,19 +341,14 @@ class _Directory:
         return "quiet" if source["last_seen"] else "no message yet"
 
 
-def other_machines(source: SourceSummary) -> list[str]:
-    """Return the machines under which the broker watches a source that was not added."""
-    if source["kind"] in ADDED:
-        return []
-    return list(filter(None, dict.fromkeys(map(machine_of, source["topics"]))))
-
-
 def _subjects(source: SourceSummary) -> set[str]:
     """Return the names under which the problems know a source."""
-    names = {node_of(machine) or machine for machine in other_machines(source)}
+    names = {source["name"]}
+    if source["kind"] not in ADDED:
+        names.update(filter(None, map(node_of, source["topics"])))
     names.update(client["client_id"] for client in source["clients"])
     if source["kind"] in ADDED:
-        names.update(filter(None, (source["name"], source["login"], source["input"], source["declaration"])))
+        names.update(filter(None, (source["login"], source["input"], source["declaration"])))
     return names
 
 

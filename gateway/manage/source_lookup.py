@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from gateway.broker.services.report import traffic
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.known_sources import SOURCE_PREFIX, stored_sources
+from gateway.broker.services.report.machines import Machines, machines_in
 from gateway.broker.services.report.sources import selected_by
 from gateway.broker.services.report.state import NEVER
 from gateway.broker.services.report.traffic_summary import Seen, seen_in
@@ -13,7 +14,7 @@ from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
-from gateway.common.settings.table import SettingsError
+from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.status.sources import ADDED, SourceFacts, SourceOverview, SourceSummary
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
@@ -66,11 +67,20 @@ def read_overview(gateway: Gateway) -> SourceOverview:
     return found if gateway.caller.is_admin else without_accounts(found)
 
 
-def _joined(gateway: Gateway, facts: SourceFacts, seen: Mapping[str, Seen]) -> SourceOverview:
+def read_machines(gateway: Gateway) -> Machines:
+    """Return what names the machines behind topics."""
+    return Machines(_settings(gateway).expected_sources, stored_sources(read_facts(gateway)["known"]))
+
+
+def _settings(gateway: Gateway) -> Settings:
     try:
-        settings = gateway.settings
+        return gateway.settings
     except SettingsError:
-        settings = gateway.active
+        return gateway.active
+
+
+def _joined(gateway: Gateway, facts: SourceFacts, seen: Mapping[str, Seen]) -> SourceOverview:
+    settings = _settings(gateway)
     return overview_of(settings, facts, read_accounts(settings, facts), seen, utc_ms())
 
 
@@ -111,5 +121,10 @@ def topics_of(gateway: Gateway, name: str) -> list[str] | None:
         return None  # a client chooses its own id, which must not hide a topic
     if source is not None and source["topics"]:
         return source["topics"]
-    retired = (known for login, known in stored_sources(facts["known"]).items() if name in (known.name, login))
-    return next((list(known.topics) for known in retired if known.topics), None)
+    for login, known in stored_sources(facts["known"]).items():  # it is retired, or no longer listed
+        if known.topics and name in (known.name, login):
+            return list(known.topics)
+        for machine in machines_in(login, known):
+            if machine.topics and machine.name == name:
+                return list(machine.topics)
+    return None

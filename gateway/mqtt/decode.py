@@ -44,6 +44,7 @@ class Decoder:
         self._later = bytearray()  # received after _data
         self._more: i64 = 0  # its size; len() of a bytearray is slow when compiled
         self.passes_over: bool = False
+        self.oversized_topic: bytes = b""  # of a PUBLISH that was refused for its size, if its topic had arrived
         self.any_failure_code: bool = False  # in CONNACK, acknowledgements and DISCONNECT, beyond those of the standard
         self._skip: i64 = 0  # remaining bytes of a skipped payload
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
@@ -128,8 +129,10 @@ class Decoder:
             raise MalformedPacket("remaining length is not in its shortest form")  # [MQTT-1.5.5-1]
         end = at + left
         if end - start > self._max > 0:
-            if self.passes_over and first >> 4 == packets.PUBLISH:
-                return self._pass_over(first, start, at, end)
+            if first >> 4 == packets.PUBLISH:
+                if self.passes_over:
+                    return self._pass_over(first, start, at, end)
+                self.oversized_topic = self._topic_at(at)
             raise PacketError(PACKET_TOO_LARGE, f"packet of {end - start} bytes, the limit is {self._max}")
         if end > size:
             self._wait(end - start)
@@ -139,6 +142,12 @@ class Decoder:
         if first >> 4 == packets.PUBLISH:
             return self._publish(first, start, at, end)
         return self._body(first, Reader(data, at, end))
+
+    def _topic_at(self, at: i64) -> bytes:
+        """Return the unchecked topic of a PUBLISH, or b"" if it has not arrived whole."""
+        length = int.from_bytes(self._data[at : at + 2], "big")
+        topic = self._data[at + 2 : at + 2 + length]
+        return topic if len(topic) == length else b""
 
     def _wait(self, need: i64) -> None:
         """Buffer an incomplete packet and release the bytes before it."""

@@ -13,7 +13,7 @@ from gateway.broker.services.backlog.backlog_log import BacklogLog
 from gateway.broker.services.report import traffic
 from gateway.broker.services.report.coverage import FilterIndex
 from gateway.broker.services.report.state import NEVER
-from gateway.broker.services.report.traffic_summary import Seen, machine_of, seen_in
+from gateway.broker.services.report.traffic_summary import Seen, seen_in, topic_group
 from gateway.common.auth.policy import AccessError
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Command, Result
@@ -136,7 +136,7 @@ class Plant:
         return found
 
     def _removed_inputs(self, inputs: Iterable[InputRow], now: int) -> dict[str, int]:
-        before, self._inputs = self._inputs, {machine_of(row.topic) for row in inputs}
+        before, self._inputs = self._inputs, {topic_group(row.topic) for row in inputs}
         self._removed = {name: at for name, at in self._removed.items() if now - at < QUIET_MS}
         self._removed |= dict.fromkeys(before - self._inputs, now + STOP_MS)
         return self._removed

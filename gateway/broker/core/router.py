@@ -39,7 +39,7 @@ from gateway.broker.core.outbound.send import update_congestion
 from gateway.broker.core.outbound.shared_subscriptions import redistribute, send_from_groups
 from gateway.broker.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.broker.core.queue_edit import NO_QUEUE, PRESENT, QueueEditor, discard
-from gateway.broker.core.routing import fanout
+from gateway.broker.core.routing import fanout, senders
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.session import lifecycle, owners, probe, stored_state, subscribe
 from gateway.broker.core.sparkplug import births
@@ -51,10 +51,11 @@ from gateway.common.base.limits import Limits
 from gateway.common.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.common.status.broker import CoreStatus
 from gateway.common.status.diagnostics import CoreFacts
-from gateway.common.status.sessions import RefusedLogin, SessionRow
+from gateway.common.status.sessions import BAD_PACKET, TOO_LARGE, RefusedLogin, SessionRow
 from gateway.common.status.store import StoreDetails
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError
+from gateway.mqtt.fields import check_topic_name
 from gateway.mqtt.packets import (
     CONNECT,
     DISCONNECT,
@@ -223,21 +224,23 @@ class Router:
         if connection.closing:
             return
         core = self.core
-        if (
-            loses_message
-            and connection.session is not None
-            and not connection.policy.connects_out
-            and not connection.session.only_views()
-        ):
-            reject_incoming(core)
-        name = connection.session.client_id if connection.session is not None else connection.peer
+        session = connection.session
+        is_too_large = loses_message and reason == PACKET_TOO_LARGE and not connection.policy.connects_out
+        if is_too_large and session is not None:
+            text += " (mqtt.max_packet_size)"
+        if loses_message and session is not None and not connection.policy.connects_out and not session.only_views():
+            topic = _oversized_topic(connection)
+            if topic:
+                senders.note_refused_topic(core, session, connection.peer, topic)
+            reject_incoming(core, connection, session.client_id, topic, text)
+        name = session.client_id if session is not None else connection.peer
         core.log_lines.append(f"{name}: {text} ({reason_name(reason)}): closed")
         connection.policy.on_closing(connection, text, timed_out=False)
-        if not connection.policy.connects_out:
-            session = connection.session
-            core.refusals.add(
-                connection.peer, "" if session is None else name, "" if session is None else session.user, text, now
-            )
+        if session is None and not connection.policy.connects_out:
+            core.refusals.add(connection.peer, "", "", text, now)
+        elif session is not None and not connection.policy.connects_out:
+            code = TOO_LARGE if is_too_large else BAD_PACKET
+            core.refusals.add(connection.peer, name, session.user, text, now, code)
         if connection.client_record is not None:
             connection.client_record.rejected(text, now)
         if not connection.connected and connection.session is None:
@@ -670,3 +673,12 @@ class Router:
 
     def sent(self, byte_count: int) -> None:
         self.core.counters.bytes_sent += byte_count
+
+
+def _oversized_topic(connection: Connection) -> str:
+    """Return the topic of a PUBLISH that was too large, if it is known and valid."""
+    topic = connection.decoder.oversized_topic
+    try:
+        return check_topic_name(topic) if topic else ""
+    except PacketError:
+        return ""

@@ -6,6 +6,7 @@
 from typing import Final, final
 
 from gateway.broker.core.log.history_scope import has_history
+from gateway.broker.core.log.outcomes import is_device
 from gateway.broker.core.log.queue_age import age_of
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import DENIED
@@ -15,7 +16,7 @@ from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event, Node
 from gateway.broker.core.model.traffic import source_name
-from gateway.broker.core.routing.history_intake import has_subscriber
+from gateway.broker.core.routing import senders
 from gateway.broker.core.sparkplug import births
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.identity import MONITOR_PREFIX
@@ -38,8 +39,33 @@ class SourcePort:
         users = self._core.limits.users
         return login in users.devices or login in users.inputs
 
-    def has_subscriber(self, topic: str) -> bool:
-        return has_subscriber(self._core, topic)
+    def expect_destinations(self, expects: bool) -> None:
+        """Tell the core whether the gateway is more than a plain broker."""
+        if expects != self.publishers.expects_destinations:
+            self.publishers.expects_destinations = expects
+            self._core.subscriptions.generation += 1  # each client is judged again
+
+    def is_command(self, client_id: str, topic: str) -> bool:
+        return senders.is_command(self._core, client_id, topic)
+
+    def is_viewer(self, client_id: str) -> bool:
+        session = self._core.sessions.get(client_id)
+        return session is not None and len(session.subscriptions) > 0 and senders.is_viewer(self._core, session)
+
+    def may_be_destination(self, sid: int) -> bool:
+        """Tell whether a persistent session is not merely that of a machine which waits for commands."""
+        session = self._core.by_sid.get(sid)
+        if session is None or is_device(self._core, session):
+            return False
+        return self.is_declared(session) or senders.is_viewer(self._core, session)
+
+    def is_connected(self, client_id: str) -> bool:
+        session = self._core.sessions.get(client_id)
+        return session is not None and session.connection is not None
+
+    def has_assigned_id(self, client_id: str) -> bool:
+        record = self._core.client_records.get(client_id)
+        return record is not None and record.assigned
 
     def retained_arrivals(self, filter: str) -> dict[str, int]:
         """Return when the retained messages of a filter arrived, by topic and in UTC ms."""

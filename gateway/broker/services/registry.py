@@ -136,7 +136,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "alarms",
         "gateway.broker.services.alarms.service:Alarms",
         lambda settings: True,
-        rows=("source ", "client certificates"),
+        rows=("source ", "client certificates", "expects destinations"),
         commands=(commands.alarms, commands.alarm_test, commands.health, commands.surveyed, *_SOURCE_COMMANDS),
         in_status=False,
     ),

@@ -14,6 +14,7 @@ from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError
 from gateway.common.problems.findings import NOTE
 from gateway.common.settings.kinds import Duration
+from gateway.common.status.health import FAILING, Health
 from gateway.common.util.units import span
 from gateway.manage.doctor.finding import Finding, Flow, Report
 from gateway.manage.operations import broker, health
@@ -50,7 +51,8 @@ def doctor(
 ) -> None:
     """Explain the health, check whether an outage would lose values, and suggest fixes.
 
-    Exit code 0: no problems, or only notes. 1: warnings. 4: errors, such as message loss during the outage.
+    Exit code 0: no problems, or only notes. 1: warnings. 4: errors, such as message loss during the outage, or a
+    failing health.
     """
     from gateway.manage.doctor.report import report as report_of
 
@@ -60,19 +62,25 @@ def doctor(
         keep_alive_s=seconds_of("--keep-alive", keep_alive),
     )
     report = report_of(cli.call(broker.facts), wanted)
+    found = _health(cli)
     if not cli.printed_json(report.as_dict()):
-        _print(report, _print_health(cli, report))
+        _print(report, "" if found is None else _print_health(found, report))
     code = next((code for severity, code in CODES.items() if report.counts()[severity]), 0)
+    if found is not None and found["verdict"] == FAILING:
+        code = CODES["error"]
     if code:
         raise typer.Exit(code)
 
 
-def _print_health(cli: Invocation, report: Report) -> str:
-    """Begin with what is wrong now, unless a finding says the same. Return the verdict, if a reason was printed."""
+def _health(cli: Invocation) -> Health | None:
     try:
-        found = cli.call(health.health)
+        return cli.call(health.health)
     except (RefusedError, UsageError):  # by a gateway of an earlier release
-        return ""
+        return None
+
+
+def _print_health(found: Health, report: Report) -> str:
+    """Begin with what is wrong now, unless a finding says the same. Return the verdict, if a reason was printed."""
     console, told = stdout(), {finding.what for finding in report.findings}
     console.print(f"Health: {found['verdict']}")
     untold = [reason for reason in found["reasons"] if reason["text"] not in told]

@@ -34,7 +34,11 @@ _GUIDES: Final = {  # a section of the user's guide, and the codes that it expla
     "fix/troubleshoot.md#the-database-cannot-store-values": ("output_failing",),
     "fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read": ("input_offline", "input_tags_failing"),
     "fix/troubleshoot.md#a-full-or-read-only-disk": ("store_fails", "read_only"),
-    "change/destinations.md#change-the-topics-of-a-destination": ("source_uncollected", "nothing_collected"),
+    "change/destinations.md#change-the-topics-of-a-destination": (
+        "source_uncollected",
+        "topic_uncollected",
+        "nothing_collected",
+    ),
 }
 
 

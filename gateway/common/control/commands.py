@@ -224,8 +224,8 @@ def source_facts() -> SourceFacts:
 
 
 @command
-def source_ignore(*, user: str) -> list[str]:
-    """Accept that no destination takes a login's topics, and return them."""
+def source_ignore(*, user: str, name: str = "") -> list[str]:
+    """Accept that no destination takes the topics of a login, or of the machine with this name. Return them."""
 
 
 @command

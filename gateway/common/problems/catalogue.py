@@ -407,6 +407,18 @@ DEVICE_UNCOLLECTED: Final = Problem(
         "Add that topic to a destination, and then resend. If nobody needs it, say so on the source's page.",
     ),
 )
+TOPIC_UNCOLLECTED: Final = Problem(
+    name="topic_uncollected",
+    message="the source {subject} keeps sending numbers that no destination collects ({topic})",
+    step=DEVICE_UNCOLLECTED.step,
+    general_step="add those topics to a destination, then resend the period; if nobody needs them: `forebay source "
+    "ignore NAME`",
+    ends="when a destination takes the messages, or they are ignored",
+    begins="a machine keeps sending [numbers that no destination takes](monitoring.md#sources), beside its collected "
+    "topics",
+    recovery=_HAS_DESTINATION,
+    link=DEVICE_UNCOLLECTED.link,
+)
 DEVICE_MOVED: Final = Problem(
     name="device_moved",
     health_code="source_uncollected",
@@ -534,6 +546,17 @@ PAYLOAD_UNREADABLE: Final = _of_values(
     ends="at a readable message, after an hour without messages, or after seven days",
     begins="three messages in a row are unreadable, on a topic that has given [values](values.md)",
     recovery="{subject} no longer sends unreadable payloads, or has done so for seven days",
+    link=_SHOW_VALUES,
+)
+NEVER_READABLE: Final = _of_values(
+    name="never_readable",
+    health_code="payload_unreadable",
+    message="the messages of {subject} on {topic} cannot be read, such as {example}: {cause}",
+    step=_READING,
+    ends="at a readable message, after an hour without messages, or after seven days",
+    begins="a topic has only had unreadable messages, at least three. They begin like a JSON object, or no topic of "
+    "their machine has given a number",
+    recovery=PAYLOAD_UNREADABLE.recovery,
     link=_SHOW_VALUES,
 )
 PAYLOAD_LOST: Final = Problem(

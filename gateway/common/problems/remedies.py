@@ -4,7 +4,7 @@ from typing import Final
 
 from gateway.common.problems.problem import argument
 from gateway.common.status import failures
-from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED, WRONG_PASSWORD
+from gateway.common.status.sessions import BAD_PACKET, NOT_ADMITTED, TLS_FAILED, TOO_LARGE, WRONG_PASSWORD
 
 _IN_FORM: Final = "in this destination's form (the button Change on its page opens it)"
 _ASK: Final = "ask the server's administrator to"
@@ -48,6 +48,8 @@ _FOR_CLIENTS: Final = {
     "password, first give its account on the gateway a new one",
     TLS_FAILED: "correct its certificate or its TLS settings",
     NOT_ADMITTED: "correct its client id, login or will, or the gateway's rules",
+    TOO_LARGE: "let it send smaller messages, or raise the gateway's setting mqtt.max_packet_size",
+    BAD_PACKET: "correct the message or its topic in the device or program",
 }
 _OUTPUT_OPTIONS: Final = {
     failures.UNTRUSTED: "--tls-ca FILE",

@@ -27,6 +27,7 @@ OF_SOURCES: Final[Mapping[str, str]] = {
     "payload_lost": "unreadable",
     "number_became_text": "unreadable",
     "values_misread": "wrong values",
+    "topic_uncollected": "partly collected",
     "input_clock": "wrong clock",
     "device_clock": "wrong clock",
     "device_clock_stopped": "wrong clock",

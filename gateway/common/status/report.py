@@ -58,7 +58,7 @@ INPUT_GAPS: Final = (INPUT_GAP, SERVER_RESTART)  # which an input records
 
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
-    REJECTED: "the gateway refused a message for its topic name or size; its log names the client",
+    REJECTED: "the gateway refused a message for its topic name or size",
     CRASH: (
         "a crash may have cost the last second of QoS 0 messages, or the last minute of a source without a destination"
     ),
@@ -151,6 +151,10 @@ GapRow = TypedDict(
         "open": bool,
         "acknowledged": Acknowledgement | None,
         "id": NotRequired[str],
+        "machines": NotRequired[list[str]],  # the names of those behind its source; none if it concerns all
+        "event": NotRequired[str],  # the same for all gaps and interruptions that one event has caused
+        "client_id": NotRequired[str],  # the sender of a refused message,
+        "detail": NotRequired[str],  # and why it was refused
         "clock_error_ms": NotRequired[int],  # of misdated values; negative if they are too early
         "restored_after_ms": NotRequired[int],  # a restore has brought back misdated values that are so much older
     },
@@ -160,7 +164,18 @@ FilledRow = TypedDict(
     "FilledRow",
     {"destination": str, "source": str, "from": int, "to": int, "cause": str, "messages": int, "by": str, "at": int},
 )
-InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to": int, "cause": str, "ongoing": bool})
+InterruptionRow = TypedDict(
+    "InterruptionRow",
+    {
+        "source": str,
+        "from": int,
+        "to": int,
+        "cause": str,
+        "ongoing": bool,
+        "machines": NotRequired[list[str]],  # as for a gap
+        "event": NotRequired[str],
+    },
+)
 DoublesRow = TypedDict("DoublesRow", {"source": str, "from": int, "to": int, "values": int})
 UncollectedRow = TypedDict("UncollectedRow", {"source": str, "from": int, "to": int})
 Report = TypedDict(
@@ -192,9 +207,14 @@ def describe(cause: str) -> str:
     return _DESCRIPTIONS.get(cause) or drop_reason(cause).description
 
 
+def names_in(row: GapRow | InterruptionRow) -> list[str]:
+    """Return the machines of a gap or an interruption, or else its source."""
+    return row.get("machines") or [row["source"]]
+
+
 def ongoing_note(found: Report) -> str:
     """Return the caveat that belongs beside the verdict while sources are interrupted, or ""."""
-    count = len({row["source"] for row in found["interruptions"] if row["ongoing"]})
+    count = len({name for row in found["interruptions"] if row["ongoing"] for name in names_in(row)})
     if not count:
         return ""
     sources = "1 source is" if count == 1 else f"{count} sources are"

@@ -67,6 +67,8 @@ class RefusedLogin(TypedDict):
 WRONG_PASSWORD: Final = "wrong_password"
 TLS_FAILED: Final = "tls_failed"
 NOT_ADMITTED: Final = "not_admitted"  # by a rule or a limit
+TOO_LARGE: Final = "too_large"  # one of its messages, after it was admitted
+BAD_PACKET: Final = "bad_packet"  # likewise
 
 
 class SenderRow(TypedDict):

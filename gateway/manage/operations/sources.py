@@ -7,10 +7,9 @@ from typing import Any, Final, TypedDict
 
 from gateway.broker.core.model.outcomes import HOUR_MS
 from gateway.broker.services.report.coverage import Coverage, as_declared
-from gateway.broker.services.report.known_sources import MACHINE_PREFIX
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
-from gateway.broker.services.report.traffic_summary import Seen, machine_of, members, seen_in
+from gateway.broker.services.report.traffic_summary import Seen, members, seen_in, topic_group
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
 from gateway.common.control import commands
@@ -27,7 +26,7 @@ from gateway.common.settings.groups.source import (
 )
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
-from gateway.common.status.sources import SourceDetails, SourceOverview, SourceSummary
+from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary
 from gateway.common.system.clock import read_clocks
 from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
@@ -35,7 +34,6 @@ from gateway.manage.key_arguments import key_arguments
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
 from gateway.manage.row_editor import SOURCES, Edit
-from gateway.manage.source_directory import other_machines
 from gateway.manage.source_lookup import look_up, read_overview, require_source, traffic_rows
 
 SUGGESTIONS_MAX: Final = 200
@@ -144,17 +142,18 @@ def _queues(gateway: Gateway, settings: Settings, topics: list[str]) -> Iterator
 def ignore(gateway: Gateway, name: str) -> list[str]:
     """Accept that the topics of a source are not needed where they are missing now, and return them."""
     source = require_source(read_overview(gateway)["sources"], name)
-    logins = [source["login"]] if source["login"] else [MACHINE_PREFIX + own for own in other_machines(source)]
-    if not logins:
+    if source["kind"] == EXPECTED:
         raise UsageError(f"{name}: this source is expected; remove it instead")
-    return [topic for login in logins for topic in gateway.ask(commands.source_ignore, user=login)]
+    if source["login"]:
+        return gateway.ask(commands.source_ignore, user=source["login"])
+    return gateway.ask(commands.source_ignore, user="", name=source["name"])
 
 
 def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
     """Suggest a source for each machine. ``names`` are in use."""
     machines: dict[str, list[Seen]] = {}
     for source, traffic in seen.items():
-        if machine := machine_of(source):
+        if machine := topic_group(source):
             machines.setdefault(machine, []).append(traffic)
     found: list[Source] = []
     for source, own in sorted(machines.items())[:SUGGESTIONS_MAX]:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.services.alarms import added_sources
+from gateway.broker.services.alarms import known_topics
 from gateway.common.auth.passwords import Passwords, generate
 from tests.support.aged import life
 from tests.support.aged.fixtures import only_new
@@ -205,7 +205,7 @@ def test_history_keeps_a_declared_source_that_has_no_login(virtual_gateway):
 
 @only_new
 def test_flooding_device_comes_first_and_its_topics_are_limited(virtual_gateway, monkeypatch):
-    monkeypatch.setattr(added_sources, "TOPICS_MAX", 10)
+    monkeypatch.setattr(known_topics, "TOPICS_MAX", 10)
     gateway = virtual_gateway
     wrapper, stray = add_device(gateway, "wrapper"), gateway.wire("stray")
     send(add_device(gateway, "press"), range(2), "works/press")
@@ -213,7 +213,7 @@ def test_flooding_device_comes_first_and_its_topics_are_limited(virtual_gateway,
     send(stray, [0], *(f"hall/axis{number}/position" for number in range(20)))
     listed = gateway.json("source list")["all"]
     assert [source["name"] for source in listed] == ["wrapper", "stray", "press", life.EXPIRING]
-    assert len(listed[0]["topics"]) == 10 + added_sources.WIDER_MAX + 1
+    assert len(listed[0]["topics"]) == 10 + known_topics.WIDER_MAX + 1
     assert gateway.json("sessions show wrapper")["published"] == 200
 
 

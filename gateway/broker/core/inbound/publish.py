@@ -17,7 +17,7 @@ from gateway.broker.core.log.outcomes import arrived
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import names_per_client
 from gateway.broker.core.model.session import Connection, Route, Session
-from gateway.broker.core.routing import history_intake
+from gateway.broker.core.routing import history_intake, senders
 from gateway.broker.core.routing.authorize import is_bridge_state
 from gateway.broker.core.routing.route_cache import local_route, resolve
 from gateway.mqtt.errors import PacketError, ProtocolError
@@ -42,7 +42,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     if not (packet.qos or packet.retain or packet.alias or route.needs_slow_path):  # the fast path
         count_received(core, packet)
         arrived(core, route, now, at_qos0=True)
-        count_for_publisher(connection, session, route, now)
+        count_for_publisher(connection, session, route, packet, now)
         forward_qos0(core, connection, session, route, packet, None, now)
         if session.is_added_source:
             keep_if_unqueued(core, connection, session, route, packet, offset, now)
@@ -55,7 +55,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     if is_admitted:
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
-        count_for_publisher(connection, session, route, now)
+        count_for_publisher(connection, session, route, packet, now)
         message = message_of(core, connection, route, packet, now)
         if route.tie_options is not None and route.source is None:
             core.converter.decide(connection, route, message, packet.dup, now)
@@ -74,13 +74,13 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         remember_qos2(core, session, route, packet, now)
 
 
-def count_for_publisher(connection: Connection, session: Session, route: Route, now: i64) -> None:
+def count_for_publisher(connection: Connection, session: Session, route: Route, packet: Publish, now: i64) -> None:
     record = connection.client_record
     if record is not None:
         record.count_message(now)
     counts = session.topic_counts
     if counts is not None:
-        counts.add(route.name)
+        counts.add(route.name, packet)
 
 
 def keep_if_unqueued(
@@ -102,9 +102,11 @@ def find_route(core: Core, connection: Connection, session: Session, topic: byte
         route = local_route(core, topic)  # not cached, since the payload decides
     else:
         route = resolve(core, connection, topic)
-    history_intake.identify_source(core, session, connection.peer, route.name)  # a reload empties the cache
-    if connection.client_record is not None:
-        connection.client_record.published(route.name, packet, names_per_client(core.client_records), route.is_blocked)
+    record = connection.client_record
+    is_new_topic = record is not None and record.published(
+        route.name, packet, names_per_client(core.client_records), route.is_blocked
+    )
+    senders.identify_source(core, session, connection.peer, route.name, is_new_topic)  # a reload empties the cache
     return route
 
 

@@ -13,7 +13,9 @@ from gateway.broker.core.log.outcomes import arrival_of, note_crash_risk
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, Backlog
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message, Segment
-from gateway.broker.core.model.outcomes import LOST, NOW, UNCERTAIN
+from gateway.broker.core.model.outcomes import LOST, NOW, REJECTIONS_MAX, UNCERTAIN, Rejected
+from gateway.broker.core.model.session import Connection
+from gateway.broker.core.model.traffic import unknown_topic_of
 from gateway.common.base.commands import is_command
 from gateway.common.status.report import REJECTED
 
@@ -40,11 +42,20 @@ def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = Fals
         note_crash_risk(core, 0)
 
 
-def reject_incoming(core: Core) -> None:
-    """Note a gap for a PUBLISH that was refused for its topic or size. Its publisher may repeat it."""
-    if core.outcomes.on:
-        core.outcomes.add_loss(0, REJECTED, UNCERTAIN, b"", NOW, NOW, 1)
-        note_crash_risk(core, 0)
+def reject_incoming(core: Core, connection: Connection, client_id: str, topic: str, why: str) -> None:
+    """Note a gap for a PUBLISH that was refused for its topic or size. Its publisher may repeat it.
+
+    If its ``topic`` is not known, the gap is that of the publisher's other topics, or else that of its client id.
+    """
+    notes = core.outcomes
+    if not notes.on:
+        return
+    topics = [topic] if topic else outcomes.topics_of(connection) or [unknown_topic_of(client_id)]
+    for name in topics:
+        notes.add_loss(0, REJECTED, UNCERTAIN, name.encode(), NOW, NOW, 1)
+    if len(notes.rejected) < REJECTIONS_MAX:
+        notes.rejected.append(Rejected(client_id, why, topics))
+    note_crash_risk(core, 0)
 
 
 def drop_delayed(core: Core, reason: str, message: Message) -> None:

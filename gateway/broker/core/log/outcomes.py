@@ -22,6 +22,7 @@ from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Me
 from gateway.broker.core.model.outcomes import (
     AT_RISK_MAX,
     CLEANED_MAX,
+    CLIENT_TOPICS_MAX,
     CONFIRMED,
     CUT_OFF_MAX,
     DEAD,
@@ -42,6 +43,7 @@ from gateway.broker.core.model.outcomes import (
     Ended,
 )
 from gateway.broker.core.model.session import Connection, Route, Session, Target, targets_of
+from gateway.broker.core.model.traffic import at_most, source_name
 from gateway.common.base.commands import is_command
 from gateway.common.base.limits import users_of
 from gateway.common.status.drop_reasons import CONGESTED, EVICTED, QOS0_OFFLINE, REFUSED, SESSION_END
@@ -359,14 +361,17 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
         return
     if connection.connect is None or not connection.connect.client_id:  # its return could not be recognised
         return
-    topics = sorted([route.name for route in connection.routes.values() if not route.is_blocked])
+    topics = topics_of(connection)
     if topics and session.client_id not in outcomes.cut_off:
         if len(outcomes.cut_off) >= CUT_OFF_MAX:
             reconnected(core, next(iter(outcomes.cut_off)), core.checked_at)
-        outcomes.cut_off[session.client_id] = (
-            [topics[0], topics[-1]],
-            int(connection.last_packet_at + core.arrivals.offset_ms),
-        )
+        outcomes.cut_off[session.client_id] = (topics, int(connection.last_packet_at + core.arrivals.offset_ms))
+
+
+def topics_of(connection: Connection) -> list[str]:
+    """Return the sources for which a connection has published."""
+    names = [source_name(route.name) for route in connection.routes.values() if not route.is_blocked]
+    return at_most([name for name in names if name], CLIENT_TOPICS_MAX)
 
 
 def note_stop(core: Core, now: i64) -> None:

@@ -166,7 +166,8 @@ class ClientHistory:
             return
         codes[filter] = reason
 
-    def published(self, topic: str, packet: Publish, limit: int, denied: bool = False) -> None:
+    def published(self, topic: str, packet: Publish, limit: int, denied: bool = False) -> bool:
+        """Return whether the topic is recorded for the first time in this connection."""
         topics = self.topics
         if topics is None:
             topics = {}
@@ -174,7 +175,7 @@ class ClientHistory:
         bits = topics.get(topic, 0)
         if bits == 0 and (len(topics) >= limit or len(topic) > NAME_CHARS_MAX):
             self.topics_truncated = True
-            return
+            return False
         earlier = self._earlier_topics
         if earlier and topic in earlier:  # its settings may have been corrected between two connections
             earlier.remove(topic)
@@ -189,6 +190,7 @@ class ClientHistory:
             expiries[topic] = min(expiry, expiries.get(topic, expiry))
             if self.message_expiry_s < 0 or expiry < self.message_expiry_s:
                 self.message_expiry_s = expiry
+        return bits == 0
 
     def _forget_expiry(self, topic: str) -> None:
         expiries = self.expiries

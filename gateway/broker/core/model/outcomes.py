@@ -23,6 +23,8 @@ LOSSES_MAX: Final = 20_000  # intervals between two collections; further losses 
 SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, and as many with prefixes
 TOPIC_BYTES_MAX: Final = 1024  # longer topics are truncated
 CUT_OFF_MAX: Final = 1000
+CLIENT_TOPICS_MAX: Final = 32  # that stand for one client in a gap or an interruption; more are widened
+REJECTIONS_MAX: Final = 100  # between two collections; further gaps lack their sender
 CLEANED_MAX: Final = 100
 AT_RISK_MAX: Final = 200  # if a crash can lose messages of more destinations, it counts for all
 NOW: Final = -1  # a time that stands for the period since the last collection
@@ -122,6 +124,16 @@ class Ended:
 
 
 @final
+class Rejected:
+    """A message that was refused for its size or topic name. ``topics`` are those under which its gap is noted."""
+
+    def __init__(self, client_id: str, why: str, topics: list[str]) -> None:
+        self.client_id = client_id
+        self.why = why
+        self.topics = topics
+
+
+@final
 class Outcomes:
     """Destinations are persistent sessions and groups, by sid. Nothing is noted unless ``on`` is set."""
 
@@ -148,6 +160,7 @@ class Outcomes:
         self.cut_off: dict[str, tuple[list[str], int]] = {}  # by client id: a publisher's topics, and since when
         # Like ``cut_off``, with the time at which the publisher returned.
         self.returned: list[tuple[list[str], int, int]] = []
+        self.rejected: list[Rejected] = []
         self.traffic = Traffic()
         self.cleaned: dict[str, int] = {}  # by client id: the queued messages that its clean start has discarded
 

@@ -153,7 +153,7 @@ class Session(Owner):
         self.permissions: Permissions | None = None  # None = unrestricted
         self.is_added_source: bool = False  # the history keeps all that it publishes
         self.topic_counts: TopicCounts | None = None  # of such a source
-        self.unread_in: i64 = -1  # the generation of the subscriptions in which nobody read one of its topics
+        self.unread_in: i64 = -1  # the generation of the subscriptions in which one of its topics was uncollected
         self.limits = QueueLimits()
         self.trimming: bool = False  # a retention read is pending
         self.checkpoint = Checkpoint()

@@ -18,6 +18,8 @@ NAMES_MAX: Final = 4000  # sources under their own names; as many again share th
 NAME_CHARS_MAX: Final = 200
 PAUSE_MS: Final = 500  # a longer pause begins a new run,
 RUNS_MAX: Final = 4  # unless this many have ended since the last collection
+UNKNOWN_TOPIC: Final = "$client/"  # and a client id
+_ID_CHARS_MAX: Final = 100
 _NO_LIMIT_MS: Final = 1 << 60
 _LIFE_SIGNS: Final = ("NDATA", "DDATA", "NBIRTH", "DBIRTH")  # the Sparkplug messages that count for their node
 PREFIXES_MAX: Final = 500  # first levels that get a name when the other names are used up; the rest share "#"
@@ -64,12 +66,27 @@ def source_name(topic: str) -> str:
     return topic
 
 
+def unknown_topic_of(client_id: str) -> str:
+    """Return the source that stands for a client's message whose topic is not known."""
+    return UNKNOWN_TOPIC + "".join(["_" if char in "/+#" else char for char in client_id[:_ID_CHARS_MAX]])
+
+
 def wider(name: str, depth: int) -> str:
     """Return a filter for the first levels of a source. A negative depth counts from the end."""
     levels = name.removesuffix("/#").split("/")
     counted_levels = levels[:-1][:depth] if depth >= 0 else levels[:depth]
     found = "/".join([*counted_levels, "#"])
     return found if len(found) <= NAME_CHARS_MAX else "#"
+
+
+def at_most(names: list[str], limit: int) -> list[str]:
+    """Return the sources in order. If they are too many, filters stand for the deepest of them."""
+    found = set(names)
+    depth = max([name.count("/") for name in found], default=0)
+    while len(found) > limit and depth >= 0:
+        found = {wider(name, depth) if name.count("/") >= depth else name for name in found}
+        depth -= 1
+    return sorted(found)
 
 
 @final

@@ -15,59 +15,16 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.history import Arrival
 from gateway.broker.core.model.history_record import Record, birth_records, pack_sids
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED, TOPIC_CHARS_MAX
 from gateway.broker.core.model.session import Session, Target, targets_of
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
-from gateway.broker.core.model.traffic import source_name
 from gateway.common.base.commands import is_from_host
-from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.ingest_properties import UNSURE
-from gateway.common.base.limits import users_of
 
 WAITING_BYTES_MAX: Final = 8_388_608  # beyond it, messages are taken without waiting
 BIRTH_WAIT_MS: Final = 5000  # a reader finds a later birth itself (history/next_births.py)
 MESSAGE_BYTES: Final = 400  # RAM of a message, without its content
 _NO_QUEUES: Final = b"\x00"
 _TARGET_SETS_MAX: Final = 1000
-
-
-def identify_source(core: Core, session: Session, peer: str, topic: str) -> None:
-    """Note whether a client is an added source, whose messages the history keeps even if no destination takes them.
-
-    It is one by its login, or from its first message on a declared source's topic. Any other client is treated as
-    one while it publishes on a topic to which nobody subscribes.
-    """
-    users = users_of(core.limits, session.realm)
-    counts = session.topic_counts
-    has_sent_as_declared = counts is not None and counts is core.publishers.by_login.get(NO_LOGIN)
-    if session.user in users.devices or users.input_topic(session.user, session.auth_method) != "":
-        session.topic_counts = core.publishers.counts_of(session.user, peer)
-    elif has_sent_as_declared or core.outcomes.traffic.is_expected(topic):
-        session.topic_counts = core.publishers.counts_of(NO_LOGIN, "")
-    elif _sends_unread(core, session, topic):
-        session.topic_counts = core.publishers.counts_of(NOT_ADDED, "")
-    else:
-        session.topic_counts = None
-    session.is_added_source = core.log.history.on and session.topic_counts is not None
-
-
-def _sends_unread(core: Core, session: Session, topic: str) -> bool:
-    """A change of the subscriptions makes the client look up each of its topics again."""
-    generation = core.subscriptions.generation
-    if session.unread_in != generation and source_name(topic) and not has_subscriber(core, topic):
-        is_machine = len(topic) <= TOPIC_CHARS_MAX and not session.client_id.startswith(("$", MONITOR_PREFIX))
-        if is_machine and (session.permissions is None or session.permissions.may_write(topic)):
-            session.unread_in = generation
-    return session.unread_in == generation
-
-
-def has_subscriber(core: Core, topic: str) -> bool:
-    """A page or a command that only shows the traffic does not count."""
-    for subscription in core.subscriptions.match(topic):
-        subscriber = core.by_sid.get(subscription.sid)
-        if subscriber is None or not subscriber.client_id.startswith(MONITOR_PREFIX):
-            return True
-    return len(core.declared_filters.match(topic)) > 0
 
 
 def note_queued(core: Core, message: Message, publisher: Session | None) -> None:

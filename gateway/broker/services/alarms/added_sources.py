@@ -1,53 +1,51 @@
-"""Learn the topics of the sources, and notice when no destination takes their data.
+"""Notice when no destination takes the data of a machine. ``known_topics`` learns the machines and their topics.
 
-The history keeps such messages. While they arrive, the source has a problem. When that ends, they become a gap of the
-destinations that now take the source, which a resend fills. Times are UTC ms.
+Each machine is judged by itself. It is failing if none of its topics is collected, if a topic is no longer collected,
+or if a collected one has stopped for another. Steady numbers beside its collected topics need attention.
 
-An added source is known by its login. Any other machine is known by its topics, once it sends what nobody reads.
+The history keeps such messages. While they arrive, the machine has a problem. When that ends, they become a gap of the
+destinations that now take the machine, which a resend fills. Times are UTC ms.
 """
 
 import contextlib
 import json
-from collections.abc import Callable, Iterable, Iterator
-from typing import Final, final
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.publishers import NO_LOGIN, NOT_ADDED, Presented
-from gateway.broker.core.model.traffic import NAME_CHARS_MAX, source_name, wider
-from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.core.model.publishers import Presented
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.alarms import lost_topics, moves
+from gateway.broker.services.alarms.known_topics import STEP, KnownTopics, counted_name, is_device
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.base import Context
-from gateway.broker.services.report.known_sources import (
-    MACHINE_PREFIX,
-    RETIRED_PREFIX,
-    SOURCE_PREFIX,
-    KnownSource,
-    KnownTopic,
-    Move,
-    machine_in,
-    stored_sources,
-)
+from gateway.broker.services.report.known_sources import NO_LOGIN, KnownSource, KnownTopic, Move, is_not_added
+from gateway.broker.services.report.machines import Machine, Machines, machines_in
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.sources import node_of, topics_text
-from gateway.broker.services.report.traffic_summary import machine_of
+from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
-from gateway.common.settings.groups.input import USER_PREFIX
+from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.table import Settings
 from gateway.common.util.safe_csv import utc_text
+from gateway.values.reader import Reading
 
 CERTIFICATES_KEY: Final = "client certificates"
-TOPICS_MAX: Final = 500  # of a source; a few more stand for their parent topics
-ALL_TOPICS_MAX: Final = 10_000
-WIDER_MAX: Final = 20
-MACHINES_MAX: Final = 200  # that were not added; further ones count as one, under the filter "#"
-MACHINE_FORGET_MS: Final = 86_400_000  # after its last message, unless its data is lost or ignored
-RETIRED_MAX: Final = 1000  # the oldest are forgotten
-FORGET_MS: Final = 400 * 86_400_000  # a topic that was silent for so long
-SAVE_MS: Final = 600_000  # between two writes of new topics or of missed messages
-REFRESH_MS: Final = 86_400_000  # and of the times alone
-STEP: Final = 500  # topics between two pauses for traffic
+DESTINATIONS_KEY: Final = "expects destinations"  # the row exists once the gateway was more than a plain broker
+SAMPLE_MS: Final = 600_000  # between two payloads that are searched for numbers, of one topic
+SAMPLE_WORK: Final = 20  # reading one counts as so many topics
 TOPICS_NAMED: Final = 3
+
+
+class _Scene(NamedTuple):
+    """What the judgement of a machine's missed topics depends on."""
+
+    compared: dict[str, KnownTopic]  # its collected topics that another may have replaced
+    has_collected: bool
+    is_expected: bool  # it is an added device, so its messages need not be steady to count
+    is_viewer: bool  # it receives far more than it sends, like a dashboard
+    now: int
 
 
 @final
@@ -56,17 +54,17 @@ class AddedSources:
         self._context, self._recorder, self.takers = context, recorder, takers
         self._port = context.turn.router.port(SourcePort)
         self._moves = moves.MoveWatch(recorder, takers)
-        rows = context.take_rows(SOURCE_PREFIX)
-        self.known = stored_sources(rows.items())
+        self._topics = KnownTopics(context, recorder, takers, self._moves)
+        self.known = self._topics.known
         self.lost_since: dict[str, int] = {}  # by topic, as of the last check
-        self._lost: dict[str, dict[str, KnownTopic]] = {}  # by the source's name, for devices only
-        self.losing: list[str] = []  # the logins of those
+        self._lost: dict[str, dict[str, KnownTopic]] = {}  # by the machine's name, without inputs and declared sources
         self._of_moves: list[Found] = []
-        self._topic_count = 0
-        self._looked_at = self._started = context.turn.now()  # monotonic, like the next two
-        self._saved_at = {login: self._started for login in self.known if machine_in(login)}
-        self._save_at: dict[str, int] = {}
-        self._offset_ms = recorder.offset_ms()
+        self._started = context.turn.now()  # monotonic
+        self._rules: list[SourceRule] = []
+        self._machines: Machines | None = None
+        self._named_version = 0  # of the topics from which those were named
+        self._has_had_destinations = bool(context.take_rows(DESTINATIONS_KEY))
+        self.is_plain_broker = not self._has_had_destinations
         with contextlib.suppress(KeyError, ValueError, TypeError, AttributeError):
             for user, (not_after, host) in json.loads(context.take_rows(CERTIFICATES_KEY)[CERTIFICATES_KEY]).items():
                 self._port.publishers.certificates.setdefault(user, Presented(not_after, host))
@@ -81,174 +79,168 @@ class AddedSources:
                 if topic.is_lost:
                     self._recorder.source_lost_in_crash(name)
 
-    # Learning
+    def configure(self, settings: Settings) -> None:
+        self._rules, self._machines = settings.expected_sources, None
+        self._note_destinations(bool(settings.destinations or settings.primary_host_id or self._rules))
+
+    def _note_destinations(self, are_declared: bool = False) -> None:
+        """A persistent subscriber counts as a destination too, but for good only once it has collected something."""
+        if not self._has_had_destinations:
+            has_subscriber = any(map(self._port.may_be_destination, self.takers.sids()))
+            self.is_plain_broker = not (are_declared or has_subscriber)
+            if are_declared or (has_subscriber and self._topics.has_collected):
+                self._has_had_destinations = True
+                self._topics.keep(DESTINATIONS_KEY, "true")
+        self._port.expect_destinations(not self.is_plain_broker)
 
     def listen(self) -> Iterator[None]:
         """Take the core's counts. Call it also before new settings apply. Traffic may pass at each yield."""
-        self._follow_clock()
-        since = self._looked_at + self._offset_ms
-        self._looked_at = self._context.turn.now()
-        self._topic_count = sum(len(source.topics) for source in self.known.values())
-        work = 0
-        for login, counts in list(self._port.publishers.by_login.items()):
-            if not counts.by_topic:
-                continue
-            by_topic, counts.by_topic = counts.by_topic, {}
-            if login == NOT_ADDED:
-                yield from self._listen_to_others(by_topic, since)
-                continue
-            source = self.known.get(login)
-            if source is None or source.retired:
-                source = self.known[login] = KnownSource()
-            source.host = counts.peer.rpartition(":")[0]
-            now = self._context.utc()
-            if _is_device(login) and (new_topics := self._new_topics(source, by_topic, now)):
-                self._moves.begin(source, new_topics, since, now)
-            for topic, count in by_topic.items():
-                if login != NO_LOGIN or self._recorder.traffic.live.is_expected(topic):
-                    self._note(login, source, topic, count, since, now)
-                work += 1
-                if work % STEP == 0:
-                    yield
-            self._save_within(login, REFRESH_MS)
+        return self._topics.listen()
 
-    def _listen_to_others(self, by_topic: dict[str, int], since: int) -> Iterator[None]:
-        now, machines = self._context.utc(), sum(1 for login in self.known if machine_in(login))
-        for work, (topic, count) in enumerate(by_topic.items(), 1):
-            name = source_name(topic)
-            if machine := name and machine_of(name):
-                login = MACHINE_PREFIX + machine
-                if login not in self.known and (machines >= MACHINES_MAX or len(machine) > NAME_CHARS_MAX):
-                    login = MACHINE_PREFIX + "#"
-                machines += login not in self.known
-                source = self.known.setdefault(login, KnownSource())
-                is_read = not self.takers.takes(name) and self._port.has_subscriber(topic)
-                self._note(login, source, topic, 0 if is_read else count, since, now)
-            if work % STEP == 0:
-                yield
-
-    def _new_topics(self, source: KnownSource, topics: Iterable[str], now: int) -> list[str]:
-        """Return those that the source has not sent before, or to which it returns, unless that undoes a move."""
-        newest = max((known.first for known in source.topics.values() if known.pause), default=0)
-        awaited = {move.former for own in source.moves.values() for move in own.values()}
-        found = []
-        for name in filter(None, map(source_name, topics)) if newest else ():
-            known = source.topics.get(name)
-            if known is None:
-                if self._within_limits(source, name) == name:
-                    found.append(name)
-            elif not known.is_ignored and name not in awaited and lost_topics.is_revived(known, newest, now):
-                found.append(name)
-        return found[:TOPICS_MAX]
-
-    def _note(self, login: str, source: KnownSource, topic: str, count: int, since: int, now: int) -> None:
-        if not (name := source_name(topic)):
-            return
-        if name not in source.topics:
-            name = self._within_limits(source, name)
-        if (known := source.topics.get(name)) is None:
-            known = source.topics[name] = KnownTopic(since, now)
-            self._topic_count += 1
-            self._save_within(login, SAVE_MS)
-        elapsed_ms = max(now - known.last, 0)
-        if elapsed_ms:
-            known.pause, known.last = elapsed_ms, now
-        if name in source.moves and not _is_birth(name, topic):
-            for destination, move in source.moves[name].items():
-                if destination not in self.takers.destinations_of(name):
-                    move.missed += count
-            self._save_within(login, SAVE_MS)
-        if self.takers.takes(name):
-            known.was_collected, known.is_ignored = True, False
-        elif not count:  # a subscriber that is no destination has got them
-            known.missed = known.missed if known.is_lost else 0
-        elif not known.is_ignored and not _is_birth(name, topic):
-            if not known.missed:
-                known.missed_since, known.missed_by = since, now
-            known.missed += count
-            if known.is_lost:
-                self._save_within(login, SAVE_MS)
-            elif _is_device(login) and not machine_in(login):
-                self._note_unread(known, topic, count, elapsed_ms)
-
-    def _note_unread(self, known: KnownTopic, topic: str, count: int, elapsed_ms: int) -> None:
-        if self._port.has_subscriber(topic):
-            known.unread = 0
-        else:
-            known.unread_ms = known.unread_ms + elapsed_ms if known.unread else 0
-            known.unread += count
-
-    def _within_limits(self, source: KnownSource, name: str) -> str:
-        limit = TOPICS_MAX if self._topic_count < ALL_TOPICS_MAX else 1
-        if len(source.topics) < limit and len(name) <= NAME_CHARS_MAX:
-            return name
-        for rank, filter in enumerate((wider(name, -1), wider(name, 1)), 1):
-            if filter in source.topics or len(source.topics) < limit + rank * WIDER_MAX:
-                return filter
-        return "#"
-
-    def _follow_clock(self) -> None:
-        """Move the times of this run by a step of the clock."""
-        step_ms = self._recorder.offset_ms() - self._offset_ms
-        started = self._started + self._offset_ms
-        self._offset_ms += step_ms
-        if abs(step_ms) < 1000:
-            return
-        for source in self.known.values():
-            for topic in source.topics.values():
-                topic.first, topic.last, topic.missed_since, topic.missed_by = (
-                    time + step_ms if time >= started else time
-                    for time in (topic.first, topic.last, topic.missed_since, topic.missed_by)
-                )
-            for move in (move for own in source.moves.values() for move in own.values()):
-                move.missed_since, move.missed_by, move.returned = (
-                    time + step_ms if time >= started else time
-                    for time in (move.missed_since, move.missed_by, move.returned)
-                )
+    def machines(self) -> Machines:
+        """Return the names of the machines, as far as they are known now."""
+        if self._machines is None or self._named_version != self._topics.version:
+            self._machines, self._named_version = Machines(self._rules, self.known), self._topics.version
+        return self._machines
 
     # Judging
 
     def judge(self) -> Iterator[None]:
         """Work out what ``check`` returns. Traffic may pass at each yield."""
-        self.lost_since, self._lost, self.losing, self._of_moves = {}, {}, [], []
+        self._note_destinations()
+        yield from self._topics.sweep()
+        yield from self._read_samples()
+        self.lost_since, self._lost, self._of_moves = {}, {}, []
+        self._port.publishers.wanted = set()
         work = 0
-        for login, source in list(self.known.items()):
-            machine = machine_in(login)
-            if machine and self._forget_if_gone(login, source):
+        for key, source in list(self.known.items()):
+            if key != NO_LOGIN and not is_not_added(key) and not self._port.is_added(key):
                 continue
-            if login != NO_LOGIN and not machine and not self._port.is_added(login):
-                continue
-            lost = self._judge(login, source)
-            self.lost_since |= {name: topic.missed_since for name, topic in lost.items()}
-            if lost and _is_device(login):
-                self._lost[node_of(machine) or machine or source.name or login] = lost
-                self.losing.append(login)
-            if source.moves and self._moves.judge(source, self._context.utc()):
-                self._save_within(login, 0)
-            if moved := moves.confirmed(source):
-                self._of_moves.append(self._problem_of_moves(source.name or login, moved))
-            work += len(source.topics)
+            if source.moves or any(topic.missed for topic in source.topics.values()):
+                for machine in machines_in(key, source):
+                    self._judge_machine(source, machine)
+            work += 1 + len(source.topics)
             if work >= STEP:
                 work = 0
                 yield
 
-    def _forget_if_gone(self, login: str, source: KnownSource) -> bool:
-        """Forget a machine that was not added once it has stopped, unless its data is lost or ignored."""
-        now = self._context.utc()
-        source.topics = {
-            name: topic
-            for name, topic in source.topics.items()
-            if now - topic.last < MACHINE_FORGET_MS or topic.is_lost or topic.is_ignored
-        }
-        if not source.topics:
-            del self.known[login]
-            self._save_at.pop(login, None)
-            if self._saved_at.pop(login, None) is not None:
-                self._keep(SOURCE_PREFIX + login, None)
-        return not source.topics
+    def _read_samples(self) -> Iterator[None]:
+        samples, now = self._port.publishers.take_samples(), self._context.utc()
+        sampled = [
+            (name, source.topics[name])
+            for source in (self.known.values() if samples else ())
+            for name in samples.keys() & source.topics.keys()
+        ]
+        for number, (name, topic) in enumerate(sampled, 1):
+            reading = Reading(name, samples[name], now, True, DEFAULTS)
+            while not reading.advance():
+                yield
+            topic.has_numbers = any(type(value.value) in (int, float) for value in reading.result.values)
+            topic.sampled = now
+            if number % (STEP // SAMPLE_WORK) == 0:
+                yield
+
+    def _judge_machine(self, source: KnownSource, machine: Machine) -> None:
+        for name, topic in self._lost_topics(source, machine).items():
+            self.lost_since[name] = topic.missed_since
+            if is_device(machine.key):
+                is_further_node = topic.is_beside and node_of(name)
+                self._lost.setdefault(is_further_node or machine.name, {})[name] = topic
+        if not source.moves:
+            return
+        if self._moves.judge(source, machine, self._context.utc()):
+            self._topics.save_within(machine.key, 0)
+        if moved := {name: own for name, own in moves.confirmed(source).items() if name in machine.topics}:
+            self._of_moves.append(self._problem_of_moves(machine.name, moved))
+
+    def _lost_topics(self, source: KnownSource, machine: Machine) -> dict[str, KnownTopic]:
+        """Return the topics whose data is being lost, and record the gaps of those for which that has ended."""
+        key = machine.key
+        missed = {name: topic for name, topic in machine.topics.items() if topic.missed}
+        if not missed:
+            return {}
+        collected = {name: topic for name, topic in machine.topics.items() if self.takers.takes(name)}
+        scene = self._scene(source, machine, missed, collected)
+        for name, topic in missed.items():
+            before = (topic.is_lost, topic.is_beside, topic.is_alone, topic.missed)
+            if key == NO_LOGIN and not self._recorder.traffic.live.is_expected(name):  # no longer declared
+                del source.topics[name]
+                topic.forget_missed()
+            elif name in collected or lost_topics.has_returned(topic, collected):
+                if is_device(key) and not topic.is_lost and not is_not_added(key):
+                    topic.is_lost = bool(lost_topics.replaced_so_far(name, topic, machine.topics))
+                self._end(source, name, collected)
+            elif not self.is_plain_broker:
+                self._judge_topic(key, name, topic, scene)
+            if before != (topic.is_lost, topic.is_beside, topic.is_alone, topic.missed):
+                self._topics.save_within(key, 0)
+        return {name: topic for name, topic in missed.items() if topic.is_lost}
+
+    def _scene(
+        self, source: KnownSource, machine: Machine, missed: dict[str, KnownTopic], collected: dict[str, KnownTopic]
+    ) -> _Scene:
+        now, client = self._context.utc(), machine.client
+        compared = self._as_tallied(collected) if is_not_added(machine.key) else collected
+        return _Scene(
+            compared=lost_topics.worth_comparing(compared, missed.values(), now),
+            has_collected=bool(collected) or (client is not None and any(map(self.takers.takes, client.shared))),
+            is_expected=machine.is_login and self._is_the_device(source, machine),
+            is_viewer=client is not None and self._port.is_viewer(client.client_id),
+            now=now,
+        )
+
+    def _as_tallied(self, collected: dict[str, KnownTopic]) -> dict[str, KnownTopic]:
+        """Give topics that were not counted the times of the report's tallies. Leave out those without a rhythm."""
+        found, tallies, offset_ms = {}, self._recorder.traffic.live.tallies, self._recorder.offset_ms()
+        for name, topic in collected.items():
+            tally = tallies.get(name)
+            if tally is not None and tally.last > tally.began:
+                last = max(topic.last, tally.last + offset_ms)
+                found[name] = replace(topic, last=last, pause=max(tally.longest_pause, 1))
+        return found
+
+    def _is_the_device(self, source: KnownSource, machine: Machine) -> bool:
+        """Tell a device from a person who tries its login: the person sends a message or two, and leaves."""
+        is_connected = self._topics.clients.is_connected
+        others = [client for client in source.clients.values() if client is not machine.client]
+        if machine.client is None or any(topic.was_collected for topic in machine.topics.values()):
+            return True
+        if any(map(is_connected, others)):
+            return False
+        is_commissioned = any(topic.was_collected for topic in source.topics.values())
+        topics = machine.topics if is_commissioned else source.topics
+        has_sent_enough = sum(topic.missed for topic in topics.values()) >= lost_topics.MESSAGES_MIN
+        return has_sent_enough or (not is_commissioned and is_connected(machine.client))
+
+    def _judge_topic(self, key: str, name: str, topic: KnownTopic, scene: _Scene) -> None:
+        """Decide whether the missed messages of a topic are lost data."""
+        if topic.is_alone and scene.has_collected:
+            topic.forget_loss()
+        if topic.is_lost and not topic.is_beside:
+            return
+        is_steady = topic.is_beside or lost_topics.is_steady(topic)
+        if topic.was_collected and (is_steady or not is_not_added(key)):
+            topic.is_lost, topic.is_beside = True, False
+            return
+        if not is_device(key) or not self._may_judge(topic, scene.now):
+            return
+        if scene.is_expected or (is_steady and not scene.is_viewer):
+            if not scene.has_collected or lost_topics.has_replaced(name, topic, scene.compared, scene.now):
+                topic.is_lost, topic.is_beside, topic.is_alone = True, False, not scene.has_collected
+                return
+        has_numbers = topic.has_numbers or bool(node_of(name)) or name.endswith("#")  # a filter has no sample
+        if is_steady and has_numbers:
+            topic.is_lost = topic.is_beside = True
+        elif not has_numbers and topic.unread and scene.now - topic.sampled >= SAMPLE_MS:
+            self._port.publishers.wanted.add(name)
+
+    def _may_judge(self, topic: KnownTopic, now: int) -> bool:
+        """Give the other topics of its machine time to be heard."""
+        waited_ms = min(self._context.turn.now() - self._started, now - topic.missed_since)
+        return waited_ms >= lost_topics.GRACE_MS and self.takers.has_any()
 
     def check(self, is_reported: Callable[[str], bool]) -> list[Found]:
-        """Return the problems of devices. ``is_reported`` tells whether a declared source's problem covers a topic."""
+        """Return the problems of machines. ``is_reported`` tells whether a declared source's problem covers a topic."""
         self.save(self._context.turn.now())
         uncollected = [_problem(name, lost) for name, lost in self._lost.items() if not all(map(is_reported, lost))]
         return uncollected + self._of_moves
@@ -263,40 +255,8 @@ class AddedSources:
             start=utc_text(start),
         )
 
-    def _judge(self, login: str, source: KnownSource) -> dict[str, KnownTopic]:
-        """Return the topics whose data is being lost, and record the gaps of those for which that has ended."""
-        missed = {name: topic for name, topic in source.topics.items() if topic.missed}
-        if not missed:
-            return {}
-        collected = {name: topic for name, topic in source.topics.items() if self.takers.takes(name)}
-        is_grace_over = self._context.turn.now() - self._started >= lost_topics.GRACE_MS
-        is_expected = _is_device(login) and is_grace_over and self.takers.has_any()
-        now = self._context.utc()
-        compared = lost_topics.worth_comparing(collected, missed.values(), now)
-        for name, topic in missed.items():
-            if login == NO_LOGIN and not self._recorder.traffic.live.is_expected(name):  # no longer declared
-                del source.topics[name]
-                topic.is_lost = False
-                self._save_within(login, 0)
-            elif name in collected or lost_topics.has_returned(topic, collected):
-                if _is_device(login) and not topic.is_lost:
-                    topic.is_lost = bool(lost_topics.replaced_so_far(name, topic, source.topics))
-                self._end(source, name, collected)
-                self._save_within(login, 0)
-            elif machine_in(login) and not lost_topics.keeps_sending(topic):
-                continue
-            elif not topic.is_lost and (
-                topic.was_collected or (is_expected and lost_topics.is_lost(name, topic, compared, now))
-            ):
-                topic.is_lost = True
-                self._save_within(login, 0)
-        for name in lost_topics.further_machines(missed, collected) if is_expected else ():
-            missed[name].is_lost = missed[name].is_further_machine = True
-            self._save_within(login, 0)
-        return {name: topic for name, topic in missed.items() if topic.is_lost}
-
     def _end(self, source: KnownSource, name: str, collected: dict[str, KnownTopic]) -> None:
-        """The gap is that of the topic's destinations, or else of those that had collected the source before."""
+        """The gap is that of the topic's destinations, or else of those that had collected the machine before."""
         topic = source.topics[name]
         if topic.is_lost:
             earlier = [other for other, known in collected.items() if known.first <= topic.missed_since]
@@ -315,29 +275,43 @@ class AddedSources:
         return {
             topic: arrived
             for topic, arrived in self._port.retained_arrivals(name).items()
-            if known.missed_since <= arrived <= known.last and _counted_name(source, topic) == name
+            if known.missed_since <= arrived <= known.last and counted_name(source.topics, topic) == name
         }
 
     # What operators do
 
-    def ignore(self, login: str) -> list[str]:
-        """Accept that the topics of a source are not needed where they are missing, and return them."""
-        source = self.known.get(login, KnownSource())
+    def ignore(self, login: str, name: str = "") -> list[str]:
+        """Accept that the topics of a login, or of the machine with this ``name``, are not needed where they are
+        missing. Return them.
+        """
+        found: list[str] = []
+        for key, source in list(self.known.items()):
+            if name and not source.retired and key != NO_LOGIN:
+                machines = machines_in(key, source)
+                own = [topic for one in machines for topic in one.topics if name in (one.name, node_of(topic))]
+            else:
+                own = list(source.topics) if login and key == login else []
+            if own:
+                found += self._ignore(key, source, own)
+        return found
+
+    def _ignore(self, key: str, source: KnownSource, topics: list[str]) -> list[str]:
         moved = moves.confirmed(source)
-        source.moves = {}
-        ignored = {name: topic for name, topic in source.topics.items() if not self.takers.takes(name)}
-        for topic in ignored.values():
-            topic.is_ignored = True
-            topic.was_collected = False
+        ignored = [name for name in topics if not self.takers.takes(name)]
+        for name in ignored:
+            topic = source.topics[name]
+            topic.is_ignored, topic.was_collected = True, False
             topic.forget_missed()
-        self._write(login)
-        return list({**ignored, **moved})
+        for name in topics:
+            source.moves.pop(name, None)
+        self._topics.write(key)
+        return list(dict.fromkeys([*ignored, *(name for name in topics if name in moved)]))
 
     def rename(self, login: str, name: str) -> None:
         if login not in self.known or self.known[login].retired:
             self.known[login] = KnownSource()
         self.known[login].name = name
-        self._write(login)
+        self._topics.write(login)
 
     def names(self) -> dict[str, str]:
         """Return the names of the sources that were renamed, by login."""
@@ -345,69 +319,20 @@ class AddedSources:
 
     def retire(self, login: str, name: str, filters: list[str]) -> None:
         """Keep only its name and topics, by which the history still finds its values."""
-        now, key = self._context.utc(), login or RETIRED_PREFIX + name
-        self._port.publishers.by_login.pop(key, None)
-        self._port.publishers.certificates.pop(key, None)
-        for machine in {MACHINE_PREFIX + machine_of(filter) for filter in filters} & self.known.keys():
-            self.known[machine].topics = {}  # the next check forgets it
-        self.known[key] = KnownSource(name, "", now, {filter: KnownTopic(now, now) for filter in filters})
-        self._write(key)
-        gone = [other for other in self.known if other != NO_LOGIN and not self._port.is_added(other)]
-        gone = [other for other in gone if not machine_in(other)]
-        for other in sorted(gone, key=lambda other: self.known[other].retired)[:-RETIRED_MAX]:
-            del self.known[other]
-            self._write(other)
-            del self._saved_at[other]
-
-    # Saving
-
-    def _save_within(self, login: str, interval_ms: int) -> None:
-        due = self._saved_at[login] + interval_ms if login in self._saved_at else 0
-        self._save_at[login] = min(due, self._save_at.get(login, due))
+        self._port.publishers.certificates.pop(login, None)
+        self._topics.retire(login, name, filters)
 
     def save(self, due_by: float) -> None:
         """Store the changes that are due by that monotonic time."""
-        for login in [login for login, due in self._save_at.items() if due <= due_by]:
-            self._write(login)
+        self._topics.save(due_by)
         if self._saved_certificates != self._port.publishers.certificates:
             self._saved_certificates = dict(self._port.publishers.certificates)
-            self._keep(CERTIFICATES_KEY, json.dumps(self._saved_certificates))
-
-    def _write(self, login: str) -> None:
-        self._save_at.pop(login, None)
-        if machine_in(login) and login not in self._saved_at and not _matters(self.known.get(login)):
-            return  # a test message must not cost a write
-        self._saved_at[login] = self._context.turn.now()
-        if (source := self.known.get(login)) is not None:
-            latest = max((topic.last for topic in source.topics.values()), default=0)
-            source.topics = {name: topic for name, topic in source.topics.items() if latest - topic.last < FORGET_MS}
-        self._keep(SOURCE_PREFIX + login, None if source is None else source.pack())
-
-    def _keep(self, key: str, text: str | None) -> None:
-        turn = self._context.turn
-        turn.router.port(BridgePort).keep(key, None if text is None else text.encode(), turn.now())
-        turn.touch()
-
-
-def _counted_name(source: KnownSource, topic: str) -> str:
-    """Return the name under which ``_within_limits`` has counted a plain topic."""
-    return next((name for name in (topic, wider(topic, -1), wider(topic, 1)) if name in source.topics), "#")
-
-
-def _matters(source: KnownSource | None) -> bool:
-    return source is not None and any(topic.is_lost or topic.is_ignored for topic in source.topics.values())
-
-
-def _is_birth(name: str, topic: str) -> bool:
-    return bool(node_of(name)) and topic.split("/")[2].endswith("BIRTH")
-
-
-def _is_device(login: str) -> bool:
-    """Inputs and declared sources get their problem from ``SourceWatch``, also before their first message."""
-    return login != NO_LOGIN and not login.startswith(USER_PREFIX)
+            self._topics.keep(CERTIFICATES_KEY, json.dumps(self._saved_certificates))
 
 
 def _problem(name: str, lost: dict[str, KnownTopic]) -> Found:
-    topics = topics_text(list(lost), TOPICS_NAMED)
-    start = utc_text(min(topic.missed_since for topic in lost.values()))
-    return catalogue.DEVICE_UNCOLLECTED.found(name, topic=topics, start=start)
+    """A machine has one problem. A Sparkplug node beside its client's collected topics is a machine of its own."""
+    failing = {topic: known for topic, known in lost.items() if not known.is_beside or node_of(topic)}
+    problem, named = (catalogue.DEVICE_UNCOLLECTED, failing) if failing else (catalogue.TOPIC_UNCOLLECTED, lost)
+    start = utc_text(min(topic.missed_since for topic in named.values()))
+    return problem.found(name, topic=topics_text(list(named), TOPICS_NAMED), start=start)

@@ -1,43 +1,38 @@
-"""Tell a device's lost data from a topic that nobody needs, such as its status beside its collected values."""
+"""Tell by their times which topics keep sending, which have stopped, and which have replaced others."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from gateway.broker.services.report.known_sources import KnownTopic, Move
-from gateway.broker.services.report.traffic_summary import machine_of
+from gateway.broker.services.report.machines import OVERLAP_MS
 
 GRACE_MS: Final = 30_000  # for the other topics of a device to be heard
-OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics can seem to overlap by one
 PAUSES: Final = 3  # a topic that has missed so many of its messages has stopped
 MESSAGES_MIN: Final = 3  # fewer may be a notice, as at a shutdown
-STEADY_MESSAGES: Final = 10  # so many, over at least the next time, are no test by hand
-STEADY_MS: Final = 300_000
-STATUS_LEVELS: Final = frozenset(  # as the first or the last level of a topic
-    {"status", "stat", "state", "lwt", "will", "online", "connected", "availability", "alive", "heartbeat", "health"}
-)
+STEADY_MS: Final = 300_000  # messages over less time may be a test by hand
+STEADY_MESSAGES: Final = 10  # so many are no such test,
+STEADY_OCCASIONS: Final = 3  # if they were not sent in a burst or two
+STEADY_BEATS: Final = 3  # nor are so many equal pauses, as of a sensor that sleeps between its messages
+SERIES_ENDS_MS: Final = 90_000_000  # a day and an hour, after which a message continues no series
 
 
-def keeps_sending(topic: KnownTopic) -> bool:
-    """Tell whether the missed messages of a client that nobody has added look like those of a machine."""
-    return topic.missed >= STEADY_MESSAGES and topic.last - topic.missed_by >= STEADY_MS
+def note_unread(topic: KnownTopic, count: int, pause_ms: int) -> None:
+    """Count missed messages that are no commands. ``pause_ms`` has passed since the topic's earlier messages."""
+    if not topic.unread or pause_ms > SERIES_ENDS_MS:
+        topic.unread = topic.unread_ms = topic.occasions = topic.rhythm_ms = topic.beats = pause_ms = 0
+    topic.unread += count
+    topic.unread_ms += pause_ms
+    topic.occasions += 1
+    if pause_ms >= GRACE_MS:
+        is_in_rhythm = abs(pause_ms - topic.rhythm_ms) <= OVERLAP_MS + topic.rhythm_ms // 10
+        topic.beats = topic.beats + 1 if is_in_rhythm else 1
+        topic.rhythm_ms = pause_ms
 
 
-def further_machines(missed: Mapping[str, KnownTopic], collected: Iterable[str]) -> list[str]:
-    """Return the topics of other machines behind a device's login, which keep sending what nobody reads."""
-    steady = [
-        name
-        for name, topic in missed.items()
-        if not topic.is_lost and topic.unread >= STEADY_MESSAGES and topic.unread_ms >= STEADY_MS
-    ]
-    if not steady:
-        return []
-    own_prefixes = tuple({machine_of(name).removesuffix("/#") + "/" for name in collected})
-    return [name for name in steady if not f"{name}/".startswith(own_prefixes) and not _is_status(name)]
-
-
-def _is_status(name: str) -> bool:
-    levels = name.lower().split("/")
-    return levels[0] in STATUS_LEVELS or levels[-1] in STATUS_LEVELS
+def is_steady(topic: KnownTopic) -> bool:
+    """Tell whether the missed messages of a topic look like those of a machine, and not of a person."""
+    are_many = topic.unread >= STEADY_MESSAGES and topic.occasions >= STEADY_OCCASIONS
+    return topic.unread > 0 and topic.unread_ms >= STEADY_MS and (are_many or topic.beats >= STEADY_BEATS)
 
 
 def worth_comparing(
@@ -45,7 +40,7 @@ def worth_comparing(
 ) -> dict[str, KnownTopic]:
     """Return the collected topics that a missed one may have replaced, and one for all the others.
 
-    ``is_lost`` gives the same answers with these, and need not compare hundreds of topics with each other.
+    ``has_replaced`` gives the same answers with these, and need not compare hundreds of topics with each other.
     """
     begun, heard = max(topic.missed_by for topic in missed), max(topic.last for topic in missed)
     found, has_other = {}, False
@@ -57,13 +52,11 @@ def worth_comparing(
     return found
 
 
-def is_lost(name: str, topic: KnownTopic, collected: Mapping[str, KnownTopic], now: int) -> bool:
-    """Judge a topic that was never collected: the device has no ``collected`` one, or this has replaced one."""
-    if now - topic.missed_since < GRACE_MS:
-        return False
+def has_replaced(name: str, topic: KnownTopic, collected: Mapping[str, KnownTopic], now: int) -> bool:
+    """Tell whether a topic that was never collected has taken the place of a ``collected`` one."""
     if any(_has_taken_over(topic, known) and _is_same_data(name, other) for other, known in collected.items()):
         return True
-    return not collected or bool(replaced_topic(name, topic, collected, now))
+    return bool(replaced_topic(name, topic, collected, now))
 
 
 def replaced_topic(name: str, new: KnownTopic | Move, collected: Mapping[str, KnownTopic], now: int) -> str:
@@ -109,7 +102,7 @@ def is_revived(topic: KnownTopic, newest: int, now: int) -> bool:
 
 def has_returned(topic: KnownTopic, collected: Mapping[str, KnownTopic]) -> bool:
     """Tell whether a lost topic that was never collected has stopped, while the device sends on a collected one."""
-    if not topic.is_lost or topic.was_collected or topic.is_further_machine:
+    if not topic.is_lost or topic.was_collected or topic.is_beside:
         return False
     return any(has_stopped(topic, known.last) for known in collected.values())
 

@@ -9,6 +9,7 @@ from typing import Final, final
 from gateway.broker.services.alarms import lost_topics
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.report.known_sources import KnownSource, KnownTopic, Move
+from gateway.broker.services.report.machines import Machine
 from gateway.broker.services.report.recorder import Recorder
 
 UNDECIDED_MS: Final = 86_400_000  # a topic that has replaced none within this time is an additional one
@@ -19,24 +20,26 @@ class MoveWatch:
     def __init__(self, recorder: Recorder, takers: Takers) -> None:
         self._recorder, self._takers = recorder, takers
 
-    def begin(self, source: KnownSource, new_topics: Iterable[str], since: int, now: int) -> None:
-        """Count the messages of these topics for each destination that may have lost the device to them."""
+    def begin(self, source: KnownSource, client: int, new_topics: Iterable[str], since: int, now: int) -> None:
+        """Count the messages of these topics for each destination that may have lost a ``client`` to them."""
         left_behind: set[str] = set()
         for name, topic in source.topics.items():
-            if topic.pause:  # a single message, as at a start, is no series that could move
+            if topic.client == client and topic.pause:  # a single message, as at a start, is no series that could move
                 left_behind |= self._takers.destinations_of(name)
         for name in new_topics if left_behind else ():
             for destination in left_behind - self._takers.destinations_of(name):
                 source.moves.setdefault(name, {}).setdefault(destination, Move(since, now))
 
-    def judge(self, source: KnownSource, now: int) -> bool:
-        """Confirm or end the moves of a source, and record their gaps. Tell whether any has changed."""
+    def judge(self, source: KnownSource, machine: Machine, now: int) -> bool:
+        """Confirm or end the moves of a source's machine, and record their gaps. Tell whether any has changed."""
         taken: dict[str, dict[str, KnownTopic]] = {}  # by destination: the topics that were sent repeatedly
-        for name, topic in source.topics.items():
+        for name, topic in machine.topics.items():
             for destination in self._takers.destinations_of(name) if topic.pause else ():
                 taken.setdefault(destination, {})[name] = topic
         has_changed = False
         for name, moves in list(source.moves.items()):
+            if name in source.topics and name not in machine.topics:
+                continue
             for destination, move in list(moves.items()):
                 former = move.former
                 if name in source.topics and self._goes_on(source, name, destination, taken.get(destination, {}), now):

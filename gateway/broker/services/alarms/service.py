@@ -29,6 +29,7 @@ from gateway.broker.services.alarms.survey import Survey, run_process
 from gateway.broker.services.alarms.values import ValueWatch
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.nodes.birthless import still_owes_births
+from gateway.broker.services.report.machines import Machines
 from gateway.broker.services.report.retired_topics import RetiredTopics
 from gateway.common.base.destinations import output_name
 from gateway.common.control import commands
@@ -90,7 +91,7 @@ class Alarms(Service):
         )
         context.retired_topics = lambda: RetiredTopics(self._added.known.values() if self._added else [])
         samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
-        self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes)
+        self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes, self._machines)
         self._saved_at = self._started_at = turn.now()
         self._survey, self._survey_due = Survey(active, turn.now()), asyncio.Event()
         if context.recorder is not None:
@@ -113,6 +114,8 @@ class Alarms(Service):
         self._roster.configure([(rule.name, rule.client_id) for rule in settings.all_collectors])
         if self._sources is not None:
             self._sources.configure(settings, self._turn.now())
+        if self._added is not None:
+            self._added.configure(settings)
         self._values.configure(settings)
         self._channels.configure(settings)
         self._update_roster(False)
@@ -136,6 +139,9 @@ class Alarms(Service):
         bridge = self._turn.router.port(BridgePort)
         named = [alarm for alarm in self._conditions.active.values() if alarm.problem is catalogue.NODE_WITHOUT_BIRTH]
         return [alarm for alarm in named if still_owes_births(bridge.node(alarm.subject), now - self._started_at)]
+
+    def _machines(self) -> Machines:
+        return self._added.machines() if self._added else Machines(self._settings.expected_sources, {})
 
     def _listen(self) -> None:
         for _ in self._added.listen() if self._added else ():

@@ -1,7 +1,6 @@
 """The control commands that list, rename and retire sources. They raise CommandError."""
 
 from collections.abc import Mapping
-from itertools import chain
 from typing import Any, Final
 
 from gateway.broker.features.bridge_port import BridgePort
@@ -12,7 +11,7 @@ from gateway.broker.services.alarms import moves
 from gateway.broker.services.alarms.added_sources import AddedSources
 from gateway.broker.services.base import Context, Request
 from gateway.broker.services.report.coverage import index_of
-from gateway.broker.services.report.known_sources import SOURCE_PREFIX, machine_in
+from gateway.broker.services.report.known_sources import SOURCE_PREFIX
 from gateway.broker.services.report.sources import node_of
 from gateway.common.control import commands
 from gateway.common.status.alarms import AlarmRow
@@ -30,7 +29,7 @@ def answer(name: str, request: Request, context: Context, added: AddedSources, a
         raise CommandError("the disk cannot be written: forebay status shows why")
     login = _text(request, "user")
     if name == commands.source_ignore:
-        return added.ignore(login)
+        return added.ignore(login, _text(request, "name") if "name" in request else "")
     if name == commands.source_rename:
         added.rename(login, _text(request, "name"))
         return context.recorder and context.recorder.commit()
@@ -42,7 +41,6 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
     router, now = context.turn.router, context.turn.now
     port, known = router.port(SourcePort), dict(added.known)
     topics = [topic for source in known.values() for topic in source.topics]
-    machines = set(map(machine_in, added.losing)) - {""}
     moved = {topic for source in known.values() for topic in moves.confirmed(source)}
     nodes = [node for node in router.port(BridgePort).nodes() if node.is_in_use() or node.last_heard_utc]
     return {
@@ -50,7 +48,7 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "clients": filter(None, (port.client(session, now()) for session in router.all_sessions())),
         "refusals": port.recent_refusals(now()),
         "certificates": {user: presented.not_after for user, presented in port.publishers.certificates.items()},
-        "uncollected": chain(machines, (topic for topic in topics if topic in moved or not added.takers.takes(topic))),
+        "uncollected": (topic for topic in topics if topic in moved or not added.takers.takes(topic)),
         "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
         "inputs": {row["name"]: row["state"] for row in context.broker_status()["inputs"]},

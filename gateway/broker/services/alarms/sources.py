@@ -168,7 +168,8 @@ class SourceWatch:
         found += map(_uncollected, lacking)
         found += of_devices
         found += self._downtime(now)
-        if recent and not self._has_collected_source(recent):
+        is_plain_broker = added is not None and added.is_plain_broker
+        if recent and not is_plain_broker and not self._has_collected_source(recent):
             found.append(catalogue.NOTHING_COLLECTED.found(example=sources.node_of(recent[0]) or recent[0]))
         return found
 

@@ -74,7 +74,11 @@ class Takers:
 
     def has_any(self) -> bool:
         """Tell whether anything but commands is taken."""
-        return any(not taken.filter.startswith("$") and not is_from_host(taken.filter) for taken in self._counts)
+        return any(map(_is_data, self._counts))
+
+    def sids(self) -> Iterator[int]:
+        """Yield the sessions that take anything but commands."""
+        return (sid for sid, taken in self._by_sid.items() if any(map(_is_data, taken)))
 
     def unanswered(self, sources: Iterable[str]) -> list[str]:
         """Return the sources for which ``takes`` must work out its answer."""
@@ -87,6 +91,10 @@ class Takers:
                 self._answers.clear()
             self._answers[source] = self._coverage is not None and self._coverage.takes(source)
         return self._answers[source]
+
+
+def _is_data(taken: Taken) -> bool:
+    return not taken.filter.startswith("$") and not is_from_host(taken.filter)
 
 
 def _taken_by(session: Session) -> Iterator[Taken]:

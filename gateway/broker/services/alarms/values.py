@@ -5,7 +5,7 @@ Times are monotonic ms, unless they are UTC.
 
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Final, NamedTuple, final
@@ -14,6 +14,7 @@ from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.broker.core.model.traffic import source_name
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.alarms import value_marks
+from gateway.broker.services.report.machines import Machines
 from gateway.broker.services.report.sources import node_of
 from gateway.common.base.topics import matches
 from gateway.common.problems import catalogue
@@ -41,17 +42,19 @@ ON_TIME_READINGS_MAX: Final = 4  # that are remembered of a message whose time i
 ALARMS_MAX: Final = 10  # of one problem
 SIBLINGS_MIN: Final = 3  # undeclared topics below one parent, from which they share an alarm
 NAME_CHARS_MAX: Final = 200
+EXAMPLE_BYTES: Final = 60  # of an unreadable payload
 MESSAGE_WORK: Final = 10  # of beginning to read one
 PROBLEMS: Final = (
     catalogue.PAYLOAD_UNREADABLE,
+    catalogue.NEVER_READABLE,
     catalogue.NUMBER_BECAME_TEXT,
     catalogue.DEVICE_CLOCK,
     catalogue.DEVICE_CLOCK_STOPPED,
 )
-OF_CHANGES: Final = (catalogue.PAYLOAD_UNREADABLE, catalogue.NUMBER_BECAME_TEXT)
+OF_CHANGES: Final = (catalogue.PAYLOAD_UNREADABLE, catalogue.NEVER_READABLE, catalogue.NUMBER_BECAME_TEXT)
 OF_CLOCKS: Final = (catalogue.DEVICE_CLOCK, catalogue.DEVICE_CLOCK_STOPPED)
 
-_Siblings = dict[tuple[Problem, str], list[Found]]  # by problem and filter
+_Siblings = dict[tuple[Problem, str, str], list[Found]]  # by problem, filter and the subject that they would share
 
 
 class _Dated(NamedTuple):
@@ -94,7 +97,7 @@ class ValueWatch:
     """``active`` has the alarms of the last run, which last until their topic is heard again, and ``marks`` and
     ``changes`` what that run has saved.
 
-    ``advance`` reads the samples in rounds, and keeps each topic's findings in a ``_Topic``: a payload that has become
+    ``advance`` reads the samples in rounds, and keeps each topic's findings in a ``_Topic``: a payload that is
     unreadable, a number that has become text, and a device clock that is wrong or has stopped. ``found`` reports them.
     A "mark" is a checksum that remembers across a restart that a topic had values, or that a name had a number.
     """
@@ -108,8 +111,9 @@ class ValueWatch:
         now: int,
         marks: Iterable[int] = (),
         changes: Iterable[tuple[int, int]] = (),
+        machines: Callable[[], Machines] = lambda: Machines((), {}),
     ) -> None:
-        self._samples, self._bridge, self._now = samples, bridge, now
+        self._samples, self._bridge, self._now, self._machines = samples, bridge, now, machines
         self.configure(settings)
         self._topics: dict[str, _Topic] = {}
         self._inherited = [found for found in active.values() if found.problem in PROBLEMS and "topic" in found.fields]
@@ -172,17 +176,18 @@ class ValueWatch:
                 cases = (*cases, state.lost)
             for found in cases:
                 suspects.add(topic)
-                if state.siblings and found.subject == topic:
-                    siblings[found.problem, state.siblings].append(found)
+                if state.siblings and topic in self._rule_of and self._rule_of[topic] is None:
+                    subject = state.siblings if found.subject == topic else found.subject
+                    siblings[found.problem, state.siblings, subject].append(found)
                 else:
                     single.append(found)
         return single, siblings
 
     def _with_siblings_as_one(self, siblings: _Siblings, now: int) -> Iterator[Found]:
-        """An undeclared machine may have a topic for each tag. Its subject is then the filter of those topics."""
-        on_time = self._filters_on_time(now) if any(problem in OF_CLOCKS for problem, _ in siblings) else set()
+        """An undeclared machine may have a topic for each tag. If its client is not known, their filter names it."""
+        on_time = self._filters_on_time(now) if any(problem in OF_CLOCKS for problem, _, _ in siblings) else set()
         shared: Counter[Problem] = Counter()
-        for (problem, filter), group in siblings.items():
+        for (problem, filter, subject), group in siblings.items():
             if shared[problem] == ALARMS_MAX:
                 continue
             is_shared = len(group) >= SIBLINGS_MIN or Key(problem.alarm, filter) in self._reported
@@ -193,7 +198,7 @@ class ValueWatch:
             fields = dict(group[0].fields)
             if problem in OF_CLOCKS:
                 fields["command"] = self._arrival_time_command(filter, None)
-            yield problem.found(filter, **fields).harmless_if(group[0].is_harmless)
+            yield problem.found(subject, **fields).harmless_if(group[0].is_harmless)
 
     def _filters_on_time(self, now: int) -> set[str]:
         return {state.siblings for state in self._topics.values() if state.is_on_time and now - state.heard < STALE_MS}
@@ -294,16 +299,20 @@ class ValueWatch:
             state.changed_at = self._now - max(self._bridge.utc_ms(self._now) - changed_utc, 0)
         for found in [found for found in self._inherited if found.fields["topic"] == topic]:
             self._inherited.remove(found)
-            state.found[found.problem], state.had_values = found, True
+            state.found[found.problem] = found
+            state.had_values = found.problem is not catalogue.NEVER_READABLE
             if found.problem is catalogue.NUMBER_BECAME_TEXT:
                 state.numbers.add(value_marks.of_number(state.mark, found.fields["name"]))
         return state
 
     def _judge(self, topic: str, state: _Topic, sample: Sample, result: Result) -> None:
-        if state.changed_at is not None and self._now - state.changed_at > ACCEPTED_MS:
+        is_accepted = state.changed_at is not None and self._now - state.changed_at > ACCEPTED_MS
+        if is_accepted and (state.had_values or state.found):
             self._accept_change(state, result)
         state.errors = max(state.errors + 1, sample.unreadable) if result.error else 0
-        fields: dict[Problem, dict[str, str] | None] = {catalogue.PAYLOAD_UNREADABLE: None}
+        fields: dict[Problem, dict[str, str] | None] = dict.fromkeys(
+            (catalogue.PAYLOAD_UNREADABLE, catalogue.NEVER_READABLE)
+        )
         if not result.error:
             self.has_unsaved_marks |= not state.had_values
             state.had_values = True
@@ -312,6 +321,8 @@ class ValueWatch:
                 fields |= _clock_faults(state, _dated(sample, result))
         elif state.had_values and (state.errors >= IN_A_ROW or catalogue.PAYLOAD_UNREADABLE in state.found):
             fields[catalogue.PAYLOAD_UNREADABLE] = {"cause": result.error}
+        elif not state.had_values and not is_accepted and self._is_never_readable(topic, state, sample):
+            fields[catalogue.NEVER_READABLE] = {"cause": result.error, "example": _example(sample.payload)}
         if not result.error:
             state.unreadable_at = None
         elif state.unreadable_at is None:
@@ -323,9 +334,25 @@ class ValueWatch:
         elif state.changed_at is None and any(problem in state.found for problem in OF_CHANGES):
             state.changed_at = self._now  # not before: a will may be the last message for weeks
 
+    def _is_never_readable(self, topic: str, state: _Topic, sample: Sample) -> bool:
+        """A machine may send images or logs beside its numbers, but broken JSON was always meant to be read."""
+        if state.errors < IN_A_ROW and catalogue.NEVER_READABLE not in state.found:
+            return False
+        if sample.payload.lstrip().startswith(b"{"):
+            return True
+        return not any(map(self._may_give_numbers, self._machines().siblings_of(topic)))
+
+    def _may_give_numbers(self, topic: str) -> bool:
+        state = self._topics.get(topic)
+        if state is not None:
+            return bool(state.numbers)
+        return bool(node_of(topic)) or value_marks.of_topic(topic) in self._earlier_marks
+
     def _accept_change(self, state: _Topic, result: Result) -> None:
-        """Forget what the topic used to send."""
-        state.had_values, state.numbers, state.changed_at, state.found = False, set(), None, {}
+        """Forget what the topic used to send. While it stays unreadable, ``changed_at`` shows that this is accepted."""
+        state.had_values, state.numbers, state.found = False, set(), {}
+        if not result.error:
+            state.changed_at = None
         self._earlier_marks -= {value_marks.of_number(state.mark, value.name) for value in result.values[:NUMBERS_MAX]}
         self.has_unsaved_marks = True
 
@@ -355,14 +382,17 @@ class ValueWatch:
                 state.found[problem] = self._found(problem, topic, own)
 
     def _found(self, problem: Problem, topic: str, fields: dict[str, str]) -> Found:
-        """Its subject is the name of the declared source, or else the topic."""
+        """Its subject is the name of the machine, or else that of the declared source, or else the topic."""
         if topic not in self._rule_of:
             self._rule_of[topic] = next((rule for rule in self._rules if matches(rule.filter, topic)), None)
         rule = self._rule_of[topic]
         if problem in OF_CLOCKS:
             fields = fields | {"command": self._arrival_time_command(topic, rule)}
         shown = topic[:NAME_CHARS_MAX]
-        return problem.found(shown if rule is None else rule.name, topic=shown, **fields)
+        machines = self._machines().names_of(source_name(topic) or topic)
+        if rule is not None and (len(machines) != 1 or rule.name not in self._declared):
+            return problem.found(rule.name, topic=shown, **fields)
+        return problem.found(machines[0] if len(machines) == 1 else shown, topic=shown, **fields)
 
     def _arrival_time_command(self, topic: str, rule: SourceRule | None) -> str:
         node = node_of(source_name(topic))
@@ -377,6 +407,15 @@ class ValueWatch:
         if filter not in self._covers_right_clock:
             self._covers_right_clock[filter] = any(matches(filter, topic) for topic in self._on_time)
         return self._covers_right_clock[filter]
+
+
+def _example(payload: bytes) -> str:
+    """Return the beginning of a payload as one printable line. A sample lacks a very large payload."""
+    if not payload:
+        return "a very large one"
+    text = payload[:EXAMPLE_BYTES].decode(errors="replace")
+    shown = "".join(char if char.isprintable() else "." for char in text)
+    return shown + ("..." if len(payload) > EXAMPLE_BYTES else "")
 
 
 def _sibling_filter(topic: str) -> str:

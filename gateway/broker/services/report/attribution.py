@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import final
 
+from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.query import Query
 from gateway.broker.services.report.records import ALL, Gap
@@ -63,6 +64,8 @@ class Attribution:
         """Return the filters whose subscribers can lack messages because of a gap before their own queues."""
         if (owner := self.destinations.get(id)) is not None:
             return self.outputs(owner) if owner.kind == SERVICE else [source]
+        if source.startswith(UNKNOWN_TOPIC):
+            return [sources.ANY]
         fed = [
             destination
             for destination in self.upstream

@@ -1,4 +1,4 @@
-"""What the gateway has learnt about each added source: the topics of its login, and which of them nobody collects.
+"""What the gateway has learnt about each source: its clients, their topics, and which of those nobody collects.
 
 Each source has one row in the store's state table, which earlier releases ignore. Times are UTC ms.
 """
@@ -11,12 +11,19 @@ from typing import Final
 
 SOURCE_PREFIX: Final = "source "  # and the login
 RETIRED_PREFIX: Final = "$retired "  # with its name, in place of the login of a retired source that had none
-MACHINE_PREFIX: Final = "$machine "  # with its topic filter, in place of the login of a machine that was not added
+CLIENT_PREFIX: Final = "$client "  # with its first client id, in place of the login of a client that was not added
+MACHINE_PREFIX: Final = "$machine "  # likewise with the filter of a node, or of topics whose client is not known
+NO_LOGIN: Final = ""  # stands for the clients that were not added, on the topics of the declared sources
+UNKNOWN_CLIENT: Final = 0  # as the number of a topic's client
 
 
 def machine_in(login: str) -> str:
-    """Return the filter of a machine that was not added, or "" for any other source."""
+    """Return the filter by which a machine that was not added is known, or "" for any other source."""
     return login.removeprefix(MACHINE_PREFIX) if login.startswith(MACHINE_PREFIX) else ""
+
+
+def is_not_added(login: str) -> bool:
+    return login.startswith((CLIENT_PREFIX, MACHINE_PREFIX))
 
 
 @dataclass(slots=True)
@@ -32,13 +39,36 @@ class KnownTopic:
     missed_since: int = 0  # a time before the first of them,
     missed_by: int = 0  # and one after it
     is_lost: bool = False  # those count as missing data
-    unread: int = 0  # the latest missed messages of a device that no subscriber has got either,
+    unread: int = 0  # the latest missed messages that were no commands,
     unread_ms: int = 0  # and the time from the first of them to the last
-    is_further_machine: bool = False  # it is lost, although it has replaced none of the device's topics
+    is_beside: bool = False  # it is lost beside the machine's collected topics, and has replaced none of them
+    client: int = UNKNOWN_CLIENT  # the key in ``KnownSource.clients``
+    is_alone: bool = False  # it is lost because nothing of its machine is collected
+    occasions: int = 0  # the checks that have found unread messages
+    rhythm_ms: int = 0  # the last long pause between those,
+    beats: int = 0  # and how many in a row were as long
+    has_numbers: bool = False  # in a sampled payload
+    sampled: int = 0  # when that was last read
 
     def forget_missed(self) -> None:
         self.missed = self.unread = 0
-        self.is_lost = self.is_further_machine = False
+        self.forget_loss()
+
+    def forget_loss(self) -> None:
+        self.is_lost = self.is_beside = self.is_alone = False
+
+
+@dataclass(slots=True)
+class KnownClient:
+    """A client, across the ids that it has used."""
+
+    name: str  # its id, or its first topic if its ids keep changing
+    login: str
+    client_id: str  # the latest,
+    since: int  # which it has used since then
+    heard: int  # when it has last published, or was found connected
+    changes: int = 0  # of its id, since one has lasted
+    shared: list[str] = field(default_factory=list)  # some of its topics that are stored for other machines
 
 
 @dataclass(slots=True)
@@ -59,13 +89,15 @@ class KnownSource:
     retired: int = 0
     topics: dict[str, KnownTopic] = field(default_factory=dict)
     moves: dict[str, dict[str, Move]] = field(default_factory=dict)  # by topic and the destination's client id
+    clients: dict[int, KnownClient] = field(default_factory=dict)
 
     def pack(self) -> str:
         topics = {name: [getattr(topic, key) for key in KnownTopic.__slots__] for name, topic in self.topics.items()}
         moves = [
             [name, destination, *astuple(move)] for name, own in self.moves.items() for destination, move in own.items()
         ]
-        return json.dumps([self.name, self.host, self.retired, topics, moves], separators=(",", ":"))
+        clients = [[number, *astuple(client)] for number, client in self.clients.items()]
+        return json.dumps([self.name, self.host, self.retired, topics, moves, clients], separators=(",", ":"))
 
 
 def stored_sources(rows: Iterable[tuple[str, str | bytes]]) -> dict[str, KnownSource]:
@@ -78,5 +110,7 @@ def stored_sources(rows: Iterable[tuple[str, str | bytes]]) -> dict[str, KnownSo
             source = KnownSource(str(name), str(host), int(retired), topics)
             for topic, destination, *fields in more[0] if more else ():
                 source.moves.setdefault(topic, {})[destination] = Move(*fields[: len(Move.__slots__)])
+            for number, *fields in more[1] if len(more) > 1 else ():
+                source.clients[number] = KnownClient(*fields[: len(KnownClient.__slots__)])
             found[key.removeprefix(SOURCE_PREFIX)] = source
     return found

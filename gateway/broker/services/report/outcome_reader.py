@@ -18,9 +18,7 @@ from gateway.broker.services.report import sources
 from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, key_of_doubles
 from gateway.broker.services.report.replays import ReplayProgress, Unconfirmed
-from gateway.broker.services.report.state import (
-    Destination,
-)
+from gateway.broker.services.report.state import Destination, Rejection
 from gateway.common.base.destinations import ENGINE_ID, SPARKPLUG_HOST
 from gateway.common.status.drop_reasons import DROP_REASONS
 from gateway.common.status.report import (
@@ -70,8 +68,13 @@ class OutcomeReader:
             outcomes.at_risk.pop(sid, None)
             outcomes.read_to.pop(sid, None)
         for topics, first, last in outcomes.returned:
-            self._ledger.pending.add((INTERRUPTIONS, sources.common(topics), CONNECTION, UNCERTAIN), first, last)
+            for source in topics:
+                self._ledger.pending.add((INTERRUPTIONS, source, CONNECTION, UNCERTAIN), first, last)
         outcomes.returned = []
+        for rejected in outcomes.rejected:
+            own = [sources.of_topic(topic) for topic in rejected.topics]
+            self._ledger.state.add_rejection(Rejection(self.collected_at, utc, rejected.client_id, rejected.why, own))
+        outcomes.rejected = []
         for topic, (first, last, values) in self._ledger.port.take_possible_doubles().items():
             self._ledger.pending.add(key_of_doubles(sources.of_topic(topic)), first, last, values)
         self.collected_at = utc

@@ -264,8 +264,8 @@ class PeriodRecords:
     def ongoing(self) -> Iterator[Gap]:
         """Yield the interruptions that have not ended."""
         offline = [(source, cause, since) for source, (cause, since) in self.state.offline.items()]
-        offline += [(sources.common(topics), CONNECTION, since) for topics, since in self.state.cut_off.values()]
-        for source, cause, since in (*offline, *self.state.lapses):
+        offline += [(source, CONNECTION, since) for topics, since in self.state.cut_off.values() for source in topics]
+        for source, cause, since in (*dict.fromkeys(offline), *self.state.lapses):
             if (
                 cause != INPUT_OFFLINE
                 and self.touches(since, self._now)

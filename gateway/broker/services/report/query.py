@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from gateway.broker.core.model.traffic import at_most
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.state import NEVER, Previous, Queued
 from gateway.common.util.working_hours import WorkingHours
 
 NO_END: Final = NEVER
-_NAMES_MAX: Final = 50  # a source with more topics gets the gaps of their common prefix
+_NAMES_MAX: Final = 50  # a source with more topics gets the gaps of the filters that stand for them
 
 
 class UnknownDestinationError(LookupError):
@@ -47,9 +48,8 @@ class Query:
     @cached_property
     def source_names(self) -> list[str]:
         """The topics, nodes or prefixes that select the source; none for all sources."""
-        if len(self.topics) > _NAMES_MAX:
-            return [sources.common(self.topics)]
-        return [sources.node_of(topic) or topic for topic in self.topics or [self.source] if topic]
+        topics = at_most(list(self.topics), _NAMES_MAX) or [self.source]
+        return [sources.node_of(topic) or topic for topic in topics if topic]
 
 
 class Stored(NamedTuple):

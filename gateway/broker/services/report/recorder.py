@@ -274,6 +274,15 @@ class Recorder:
         self._ledger.pending.add((ALL, source, CRASH, UNCERTAIN), first, now)
         self._ledger.store_soon()
 
+    def clients_cut_off(self) -> dict[str, int]:
+        """Return when the publishers that have not returned were cut off, by client id."""
+        return {client_id: since for client_id, (_topics, since) in self._port.state.cut_off.items()}
+
+    def client_replaced(self, client_id: str, at: int) -> None:
+        """End the interruption of a publisher that has returned under another client id."""
+        topics, since = self._port.state.cut_off.pop(client_id)
+        self._port.state.returned.append((topics, since, at))
+
     def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
         """Drop the open interruptions of the client ids that will not return."""
         cut_off = self._port.state.cut_off

@@ -38,6 +38,7 @@ CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_rea
 RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
 ERRORS_MAX: Final = 32  # in ``State.clock_errors``; older gaps no longer give their error
+REJECTIONS_MAX: Final = 32  # in ``State.rejections``; older gaps no longer give their sender
 PERIODS_MAX: Final = 20  # in ``State.elsewhere``
 DOWNTIME: Final = (INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN)
 
@@ -134,6 +135,16 @@ class ClockError(NamedTuple):
     restored_span_ms: int = 0  # the period is then a moment, which stands for the end of one that lasted so long
 
 
+class Rejection(NamedTuple):
+    """Who has sent the messages that were refused in this period, and why. They are gaps of the ``sources``."""
+
+    first: int
+    last: int
+    client_id: str
+    why: str
+    sources: list[str]
+
+
 class Stop(NamedTuple):
     """A planned stop, and the sources that it has cut off. See stops.py."""
 
@@ -179,6 +190,7 @@ class State:
     began: int = 0  # the earliest time of any start
     earlier: int = 0  # while the clock is not synchronised: the last clock stamp of earlier boots
     clock_errors: list[ClockError] = field(default_factory=list)  # of the latest gaps with the cause MISDATED
+    rejections: list[Rejection] = field(default_factory=list)  # of the latest gaps with the cause REJECTED
     stopped_sources: list[str] = field(default_factory=list)  # those that were sending at QoS 0 when this run stopped
     stops: list[Stop] = field(default_factory=list)  # that are not in the records yet
     restored_at: int = 0  # the latest start from a restored backup
@@ -219,6 +231,15 @@ class State:
     def stop_awaiting(self, pattern: str) -> int:
         """Return since when the collector was awaited."""
         return self.awaited.pop(pattern)
+
+    def add_rejection(self, new: Rejection) -> None:
+        """Add a refused message, or prolong the entry of the same client if that repeats it."""
+        for known in self.rejections:
+            if (known.client_id, known.sources) == (new.client_id, new.sources) and new.first <= known.last + JOIN_MS:
+                self.rejections.remove(known)
+                new = new._replace(first=min(known.first, new.first))
+                break
+        self.rejections = [*self.rejections, new][-REJECTIONS_MAX:]
 
     # Stops and starts
 
@@ -307,6 +328,9 @@ class State:
             ClockError(step.time(first), step.time(last), ms - (step.time(last) - last), after_ms, span_ms)
             for first, last, ms, after_ms, span_ms in self.clock_errors
         ]
+        self.rejections = [
+            one._replace(first=step.time(one.first), last=step.time(one.last)) for one in self.rejections
+        ]
         self.offline = {source: (cause, step.time(at)) for source, (cause, at) in self.offline.items()}
         self.unsynchronised, self.offset_ms = step.first + step.ms, offset_ms
         self.began = min(self.began, self.unsynchronised)
@@ -347,9 +371,8 @@ def pack(destination: Destination) -> bytes:
 
 def state_rows(state: State) -> dict[str, bytes]:
     values = dict(vars(state))
-    interruptions = {
-        name: values.pop(name) for name in ("offline", "cut_off", "lapses", "clock_errors", "stopped_sources", "stops")
-    }
+    names = ("offline", "cut_off", "lapses", "clock_errors", "rejections", "stopped_sources", "stops")
+    interruptions = {name: values.pop(name) for name in names}
     return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 
 
@@ -367,6 +390,7 @@ def stored_state(rows: Mapping[str, bytes]) -> State | None:
         return None
     state.queues = [Queued(*queue) for queue in state.queues]
     state.clock_errors = [ClockError(*error) for error in state.clock_errors]
+    state.rejections = [Rejection(*rejection) for rejection in state.rejections]
     state.stops = [Stop(*stop) for stop in state.stops]
     return state
 

@@ -46,6 +46,7 @@ from gateway.common.status.report import (
     PROOF_ACKNOWLEDGED,
     PROOF_SENT,
     PROOF_STORED,
+    REJECTED,
     REMOVED,
     RESTORE,
     SENT,
@@ -206,7 +207,7 @@ class _Summary:
             gaps = list(concerning(selected))
             interruptions = list(set(interrupted.concerning(map(_life, selected))))
         else:  # also those of unknown topics, and of destinations that are no longer known
-            counted.update(gap for gap in own.get(ALL, []) if gap.source == sources.ANY)
+            counted.update(gap for gap in own.get(ALL, []) if gap.source == sources.ANY or gap.cause == REJECTED)
             counted.update(
                 gap
                 for gap in gaps
@@ -311,6 +312,9 @@ class _Summary:
             "open": is_open,
             "acknowledged": acknowledged,
         }
+        for rejection in self.records.state.rejections if gap.cause == REJECTED else ():
+            if gap.source in rejection.sources and rejection.first <= gap.last and rejection.last >= gap.first:
+                row["client_id"], row["detail"] = rejection.client_id, rejection.why
         if gap.cause == MISDATED:
             errors = [one for one in self.records.state.clock_errors if one.first <= gap.last and one.last >= gap.first]
             if errors:

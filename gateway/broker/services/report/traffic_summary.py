@@ -69,8 +69,10 @@ def seen_in(rows: Iterable[Row], first: int, last: int, with_pauses: bool = Fals
     return dict(found)
 
 
-def machine_of(source: str) -> str:
-    """Take each node, and the topics below one parent, for a machine. Return "" for a rest that is none."""
+def topic_group(source: str) -> str:
+    """Return a filter for a topic and its siblings, to list or suggest topics without a known client. A node stays as
+    it is, and a rest of many sources gives "".
+    """
     if not sources.node_of(source) and source.startswith(("#", sources.SPARKPLUG)):
         return ""
     return wider(source, -1) if source.count("/") > 1 and not source.endswith("#") else source

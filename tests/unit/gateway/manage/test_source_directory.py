@@ -2,8 +2,7 @@
 
 import pytest
 
-from gateway.broker.core.model.publishers import NO_LOGIN
-from gateway.broker.services.report.known_sources import KnownSource, KnownTopic
+from gateway.broker.services.report.known_sources import NO_LOGIN, KnownSource, KnownTopic
 from gateway.broker.services.report.traffic_summary import Seen
 from gateway.common.problems import catalogue
 from gateway.common.settings.groups.collector import CollectorRule
@@ -174,5 +173,6 @@ def test_a_source_has_the_cause_and_step_of_its_first_problem():
 
 def test_a_machine_that_was_not_added_stays_listed_with_its_problem():
     alarm = catalogue.DEVICE_UNCOLLECTED.found("g/press", topic="g/press", start="noon").as_row()
-    plant = {"devices": [], "known": [known(f"$machine {PRESS}", PRESS)], "uncollected": [PRESS], "alarms": [alarm]}
+    row = f"source $machine {PRESS}", KnownSource(topics={PRESS: KnownTopic(1, 2, is_lost=True)}).pack()
+    plant = {"devices": [], "known": [row], "uncollected": [PRESS], "alarms": [alarm]}
     assert column("state", **plant) == {"g/press": "not collected"}

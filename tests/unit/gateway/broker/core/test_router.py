@@ -136,8 +136,9 @@ def test_rejected_publish_is_a_possible_gap_unless_a_viewer_sent_it(reason, role
     connection.session.permissions = Permissions("", "", [Rule(False, WRITE, "#", role=role)])
     for _ in range(2):
         b.router.on_bad_packet(connection, reason, "bad", b.now)
-    assert taken_losses(core_of(b).outcomes) == [(0, "rejected", UNCERTAIN, b"", NOW, NOW, 1)] * gaps
-    assert_items(*b.router.port(SourcePort).recent_refusals(b.now), client_id="plc", user="press", why="bad", count=1)
+    assert taken_losses(core_of(b).outcomes) == [(0, "rejected", UNCERTAIN, b"$client/plc", NOW, NOW, 1)] * gaps
+    why = "bad (mqtt.max_packet_size)" if reason == 0x95 else "bad"
+    assert_items(*b.router.port(SourcePort).recent_refusals(b.now), client_id="plc", user="press", why=why, count=1)
 
 
 def test_reads_in_progress_are_limited():

@@ -122,6 +122,7 @@ def gateway_was_down(plant):
 
 
 def nothing_collected(plant):
+    plant.subscriber("other", "hall/#")
     plant.put()
     return plant.subscriber
 
@@ -185,6 +186,31 @@ def device_uncollected(plant):
     plant.b.limits.users.devices = {"scale"}
     TimedClient(plant.b, "scale", user="scale").publish("hall/scale", b"1", 1)
     return lambda: plant.subscriber("second", "hall/#")
+
+
+def topic_uncollected(plant):
+    historian, hub = plant.subscriber(), TimedClient(plant.b, "hub")
+
+    def send():
+        for topic in ("line/oven", "hall/scale"):
+            hub.publish(topic, b"1", 0)
+        plant.drain(historian)
+
+    plant.traffic = send
+    for _ in range(5):
+        plant.step(100_000)
+    return lambda: plant.alarms.command("source_ignore", {"user": "", "name": "hub"})
+
+
+def never_readable(plant):
+    def send(payload):
+        plant.b.advance(20_000)
+        plant.b.router.port(ConversionPort).value_samples.offer(
+            "line/oven", payload, plant.utc, True, DEFAULTS, plant.b.now
+        )
+
+    plant.traffic = lambda: send(b'{"running": TRUE}')
+    return lambda: setattr(plant, "traffic", lambda: send(b'{"running": true}'))
 
 
 def device_moved(plant):
@@ -417,6 +443,8 @@ CASES = {
     "collector_undrained": collector_undrained,
     "collector_replaced": collector_replaced,
     "device_moved": device_moved,
+    "topic_uncollected": topic_uncollected,
+    "never_readable": never_readable,
     "device_uncollected": device_uncollected,
     "token_expiry": status(certificates=[CERTIFICATE | {"name": "uplink.cloud.password", "expires_in_s": -60}]),
     "client_certificate_expiring": status(certificates=[CERTIFICATE | {"user": "scale", "expires_in_s": 86_400}]),

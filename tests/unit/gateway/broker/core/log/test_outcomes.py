@@ -138,7 +138,7 @@ def test_backdated_hours_and_crash_risks_are_noted_for_the_session_of_a_priority
 
 
 @pytest.mark.parametrize(
-    ("end", "expected"), [("drop", [(["a", "c"], START_UTC, START_UTC + 7000)]), ("disconnect", [])]
+    ("end", "expected"), [("drop", [(["a", "b", "c"], START_UTC, START_UTC + 7000)]), ("disconnect", [])]
 )
 def test_lost_connection_is_an_interruption_from_the_last_packet_to_the_return(end, expected):
     b = started()

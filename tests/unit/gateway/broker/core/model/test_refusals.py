@@ -1,4 +1,4 @@
-from gateway.broker.core.model.publishers import CERTIFICATES_MAX, TOPICS_MAX, Presented, Publishers
+from gateway.broker.core.model.publishers import CERTIFICATES_MAX, CLIENTS_MAX, TOPICS_MAX, Presented, Publishers
 from gateway.broker.core.model.refusals import ENTRIES_MAX, REMEMBERED_MS, Refusals
 
 
@@ -15,6 +15,9 @@ def test_repeated_refusal_outlasts_any_number_of_single_ones():
 def test_counts_and_certificates_are_limited():
     publishers = Publishers()
     for number in range(CERTIFICATES_MAX + 1):
-        publishers.counts_of("press", "").add(str(number))
+        publishers.counts_of("press", "press").note(str(number), 1)
+        publishers.counts_of("", str(number)).note("t", 0)
         publishers.note_certificate(str(number), Presented(1, ""))
-    assert (len(publishers.by_login["press"].by_topic), len(publishers.certificates)) == (TOPICS_MAX, CERTIFICATES_MAX)
+    taken = publishers.take_counts()
+    assert (len(taken), len(taken[0][1]), len(publishers.certificates)) == (CLIENTS_MAX, TOPICS_MAX, CERTIFICATES_MAX)
+    assert publishers.take_counts() == []

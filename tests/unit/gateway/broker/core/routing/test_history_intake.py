@@ -2,11 +2,11 @@
 
 import pytest
 
-from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.core.routing.history_intake import WAITING_BYTES_MAX
 from gateway.broker.features.history_port import BATCH_BYTES, UNMOVED_MAX, HistoryPort
+from gateway.broker.features.source_port import SourcePort
 from gateway.common.base.limits import Collector
-from tests.support.core.core_rig import broker, connect, core_of, session_of
+from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.core.pressure_rig import offline
 from tests.support.sparkplug.spb_bytes import nbirth
 
@@ -120,9 +120,11 @@ def test_refused_message_is_left_out_and_holds_up_no_other(intake):
 
 
 def test_client_that_has_sent_as_a_declared_source_stays_one_on_other_topics(intake):
-    session_of(intake.b, "plc").topic_counts = core_of(intake.b).publishers.counts_of(NO_LOGIN, "")
-    intake.machine.put("other")
-    assert intake.take() == [b"other"]
+    core_of(intake.b).outcomes.traffic.expect(["declared"])
+    offline(intake.b, "laptop", "#")
+    for topic in ("declared", "other"):
+        intake.machine.put(topic)
+    assert intake.take() == [b"declared", b"other"]
 
 
 def test_what_nobody_subscribes_to_is_kept_whoever_sends_it(intake):
@@ -130,4 +132,7 @@ def test_what_nobody_subscribes_to_is_kept_whoever_sends_it(intake):
     assert intake.take(takes_all=True) == [b"hall/scale"]
     connect(intake.b, "screen", expiry=0).subscribe("hall/#", qos=0)
     intake.machine.put("hall/scale")
-    assert intake.take(takes_all=True) == []
+    assert intake.take(takes_all=True) == [], "on a plain broker"
+    intake.b.router.port(SourcePort).expect_destinations(True)
+    intake.machine.put("hall/scale")
+    assert intake.take(takes_all=True) == [b"hall/scale"]

@@ -5,13 +5,16 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from gateway.broker.core.model.publishers import Presented
+from gateway.broker.core.model.publishers import Presented, Publishers
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.source_port import SourcePort
-from gateway.broker.services.alarms import added_sources as module
-from gateway.broker.services.alarms.added_sources import FORGET_MS, REFRESH_MS, SAVE_MS, AddedSources
+from gateway.broker.services.alarms import known_topics as module
+from gateway.broker.services.alarms.added_sources import AddedSources
+from gateway.broker.services.alarms.known_topics import FORGET_MS, REFRESH_MS, SAVE_MS
 from gateway.broker.services.base import Context
 from gateway.common.problems import catalogue
+from gateway.common.settings.table import Settings
+from gateway.mqtt.encode import make_publish
 from tests.support.core.ports import replace_ports
 
 UTC = 1_790_000_000_000
@@ -22,8 +25,8 @@ class Device:
 
     def __init__(self, **taken):
         self.taken, self.now, self.offset, self.rows = taken, 1000, UTC, {}
-        self.read = set()  # the topics of subscribers that are no destinations
-        self.recorder = Mock(offset_ms=lambda: self.offset, follows_crash=False)
+        self.read = set()  # the topics to which machines subscribe
+        self.recorder = Mock(offset_ms=lambda: self.offset, follows_crash=False, clients_cut_off=dict)
         self.restart()
 
     def restart(self):
@@ -31,27 +34,43 @@ class Device:
         bridge = SimpleNamespace(
             utc_ms=lambda now: now + self.offset, keep=lambda key, data, _: self.rows.update({key: data})
         )
-        self.publishers = SimpleNamespace(by_login={}, certificates={})
+        self.publishers = Publishers()
         sources = SimpleNamespace(
             publishers=self.publishers,
             is_added=lambda login: login == "plc",
-            has_subscriber=self.read.__contains__,
+            is_command=lambda client_id, topic: topic in self.read,
+            is_connected=lambda client_id: client_id == "plc",
+            is_viewer=lambda client_id: False,
+            has_assigned_id=lambda client_id: False,
+            may_be_destination=lambda sid: True,
+            expect_destinations=lambda expects: None,
             retained_arrivals=lambda filter: {},
         )
         replace_ports(turn.router, {BridgePort: bridge, SourcePort: sources})
         takers = SimpleNamespace(
-            destinations_of=self._takers_of, takes=self._takers_of, label_of=str, has_any=lambda: bool(self.taken)
+            destinations_of=self._takers_of,
+            takes=self._takers_of,
+            label_of=str,
+            has_any=lambda: bool(self.taken),
+            sids=lambda: self.taken,
         )
         self.added = AddedSources(Context(turn, None, rows=dict(self.rows)), self.recorder, takers)
+        self.added.configure(Settings(primary_host_id="scada"))
 
     def _takers_of(self, topic):
         return {name for name, topics in self.taken.items() if topic in topics}
 
-    def send(self, *topics, checks=5):
+    def count(self, topics, login="plc", payload=b"1"):
+        counts = self.publishers.counts_of(login, login or "stray")
+        counts.peer, counts.is_added, counts.is_declared = "::1:5000", bool(login), not login
+        for topic in [*topics, *topics]:
+            counts.add(topic, make_publish(topic, payload, 0))
+
+    def send(self, *topics, checks=5, payload=b"1"):
         """Send two messages on each topic between two checks, ten seconds apart. Return the problems."""
         for _ in range(checks):
             self.now += 10_000
-            self.publishers.by_login["plc"] = SimpleNamespace(by_topic=dict.fromkeys(topics, 2), peer="::1:5000")
+            self.count(topics, payload=payload)
             list(self.added.listen())
             list(self.added.judge())
             found = self.added.check(lambda topic: False)
@@ -179,7 +198,7 @@ def test_beyond_the_limit_the_oldest_retired_machine_is_deleted(monkeypatch):
     for name in ("old", "new"):
         device.send("a")
         device.added.retire(name, name, [])
-    assert [key for key, data in device.rows.items() if data] == ["source plc", "source new"]
+    assert [key for key, data in device.rows.items() if data] == ["expects destinations", "source plc", "source new"]
 
 
 def test_the_last_presented_certificate_outlasts_a_restart():
@@ -223,14 +242,15 @@ def test_collecting_a_further_topic_later_makes_no_gap(cloud):
     assert not device.recorder.source_uncollected.called and not device.recorder.source_moved.called
 
 
-@pytest.mark.parametrize("topic", ["hall3/meter", "line4/dryer2", "shelly/status/switch:0", "spBv1.0/g/NDATA/n"])
-def test_a_further_machine_behind_a_login_is_reported_until_it_is_ignored(topic):
+@pytest.mark.parametrize("topic", ["hall3/meter", "line4/dryer2", "line4/dryer/state", "spBv1.0/g/NDATA/n"])
+def test_steady_numbers_beside_collected_data_are_reported_until_they_are_ignored(topic):
+    problem = catalogue.DEVICE_UNCOLLECTED if topic.startswith("spBv1.0") else catalogue.TOPIC_UNCOLLECTED
     device = Device(db=["line4/dryer"])
     device.send("line4/dryer")
     assert device.send("line4/dryer", topic, checks=30) == []
-    assert device.send("line4/dryer", topic, checks=1) == [catalogue.DEVICE_UNCOLLECTED]
+    assert device.send("line4/dryer", topic, checks=1) == [problem]
     device.restart()
-    assert device.send("line4/dryer", checks=40) == [catalogue.DEVICE_UNCOLLECTED], "its shift has ended"
+    assert device.send("line4/dryer", checks=40) == [problem], "its shift has ended"
     device.added.ignore("plc")
     assert device.send("line4/dryer", topic, checks=40) == []
     device.recorder.source_uncollected.assert_not_called()
@@ -246,10 +266,10 @@ def test_a_further_machine_leaves_a_gap_with_all_its_messages_once_it_is_collect
     )
 
 
-@pytest.mark.parametrize("topic", ["line4/dryer/debug", "line4/press/debug", "status/dryer", "nodered/LWT"])
-def test_a_topic_beside_the_collected_data_is_no_further_machine(topic):
+@pytest.mark.parametrize("payload", [b"online", b"true", b'{"level": "info", "message": "3 devices"}', b"\xff"])
+def test_a_topic_without_numbers_beside_the_collected_data_is_no_problem(payload):
     device = Device(db=["line4/dryer", "line4/press/force"])
-    assert device.send("line4/dryer", "line4/press/force", topic, checks=40) == []
+    assert device.send("line4/dryer", "line4/press/force", "hall/log", checks=40, payload=payload) == []
 
 
 def test_a_further_topic_is_no_problem_while_its_subscriber_is_only_briefly_away():
@@ -304,7 +324,7 @@ def test_topic_without_a_login_is_followed_only_while_it_is_declared():
     device, declared = Device(db=["a", "b"]), {"a"}
     device.recorder.traffic.live.is_expected = lambda topic: topic in declared
     for device.taken in ({"db": ["a", "b"]}, {}):
-        device.publishers.by_login[module.NO_LOGIN] = SimpleNamespace(by_topic={"a": 1, "b": 1}, peer="")
+        device.count(["a", "b"], login="")
         assert device.send() == [], "the declaration has the problem"
         assert list(device.added.known[module.NO_LOGIN].topics) == ["a"]
     assert list(device.added.lost_since) == ["a"]

@@ -6,8 +6,8 @@ import random
 import pytest
 
 from gateway.broker.services.alarms.lost_topics import (
+    has_replaced,
     has_returned,
-    is_lost,
     is_revived,
     may_yet_replace,
     replaced_so_far,
@@ -34,7 +34,7 @@ def test_the_selection_changes_no_answer():
     for _ in range(500):
         collected, new = {f"line/{number}": topic() for number in range(chance.randrange(5))}, topic()
         selected = worth_comparing(collected, [new], NOW)
-        assert is_lost("hall/2", new, selected, NOW) == is_lost("hall/2", new, collected, NOW)
+        assert has_replaced("hall/2", new, selected, NOW) == has_replaced("hall/2", new, collected, NOW)
 
 
 STOPPED, SENDING = KnownTopic(0, 100_000, 5000), KnownTopic(0, NOW, 5000)
@@ -64,8 +64,6 @@ def test_a_new_topic_replaces_one_that_has_stopped_at_its_start(collected, misse
 @pytest.mark.parametrize(
     ("first", "collected", "expected"),
     [
-        (NOW - 29_999, {}, False),
-        (NOW - 30_000, {}, True),
         (50_000, {"line/t": STOPPED}, True),
         (50_000, {"line/other": STOPPED}, False),
         (30_000, {"line/t": STOPPED}, False),
@@ -73,9 +71,9 @@ def test_a_new_topic_replaces_one_that_has_stopped_at_its_start(collected, misse
         (50_000, {"line/t": KnownTopic(0, 100_000)}, False),
     ],
 )
-def test_a_topic_is_lost_if_it_is_the_only_one_or_has_outlasted_its_predecessor(first, collected, expected):
+def test_a_topic_is_lost_if_it_has_outlasted_its_predecessor(first, collected, expected):
     topic = KnownTopic(first, NOW, 5000, missed=9, missed_since=first, missed_by=first)
-    assert is_lost("hall/t", topic, collected, NOW) == expected
+    assert has_replaced("hall/t", topic, collected, NOW) == expected
 
 
 @pytest.mark.parametrize(

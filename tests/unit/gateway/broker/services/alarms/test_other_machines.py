@@ -2,8 +2,8 @@
 
 import pytest
 
-from gateway.broker.services.alarms import added_sources
-from gateway.broker.services.report.known_sources import MACHINE_PREFIX
+from gateway.broker.services.alarms import known_topics
+from gateway.broker.services.alarms.clients import ABSENT_MS
 from gateway.common.base.identity import MONITOR_PREFIX
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -35,11 +35,24 @@ def watch(plant, client_id):
     client.link.send(mqtt.subscribe([("hall/#", 0)], client.pid(), 5))
 
 
+def visit(plant, client_id, *topics, login=None, payload=b"1"):
+    """Connect, send once on each topic, and leave."""
+    client = TimedClient(plant.b, client_id, 5, clean=True, user=login)
+    for topic in topics:
+        client.publish(topic, payload, 0)
+    client.link.send(mqtt.disconnect())
+
+
+def subjects(health):
+    return [reason["subject"] for reason in health["reasons"]]
+
+
 async def test_it_is_reported_until_it_is_ignored(plant):
-    assert send(plant, "hall/scale/weight") == ["hall/scale/#"]
+    assert send(plant, "hall/scale/weight", "yard/state") == ["machine"]
     assert plant.report()["verdict"] != "complete"
-    assert send(plant, minutes=30) == ["hall/scale/#"]
-    assert plant.alarms.command("source_ignore", {"user": MACHINE_PREFIX + "hall/scale/#"}) == ["hall/scale/weight"]
+    assert send(plant, minutes=30) == ["machine"]
+    ignored = plant.alarms.command("source_ignore", {"user": "", "name": "machine"})
+    assert ignored == ["hall/scale/weight", "yard/state"]
     assert send(plant, "hall/scale/weight") == []
 
 
@@ -47,29 +60,82 @@ async def test_a_node_is_named_as_such(plant):
     assert send(plant, "spBv1.0/Plant/NDATA/n1") == ["Plant/n1"]
 
 
-async def test_a_destination_ends_it(plant):
-    send(plant, "hall/scale")
+async def test_a_destination_for_its_data_ends_it_although_its_log_stays_uncollected(plant):
+    for _ in range(7):
+        plant.machine.publish("log", b"all is well", 0)
+        reported = send(plant, "hall/scale", minutes=1)
     plant.subscriber("second", "hall/#")
-    assert send(plant, minutes=1) == []
+    assert (reported, send(plant, minutes=1)) == (["machine"], [])
 
 
 async def test_a_test_message_raises_nothing_and_is_forgotten(plant):
-    assert send(plant, *["test"] * 20, minutes=1) == send(plant, minutes=20) == []
-    plant.step(added_sources.MACHINE_FORGET_MS)
+    visit(plant, "laptop", *["test"] * 20)
+    assert send(plant, minutes=7) == []
+    plant.step(ABSENT_MS)
     assert plant.alarms._added.known == {}
 
 
-@pytest.mark.parametrize(("client_id", "reported"), [("screen", []), (MONITOR_PREFIX + "1", ["hall/scale"])])
-async def test_what_a_subscriber_gets_is_ordinary_traffic_unless_it_only_watches(plant, client_id, reported):
+@pytest.mark.parametrize("client_id", ["screen", MONITOR_PREFIX + "1"])
+async def test_a_live_viewer_does_not_collect(plant, client_id):
     watch(plant, client_id)
-    assert send(plant, "hall/scale") == reported
+    assert send(plant, "hall/scale", minutes=7) == ["machine"]
 
 
-async def test_a_status_beside_collected_data_is_no_problem(plant):
-    plant.subscriber("second", "hall/scale/weight")
-    assert send(plant, "hall/scale/status", "hall/scale/weight") == []
+async def test_messages_to_a_machine_are_commands(plant):
+    valve = TimedClient(plant.b, "valve", 5, clean=True)
+    valve.link.send(mqtt.subscribe([("hall/valve/set", 0)], valve.pid(), 5))
+    plant.traffic = lambda: valve.publish("line/valve", b"1", 0)
+    plant.step()
+    assert send(plant, "hall/valve/set") == []
+
+
+@pytest.mark.parametrize(
+    ("pauses", "reported"), [([30, 30, 30, 30], ["yard/door"]), ([30, 4, 55, 12], [])], ids=["sensor", "person"]
+)
+async def test_a_client_that_returns_in_a_rhythm_is_one_machine_whatever_its_id(plant, pauses, reported):
+    for number, minutes in enumerate([1, *pauses]):
+        plant.step(minutes * MINUTE_MS)
+        visit(plant, f"random-{number}", "yard/door")
+        health = plant.step()
+    assert subjects(health) == reported
+
+
+async def test_sleeping_sensors_that_share_one_topic_stay_apart(plant):
+    for _ in range(5):
+        visit(plant, "door", "yard/announce", "line/door")
+        plant.step()
+        visit(plant, "gate", "yard/announce", "yard/gate")
+        plant.drain(plant.historian)
+        health = plant.step(2 * MINUTE_MS)
+    assert {reason["subject"]: reason["level"] for reason in health["reasons"]}["gate"] == "failing"
+
+
+async def test_an_interruption_ends_when_its_machine_returns_with_another_id(plant):
+    first = TimedClient(plant.b, "random-1", 5, clean=True)
+    first.publish("line/oven", b"1", 0)
+    plant.step()
+    first.drop()
+    plant.step(MINUTE_MS)
+    assert [row["ongoing"] for row in plant.report()["interruptions"]] == [True]
+    visit(plant, "random-2", "line/oven")
+    plant.step()
+    assert [row["ongoing"] for row in plant.report()["interruptions"]] == [False]
+
+
+async def test_a_plain_broker_raises_nothing(tmp_path):
+    plant = ProblemRig(tmp_path)
+    plant.b.limits.users.devices = {"scale"}
+    for _ in range(7):
+        visit(plant, "scale", "hall/scale", login="scale")
+        visit(plant, "oven", "hall/oven")
+        assert plant.step(MINUTE_MS)["verdict"] == "ok"
 
 
 async def test_further_machines_count_as_one(plant, monkeypatch):
-    monkeypatch.setattr(added_sources, "MACHINES_MAX", 2)
-    assert send(plant, "a", "b", "c", "d") == ["a", "b", "#"]
+    monkeypatch.setattr(known_topics, "OTHERS_MAX", 0)
+    monkeypatch.setattr(known_topics, "UNCOLLECTED_MAX", 2)
+    for _ in range(5):
+        for name in "abcd":
+            visit(plant, name, name)
+        health = plant.step(2 * MINUTE_MS)
+    assert subjects(health) == ["a", "b", "#"]

@@ -9,6 +9,8 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples
 from gateway.broker.services.alarms import value_marks
 from gateway.broker.services.alarms.values import ALARMS_MAX, LOST_MS, ValueWatch
+from gateway.broker.services.report.known_sources import KnownSource, KnownTopic
+from gateway.broker.services.report.machines import Machines
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
@@ -44,6 +46,7 @@ def problems(payload_at, pause_ms=10_000, count=60, active=()):
     ("payload_at", "name"),
     [
         (lambda n, utc: "182,5" if n else "181.5", "payload_unreadable"),
+        (lambda n, utc: "182,5", "payload_unreadable"),
         (lambda n, utc: {"v": "182.5" if n else 181.5}, "number_became_text"),
         (lambda n, utc: {"v": n, "timestamp": utc + 2 * HOUR}, "device_clock"),
         (lambda n, utc: {"v": n, "timestamp": utc - 9600 * HOUR}, "device_clock"),
@@ -61,7 +64,6 @@ def test_a_fault_names_its_source_and_an_example_and_outlasts_a_restart(payload_
 @pytest.mark.parametrize(
     ("payload_at", "pause_ms"),
     [
-        pytest.param(lambda n, utc: "182,5", 10_000, id="it never gave values"),
         pytest.param(lambda n, utc: "offline" if n % 5 == 4 else "1", 10_000, id="a will"),
         pytest.param(lambda n, utc: {"v": n, "timestamp": START - 24 * HOUR + n * 60_000}, 1000, id="an upload"),
         pytest.param(lambda n, utc: {"v": n, "timestamp": utc - HOUR // 4}, HOUR // 4, id="a summary"),
@@ -122,13 +124,35 @@ def test_setting_the_gateways_clock_back_ends_the_alarm_and_the_watch_goes_on():
     assert list(plant.send({"oven": AHEAD})) == [("device_clock", "oven")]
 
 
+@pytest.mark.parametrize(
+    ("payload", "beside", "is_named"),
+    [("182,5", "online", True), ("182,5", "1", False), ('{"running":TRUE}', "1", True)],
+)
+def test_a_machine_whose_messages_were_never_readable_is_named_with_an_example(payload, beside, is_named):
+    topics = {topic: KnownTopic(1, 2) for topic in ("press/data", "status/press")}
+    machines = Machines([], {"press": KnownSource(topics=topics)})
+    samples = Samples()
+    watch = ValueWatch(samples, NO_NODES, SETTINGS, {}, 0, machines=lambda: machines)
+
+    def send(now):
+        for topic, text in (("status/press", beside), ("press/data", payload)):
+            samples.offer(topic, text.encode(), START + now, True, DEFAULTS, now)
+        watch.advance(now)
+        return [found.headline for found in watch.found(now)]
+
+    headline = f"the messages of press on press/data cannot be read, such as {payload}"
+    assert [send(now) for now in (0, 20_000, 40_000)] == [[], [], [headline] * is_named]
+    assert [send(days * 24 * HOUR) for days in (8, 9, 10, 11)] == [[]] * 4, "it is accepted"
+
+
 def test_a_change_while_the_gateway_is_down_is_noticed_also_after_two_restarts():
     before = Plant()
     before.send({"oven": "181.5", "meter": '{"kw": 1.5, "state": "on"}', "camera": "{"})
     assert before.watch.has_unsaved_marks
     after = Plant(Plant(before.watch.marks_to_save()).watch.marks_to_save())
     found = after.send({"oven": "182,5", "meter": '{"state": "on", "kw": "1.5"}', "camera": "{"})
-    assert set(found) == {("payload_unreadable", "oven"), ("number_became_text", "meter")}
+    names = {key.subject: case.problem.name for key, case in found.items()}
+    assert names == {"oven": "payload_unreadable", "meter": "number_became_text", "camera": "never_readable"}
     assert found["number_became_text", "meter"].fields["name"] == "kw"
     assert not after.watch.has_unsaved_marks
 
@@ -166,7 +190,7 @@ def test_an_accepted_change_also_ends_the_problems_from_before_it():
     ("errors", "names"),
     [
         ([""] * 5, set()),
-        (["cut off"] * 5, set()),
+        (["cut off"] * 5, {"payload_unreadable"}),
         (["", "cut off", ""], {"payload_lost"}),
         (["", "cut off", "cut off", "cut off"], {"payload_lost", "payload_unreadable"}),
     ],
@@ -214,7 +238,7 @@ def test_the_last_of_many_topics_is_watched_and_doctor_names_its_option():
 def test_one_unreadable_payload_between_two_samples_is_noticed():
     found = problems(lambda n, utc: "{" if n == 5 else "1", pause_ms=100)
     assert list(found) == [("payload_lost", "oven")]
-    assert problems(lambda n, utc: "{", pause_ms=100) == {}, "it never gave values"
+    assert problems(lambda n, utc: "{", pause_ms=100).keys() == {("payload_unreadable", "oven")}, "and no single one"
 
 
 def test_payloads_that_stay_unreadable_are_one_problem():
@@ -246,7 +270,7 @@ def test_the_clock_of_a_sparkplug_node_is_watched(time_at, historical, names):
         site.b.advance(10_000)
         node.put("spBv1.0/g/NDATA/n", spb_bytes.data(seq, seq, time_at(site.utc), historical), 0)
         watch.advance(site.b.now)
-    assert [tuple(found.key) for found in watch.found(site.b.now)] == [(name, "spBv1.0/g/NDATA/n") for name in names]
+    assert [tuple(found.key) for found in watch.found(site.b.now)] == [(name, "g/n") for name in names]
 
 
 def test_a_node_whose_clock_was_right_is_reported_with_its_second_wrong_message():

@@ -30,6 +30,7 @@ def reader_of(*losses, name="historian"):
         changed={},
         refused=[],
         returned=[],
+        rejected=[],
         backdated={7: (20, 70)},
         read_to={7: 10},
         take_tallies=dict,

@@ -464,9 +464,11 @@ def test_a_publisher_that_is_cut_off_is_an_interruption():
     plc.drop()
     first = site.utc
     site.wait(HOUR)
-    assert [(one["source"], one["ongoing"]) for one in site.report()["interruptions"]] == [("line/1/#", True)]
+    ongoing = [one["source"] for one in site.report()["interruptions"] if one["ongoing"]]
+    assert ongoing == ["line/1/a", "line/1/b"]
     connect(site.b, "plc", expiry=0)
-    [found] = site.report()["interruptions"]
+    assert site.report(source="line/1/c")["interruptions"] == []
+    [found] = site.report(source="line/1/a")["interruptions"]
     assert spans(found, first, site.utc) and not found["ongoing"]
     assert (site.report()["verdict"], site.report(strict=True)["verdict"]) == ("complete", "incomplete")
 
@@ -945,7 +947,7 @@ def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
     for node in ("g/press", "g/oven"):
         plant.recorder.node_away(node, 9)
     plant.recorder.source_retired({"press"}, lambda topic: "press" in topic)
-    assert [row["source"] for row in plant.report()["interruptions"]] == ["a/#", "g/oven"]
+    assert [row["source"] for row in plant.report()["interruptions"]] == ["a/oven", "a/press", "g/oven"]
 
 
 def test_open_interruptions_follow_the_clock_and_outlast_a_restart(plant):

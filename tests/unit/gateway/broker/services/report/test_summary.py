@@ -314,8 +314,9 @@ def test_source_with_very_many_topics_gets_the_gaps_of_their_prefix(count, expec
 
 def test_destination_lists_only_the_interruptions_of_its_own_topics():
     stored = stored_with(cut_off={"press": (["line/a", "line/b"], AT), "oven": (["hall/a"], AT)})
-    [row] = summarize(stored, Query(0, destination="historian"))["interruptions"]
-    assert (row["source"], row["from"], row["to"], row["ongoing"]) == ("line/#", AT - 1000, NOW + 1000, True)
+    rows = summarize(stored, Query(0, destination="historian"))["interruptions"]
+    assert [row["source"] for row in rows] == ["line/a", "line/b"]
+    assert {(row["from"], row["to"], row["ongoing"]) for row in rows} == {(AT - 1000, NOW + 1000, True)}
 
 
 @pytest.mark.parametrize(("asked", "expected"), [("", "complete"), ("laptop", "incomplete")])

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.broker.services.report.state import Destination, pack
 from gateway.broker.services.report.traffic import Run, row_of
-from gateway.broker.services.report.traffic_summary import machine_of, members, seen_in, with_sources
+from gateway.broker.services.report.traffic_summary import members, seen_in, topic_group, with_sources
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
 
@@ -46,7 +46,7 @@ def test_rows_add_up_in_the_order_of_their_times(with_pauses, pause):
     ],
 )
 def test_topics_below_one_parent_are_a_machine(source, machine):
-    assert machine_of(source) == machine
+    assert topic_group(source) == machine
 
 
 def test_a_wider_prefix_is_no_member_of_a_declared_source():

@@ -1,0 +1,156 @@
+"""The one answer to "which machine is this?", for the alarms, the report, the history and the pages.
+
+A topic belongs to its declared source, its input or its Sparkplug node, and otherwise to the client that publishes it.
+A device has the name of its login, unless several clients share that login: each is then a machine of its own.
+
+``alarms/clients.py`` learns which client has which topics, and ``known_sources`` stores that.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple, final
+
+from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
+from gateway.broker.services.report.coverage import FilterIndex
+from gateway.broker.services.report.known_sources import (
+    CLIENT_PREFIX,
+    NO_LOGIN,
+    UNKNOWN_CLIENT,
+    KnownClient,
+    KnownSource,
+    KnownTopic,
+    machine_in,
+)
+from gateway.broker.services.report.sources import ANY, node_of
+from gateway.common.base.acl import covers
+from gateway.common.settings.groups.input import USER_PREFIX
+from gateway.common.settings.groups.source import SourceRule
+
+OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics or clients can seem to overlap by one
+LASTING_MS: Final = 300_000  # a client that has sent for less may be a person's test
+
+
+@final
+@dataclass(slots=True)
+class Machine:
+    """The topics of one client, within the stored source that has the ``key``."""
+
+    name: str
+    key: str
+    topics: dict[str, KnownTopic]
+    client: KnownClient | None  # None if its topics were learnt without their client
+    is_login: bool  # it is the device or input that was added, and no further client with its login
+
+    def name_of(self, topic: str) -> str:
+        """A Sparkplug node is a machine of its own, unless it is the only node of a device."""
+        node = node_of(topic)
+        if not node or (self.is_login and not any(other != topic and node_of(other) for other in self.topics)):
+            return self.name
+        return node
+
+
+def machines_in(key: str, source: KnownSource) -> list[Machine]:
+    """Divide the topics of a stored source among its clients."""
+    if filter := machine_in(key):
+        return [Machine(node_of(filter) or filter, key, source.topics, None, False)]
+    if key.startswith(CLIENT_PREFIX):
+        return [Machine(client.name, key, source.topics, client, False) for client in source.clients.values()]
+    by_client: dict[int, dict[str, KnownTopic]] = {}
+    for name, topic in source.topics.items():
+        by_client.setdefault(topic.client, {})[name] = topic
+    further = _further_clients(by_client) if len(by_client) > 1 else set()
+    machines = []
+    for number, topics in by_client.items():
+        client = source.clients.get(number)
+        if client is not None and number in further:
+            machines.append(Machine(client.name, key, topics, client, False))
+        else:
+            machines.append(Machine(source.name or key.removeprefix(USER_PREFIX), key, topics, client, True))
+    return machines
+
+
+class _Life(NamedTuple):
+    first: int
+    last: int
+    client: int
+
+
+def _further_clients(by_client: Mapping[int, Mapping[str, KnownTopic]]) -> set[int]:
+    """Return the clients that have used a login at the same time as another.
+
+    Clients that follow each other are one device that was replaced. A device also keeps its name beside brief visitors.
+    """
+    lives = sorted(
+        _Life(min(topic.first for topic in topics.values()), max(topic.last for topic in topics.values()), number)
+        for number, topics in by_client.items()
+        if number != UNKNOWN_CLIENT
+    )
+    beside_any: set[int] = set()
+    beside_lasting: set[int] = set()
+    lasting = [life for life in lives if life.last - life.first >= LASTING_MS]
+    for found, compared in ((beside_any, lives), (beside_lasting, lasting)):
+        for earlier, later in _overlapping(compared):
+            found.update((earlier.client, later.client))
+    return beside_lasting | (beside_any - {life.client for life in lasting})
+
+
+def _overlapping(lives: list[_Life]) -> Iterator[tuple[_Life, _Life]]:
+    """Yield each life that begins within an earlier one, with the longest of those."""
+    longest: _Life | None = None
+    for life in lives:
+        if longest is not None and longest.last > life.first + OVERLAP_MS:
+            yield longest, life
+        if longest is None or life.last > longest.last:
+            longest = life
+
+
+@final
+class Machines:
+    """Names the machines behind a topic, a node or a filter. ``rules`` are the declared sources and the inputs."""
+
+    def __init__(self, rules: Iterable[SourceRule], known: Mapping[str, KnownSource]) -> None:
+        self._in_use = FilterIndex[str]()  # the names, by topic
+        self._retired = FilterIndex[str]()
+        self._topics: dict[str, list[str]] = {}  # by the name of a machine in use
+        for key, source in known.items():
+            for machine in machines_in(key, source) if key != NO_LOGIN else ():
+                for topic in machine.topics:
+                    name = machine.name_of(topic)
+                    if source.retired:
+                        self._retired.add(topic, name)
+                    else:
+                        self._in_use.add(topic, name)
+                        self._topics.setdefault(name, []).append(topic)
+        self._declared = FilterIndex[tuple[str, str]]()  # the filter and the name
+        for rule in rules:
+            is_group = len(set(self._in_use.overlapping(rule.filter))) > 1  # as for the options of many machines
+            if not is_group:
+                self._declared.add(rule.filter, (rule.filter, _name_of_rule(rule, known)))
+
+    def names_of(self, source: str) -> list[str]:
+        """Return the machines that a source may stand for. There are none for ANY, or if none is known."""
+        if source == ANY:
+            return []
+        if source.startswith(UNKNOWN_TOPIC):
+            return [source.removeprefix(UNKNOWN_TOPIC)]
+        declared = list(self._declared.overlapping(source))
+        if covering := [(filter, name) for filter, name in declared if covers(filter, source)]:
+            _filter, name = max(covering, key=lambda rule: len(rule[0]))  # the narrowest
+            return [name]
+        names = {*self._in_use.overlapping(source), *(name for _filter, name in declared)}
+        names = names or set(self._retired.overlapping(source))
+        if not names and node_of(source):
+            return [node_of(source)]
+        return sorted(names)
+
+    def siblings_of(self, topic: str) -> set[str]:
+        """Return a topic together with the others that its client publishes for the same machine."""
+        own = self.names_of(topic)
+        of_client = (other for name in set(self._in_use.overlapping(topic)) for other in self._topics[name])
+        return {topic, *(other for other in of_client if self.names_of(other) == own)}
+
+
+def _name_of_rule(rule: SourceRule, known: Mapping[str, KnownSource]) -> str:
+    if not rule.name.startswith(USER_PREFIX):
+        return rule.name
+    return known.get(rule.name, KnownSource()).name or rule.name.removeprefix(USER_PREFIX)
