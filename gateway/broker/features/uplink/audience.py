@@ -27,12 +27,16 @@ class Audience:
         self.unheard: set[int] = set()
         self.was_last_heard: bool = False
         self.is_awaited: bool = False  # it existed before the outage, and has heard nothing since
+        self.unconfirmed: set[int] = set()  # topics that were heard before the outage, and not since
         # The UTC arrival times of the first and last message that it has missed since the wait, 0 = none.
         self.first_missed: i64 = 0
         self.last_missed: i64 = 0
 
     def has_heard(self, topic: bytes) -> bool:
         return crc32(topic) in self.heard
+
+    def is_unconfirmed(self, topic: bytes) -> bool:
+        return len(self.unconfirmed) > 0 and crc32(topic) in self.unconfirmed
 
     def expects(self, topic: bytes) -> bool:
         """Tell whether a topic should have a subscriber. An unknown topic is judged by the rule's last message."""
@@ -42,6 +46,8 @@ class Audience:
         """Record an answer, and return whether the known topics have changed."""
         self.was_last_heard = is_heard
         key = crc32(topic)
+        if is_heard and self.unconfirmed:
+            self.unconfirmed.discard(key)
         same = self.heard if is_heard else self.unheard
         opposite = self.unheard if is_heard else self.heard
         if key in same:

@@ -58,6 +58,7 @@ def connected(core: Core, session: Session, uplink: Uplink, remote: Remote, now:
     progress.audiences.use(uplink.out_rules())
     for audience in progress.audiences.by_filter.values():
         audience.is_awaited = remote.catch_up.subscriber_wait_ms != 0 and len(audience.heard) > 0
+        audience.unconfirmed = set(audience.heard) if audience.is_awaited else set()
     if not progress.audiences.is_any_awaited():
         progress.wait = None
         return
@@ -143,10 +144,11 @@ def note_answer(core: Core, session: Session, progress: Progress, delivery: Deli
             _returned(core, session, progress, audience)
     elif wait is not None and audience.is_awaited:
         if wait.left_ms == 0 and _awaited_audience(progress, topic) is not None:
-            utc_ms = arrival_of(core, delivery.message, 0)
-            audience.note_missed(utc_ms)
-            is_estimated = delivery.message.clock_state == ROW_TIME  # an old store knows only the time of the commit
-            _report_gap(core, session, audience, utc_ms - LATE_MS if is_estimated else utc_ms, utc_ms)
+            audience.note_missed(arrival_of(core, delivery.message, 0))
+            _report_missed(core, session, audience, delivery)
+        return
+    elif audience.is_unconfirmed(topic) and not is_from_host(topic.decode()):
+        _report_missed(core, session, audience, delivery)  # another topic's subscriber has ended the wait
         return
     elif audience.first_missed:
         # Reported only if a subscriber returns. A gap that grew for ever could not be acknowledged.
@@ -162,6 +164,12 @@ def _returned(core: Core, session: Session, progress: Progress, audience: Audien
     release(core, session, progress)
     if not progress.audiences.is_any_awaited():
         progress.wait = None
+
+
+def _report_missed(core: Core, session: Session, audience: Audience, delivery: Delivery) -> None:
+    utc_ms = arrival_of(core, delivery.message, 0)
+    is_estimated = delivery.message.clock_state == ROW_TIME  # an old store knows only the time of the commit
+    _report_gap(core, session, audience, utc_ms - LATE_MS if is_estimated else utc_ms, utc_ms)
 
 
 def _report_gap(core: Core, session: Session, audience: Audience, first: i64, last: i64) -> None:
@@ -186,6 +194,9 @@ def tick(core: Core, session: Session, remote: Remote, is_queue_at_risk: bool, n
         save(core, now)
     wait = progress.wait
     if wait is None:
+        if now - remote.connack_at >= remote.catch_up.subscriber_wait_ms:
+            for audience in progress.audiences.by_filter.values():
+                audience.unconfirmed.clear()
         return
     may_still_wait = wait.left_ms > 0 and now - remote.connack_at < remote.catch_up.subscriber_wait_ms
     if wait.held or may_still_wait:

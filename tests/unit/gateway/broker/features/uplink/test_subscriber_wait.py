@@ -120,6 +120,19 @@ def test_subscriber_that_left_before_the_outage_is_not_awaited():
     assert not central.gaps()
 
 
+@pytest.mark.parametrize(("after_s", "gaps"), [(0, ["no_subscriber"]), (WAIT_S + 1, [])])
+def test_topic_whose_subscriber_is_later_than_another_gets_a_possible_gap(after_s, gaps):
+    central = after_outage("ab")
+    central.filters = ["a"]
+    central.publish(1, "a")
+    central.connect()
+    central.run(after_s)
+    central.publish(3, "b")
+    central.run(1)
+    assert central.heard == [0]
+    assert [gap.cause for gap in central.gaps()] == gaps
+
+
 def test_each_rule_waits_for_its_own_subscribers():
     central = after_outage("ab", rules=[Rule(OUT, "a"), Rule(OUT, "b")])
     for topic in "abab":
