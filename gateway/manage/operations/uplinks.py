@@ -13,7 +13,15 @@ from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, U
 from gateway.common.installation import settings_gate
 from gateway.common.messages import message
 from gateway.common.problems.remedies import remedy_for
-from gateway.common.settings.groups.uplink import PACED, UplinkRow, Uplinks, new_defaults, with_queue_qos0
+from gateway.common.settings.groups.uplink import (
+    FULL_SPEED,
+    FULL_SPEED_NEEDS,
+    PACED,
+    UplinkRow,
+    Uplinks,
+    new_defaults,
+    with_queue_qos0,
+)
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS, limits_retained
 from gateway.common.status import failures
@@ -161,6 +169,8 @@ def set_(
     saved = edit.change(UPLINKS, name, keys).save(discard=discard)
     if problem := rule_problem(new):
         gateway.warn(f"{name}: {problem}")
+    if keys.get("catch_up") == FULL_SPEED:
+        gateway.warn(f"{name}: {FULL_SPEED_NEEDS} Otherwise that broker drops messages, which the gateway cannot see.")
     return saved
 
 

@@ -65,6 +65,13 @@ def test_change_keeps_a_masked_password_and_can_reset_a_key(tmp_path):
     assert [(row.password, row.client_id) for row in gateway.settings.uplink] == [("secret", "")]
 
 
+@pytest.mark.parametrize(("catch_up", "warns"), [("full_speed", True), ("paced", False)])
+def test_full_speed_names_the_central_setting_that_makes_it_safe(tmp_path, catch_up, warns):
+    gateway = prepared(tmp_path, uplink_table())
+    uplinks.set_.function(gateway, "hq", uplink={"catch_up": catch_up})
+    assert any("max_queued_messages" in line for line in gateway.warnings) == warns
+
+
 def test_orphaned_backlog_is_removed_only_on_request(tmp_path):
     gateway = prepared(tmp_path, uplinks=[ORPHAN], remove=None)
     with pytest.raises(RefusedError, match="5 wait"):
