@@ -54,14 +54,14 @@ FIRST_PAGE: Final = {
     "3. Connect machines": ("input", "user", "sparkplug", "source"),
     "4. Deliver values": ("output", "collector", "uplink", "mapping"),
     "5. Watch": ("status", "doctor", "report", "history", "notify"),
-    "6. Change and repair": ("config", "resend", "backup", "update"),
+    "6. Change and repair": ("config", "changes", "undo", "resend", "backup", "update"),
 }
 """The commands and aliases that ``forebay --help`` lists, in the order in which a user needs them."""
 EVERYDAY: Final = {name: title for title, names in FIRST_PAGE.items() for name in names}
 ALL_COMMANDS: Final = "forebay --help-all lists all commands, such as cert, pub, audit and restore."
 
 GROUPS: Final = {
-    "Run and configure": ("demo", "init", "run", "config", "service", "web"),
+    "Run and configure": ("demo", "init", "run", "config", "changes", "undo", "service", "web"),
     "Remote gateways": ("login", "logout", "gateways"),
     "Monitor and troubleshoot": (
         "status",
@@ -90,6 +90,7 @@ EXAMPLES: Final = {
     "login": "line-4.local --setup-code ABCD-EFGH-JKMN",
     "config set": "store.max_bytes=4GiB -c forebay.toml",
     "config apply": "plant.toml --prune",
+    "undo": "41",
     "status": "--watch 2",
     "doctor": "--outage 3d",
     "report": "--since 3d --destination historian",

@@ -20,6 +20,8 @@ SOURCES: Final = {
     "init": "init:init",
     "run": "run:run",
     "config": "config.commands",
+    "changes": "config.changes:changes",
+    "undo": "config.changes:undo",
     "service": "system.service",
     "web": "web:web",
     "login": "login:login",

@@ -29,6 +29,7 @@ class Change(TypedDict):
     lines: list[str]
     effects: list[str]  # on the data; a person is asked before a change that has any
     lasting: list[str]  # what an undo cannot take back
+    not_returned: list[str]  # if it is an undo: what it does not take back
     digest: str  # for ``if_digest``
     differences: list[ShownDifference]
     undoes: int | None
@@ -46,6 +47,7 @@ def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
         "lines": wording.summary(differences),
         "effects": wording.effects(differences),
         "lasting": record["lasting"],
+        "not_returned": record.get("not_returned", []),
         "digest": digest(public(differences)),
         "differences": [
             {
@@ -76,4 +78,5 @@ class Draft:
     outside: list[Difference] = dataclasses.field(default_factory=list)  # what it changes besides the settings file
     lasting: list[str] = dataclasses.field(default_factory=list)  # sentences: what an undo would not take back
     undoes: int | None = None
+    not_returned: list[str] = dataclasses.field(default_factory=list)  # sentences: what this undo leaves
     change: Change | None = None  # the outcome, if anything differs

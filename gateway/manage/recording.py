@@ -40,6 +40,8 @@ class Recording:
             differences=[*draft.outside, *compare(self._before, self._after)],
             lasting=list(draft.lasting),
         )
+        if draft.not_returned:
+            self._record["not_returned"] = list(draft.not_returned)
         if draft.undoes is not None:
             self._record["undoes"] = draft.undoes
 

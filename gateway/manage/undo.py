@@ -3,10 +3,10 @@
 import contextlib
 import functools
 from collections.abc import Sequence
-from typing import Any, final
+from typing import Any, Final, final
 
 from gateway.common.changes import wording
-from gateway.common.changes.differences import ROW, ChangedSinceError, Difference, require_unchanged, reverted, rows_at
+from gateway.common.changes.differences import ROW, Difference, changed_since, reverted, rows_at
 from gateway.common.changes.records import Record
 from gateway.common.changes.snapshot import FINGERPRINT, is_stand_in, snapshot, values_of
 from gateway.common.errors import RefusedError
@@ -19,21 +19,29 @@ from gateway.manage import masked
 from gateway.manage.gateway import Gateway
 from gateway.manage.row_editor import Edit
 
+_UNRESTORED: Final = "not restored"  # the path of a difference that only says so
+
 
 def reverting_edit(gateway: Gateway, record: Record, later: Sequence[Record]) -> Edit | None:
-    """Return None if the change has left the file alone. Raises RefusedError and ForbiddenError."""
+    """Return None if the change has left the file alone. Raises RefusedError and ForbiddenError.
+
+    ``later`` has the changes after it that are still in force, newest first.
+    """
     differences = [difference for difference in record["differences"] if "text" not in difference]
     if not differences:
         return None
     edit, path = Edit(gateway), gateway.settings_file
     present = values_of(edit.text)
-    try:
-        require_unchanged(snapshot(present), differences)
-    except ChangedSinceError as error:
-        raise changed_since(record, error.difference, later) from None
+    for found in changed_since(snapshot(present), differences):
+        # A secret also differs if the undo of a later change could not bring it back.
+        if not is_stand_in(found["before"]) or _cause(found["path"], later):
+            raise refusal(record, found["path"], later)
     secrets = _Secrets(gateway)
     returning = [secrets.filled(difference) for difference in differences]
     wanted = reverted(present, [difference for difference in returning if difference is not None])
+    if wanted == present and not gateway.draft.outside:  # the undo is recorded all the same
+        text = f"{wording.place_of(differences[0]['path'])} has its former value already"
+        gateway.draft.outside.append(Difference(path=[_UNRESTORED], before=None, after=None, text=text))
     _require_same_peers(gateway, present.get("uplink", []), wanted.get("uplink", []), differences)
     for name in present | wanted:
         if wanted.get(name) == present.get(name):
@@ -45,29 +53,31 @@ def reverting_edit(gateway: Gateway, record: Record, later: Sequence[Record]) ->
     return edit
 
 
-def changed_since(record: Record, difference: Difference, later: Sequence[Record]) -> RefusedError:
-    """Say which of the later changes, newest first, is in the way."""
-    path = difference["path"]
-
-    def touches(other: Difference) -> bool:
-        shared = min(len(path), len(other["path"]))
-        is_its_rename = other["path"][-1] == "name" and other["before"] in path
-        return is_its_rename or ("is_order" not in other and other["path"][:shared] == path[:shared])
-
-    cause = ""
-    for other in later:
-        if found := next(filter(touches, other["differences"]), None):
-            cause = f", in change {other['number']} ({wording.line(found)}). Undo that one first"
-            break
+def refusal(record: Record, path: list[str], later: Sequence[Record]) -> RefusedError:
+    """Say that a place has changed since, and which change is in the way."""
     return RefusedError(
         message(
             "changed_since",
             "change {number} cannot be undone: {place} has changed since{cause}",
             number=record["number"],
             place=wording.place_of(path),
-            cause=cause,
+            cause=_cause(path, later),
         )
     )
+
+
+def _cause(path: list[str], later: Sequence[Record]) -> str:
+    for record in later:
+        for other in record["differences"]:
+            shared = min(len(path), len(other["path"]))
+            is_its_rename = other["path"][-1] == "name" and other["before"] in path
+            if (
+                is_its_rename
+                or other["path"] == path
+                or ("is_order" not in other and other["path"][:shared] == path[:shared])
+            ):
+                return f", in change {record['number']} ({wording.line(other)}). Undo that change first"
+    return ""
 
 
 @final
@@ -106,8 +116,12 @@ class _Secrets:
     def _secret(self, path: list[str], stand_in: dict[str, Any], is_allowed: bool) -> Any:
         secret = self._by_fingerprint.get(stand_in[FINGERPRINT]) if is_allowed else None
         if secret is None:
+            text = f"{wording.place_of(path)} is not restored"
+            self._gateway.draft.outside.append(Difference(path=[_UNRESTORED], before=None, after=None, text=text))
             why = "it is no longer stored" if is_allowed else "only an admin can restore a secret"
-            self._gateway.draft.lasting.append(f"{wording.place_of(path)} cannot return, because {why}. Set it again.")
+            self._gateway.draft.not_returned.append(
+                f"{wording.place_of(path)} cannot return, because {why}. Set it again."
+            )
         return secret
 
 

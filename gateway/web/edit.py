@@ -18,6 +18,7 @@ from gateway.common.settings.groups.bridge import AUTO, AutoBoolean
 from gateway.common.settings.kinds import Boolean, Choice, Kind
 from gateway.common.settings.table import TABLE, Settings, SettingsError
 from gateway.common.util.masking import MASK
+from gateway.manage.draft import Change
 from gateway.manage.operations import config
 from gateway.manage.settings_edit import ADMIN_SETTINGS, DELETES_BACKLOG
 from gateway.manage.typed_values import typed_value
@@ -30,6 +31,8 @@ from gateway.web.forms.storage import DISCARD
 from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
+from gateway.web.results import Result
+from gateway.web.runner import Outcome
 
 PREFIX: Final = "set."  # of a field's name in the form
 HIDDEN: Final = f'{MASK}"'  # in place of a password or query string: saved, it would become one
@@ -72,7 +75,7 @@ class Editing:
             own = check(path, after)
         except SettingsError as error:
             return await self._table(visitor, form, str(error), 422)
-        deleted = await self._deletions(request, visitor, changes)
+        change, deleted = await self._preview(request, visitor, changes)
         values = self._pages.frame(
             visitor,
             "Change these settings?",
@@ -82,6 +85,7 @@ class Editing:
             base=mark(before),
             diff=diff(before, after),
             overruled=self._overruled(settings, check(path, before), own, changes),
+            change=change,
             deleted=deleted,
             overtaken=overtaken(form, settings, changes),
         )
@@ -99,7 +103,7 @@ class Editing:
             if mark(before) != form.get("base"):
                 raise SettingsError(f"{path}: was changed by somebody else in the meantime; review your changes again")
             discard = {"discard": True} if "discard" in form else {}
-            saved = await self._pages.run(config.change, request, visitor, set=meant(changes), **discard)
+            saved, _, change = await self._change(request, visitor, set=meant(changes), **discard)
         except (ValueError, RecursionError):
             return await self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
@@ -112,6 +116,7 @@ class Editing:
             visitor,
             "Settings changed",
             HERE,
+            result=change and Result("The settings are saved.", change),
             file=str(path),
             names=list(changes),
             later=saved["later"],
@@ -120,14 +125,17 @@ class Editing:
         )
         return HTMLResponse(self._state.pages.page("saved", values))
 
-    async def _deletions(self, request: Request, visitor: Visitor, changes: dict[str, str]) -> str:
-        """Describe the queued messages that the change would delete. Any other refusal comes with saving."""
+    async def _change(self, request: Request, visitor: Visitor, **arguments: object) -> Outcome:
+        return await self._state.runner.run(config.change, self._state.callers.of_visitor(request, visitor), arguments)
+
+    async def _preview(self, request: Request, visitor: Visitor, changes: dict[str, str]) -> tuple[Change | None, str]:
+        """Return the change, or describe the queued messages that it would delete. Other refusals come with saving."""
         try:
-            await self._pages.run(config.change, request, visitor, set=meant(changes), dry_run=True)
+            return (await self._change(request, visitor, set=meant(changes), dry_run=True)).change, ""
         except HttpError as error:
             if (parts := parts_of(error)) and parts.code == DELETES_BACKLOG:
-                return str(parts.fields["deletions"])
-        return ""
+                return None, str(parts.fields["deletions"])
+        return None, ""
 
     def _path(self) -> Path:
         path = self._state.settings.sources.config

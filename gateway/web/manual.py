@@ -65,6 +65,7 @@ SECTIONS: Final = {
     "/settings/storage": "install/disk-size.html#change-the-disk-limit",
     "/notifications": "go-live/alarms.html",
     "/users": "change/passwords.html",
+    "/changes": "change/undo.html",
     "/system": "go-live/backup.html",
     "/diagnostics": "fix/troubleshoot.html",
     "/log": "fix/troubleshoot.html",

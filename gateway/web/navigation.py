@@ -50,7 +50,11 @@ TABS: Final = (
         ("/outputs", "/collectors", "/uplinks", "/mappings", "/dead-letters"),
     ),
     Tab("/report", "Report", (), ("/resend",)),
-    Tab("/settings", "Settings", (("/settings", "Gateway"), ("/notifications", "Notifications"), ("/users", "Users"))),
+    Tab(
+        "/settings",
+        "Settings",
+        (("/settings", "Gateway"), ("/notifications", "Notifications"), ("/users", "Users"), ("/changes", "Changes")),
+    ),
     Tab("/system", "System", (("/system", "Maintenance"), ("/diagnostics", "Diagnostics"), ("/log", "Log"))),
 )
 

@@ -37,6 +37,7 @@ from gateway.web.outage_test import OutageTest
 from gateway.web.plant import Plant
 from gateway.web.poll import Poll
 from gateway.web.render import Pages, Values
+from gateway.web.results import Results
 from gateway.web.runner import Runner
 from gateway.web.views import (
     advice,
@@ -84,6 +85,7 @@ class PageState:
         self.control = control
         self.log = log
         self.pages = Pages()
+        self.results = Results()
         self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
         self.runner = Runner(settings, log, access.log)
         self.saved = self.runner.saved

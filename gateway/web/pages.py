@@ -138,6 +138,7 @@ class PageHandlers:
             "title": title,
             "lead": "",
             "notice": "",
+            "result": self._state.results.take(visitor.session),
             "above": "",
             "below": "",
             "here": here,

@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Concatenate, ParamSpec, TypeVar, final
+from typing import Concatenate, ParamSpec, TypeVar
 
 import typer
 
@@ -19,7 +19,6 @@ R = TypeVar("R")
 Command = Callable[..., None]
 
 
-@final
 @dataclasses.dataclass
 class Invocation:
     """The common options of one run of a command, and the local or remote gateway that they select."""

@@ -19,6 +19,7 @@ from gateway.cli.common.terminal import bar, print_error, shown
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError, UsageError
 from gateway.common.util.hostname import is_host
 from gateway.common.util.text import first_line
+from gateway.manage.draft import Change
 from gateway.manage.operation import CHUNK_BYTES, PREFIX, UPLOAD, Download, Operation
 
 if TYPE_CHECKING:
@@ -35,16 +36,17 @@ _SLOW_ANSWER_S: Final = 3600.0
 OTHER_PORT: Final = "; is this an MQTT port? Expected the HTTPS port of the web UI (http.listen_tls)"
 _OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issuer or a wrong signature
 _COMMAND: Final = re.compile(
-    r"(?<![\w/.-])forebay (?=(?:acl|alarms|backup|cert|collector|config(?! init| import)|doctor|input|logs|mapping|"
-    r"network|output|queue|report|resend|restart|safe-mode|sessions|source|sparkplug(?! decode)|status|support-bundle|"
-    r"pair|time|token|uplink|user)\b)"
+    r"(?<![\w/.-])forebay (?=(?:acl|alarms|backup|cert|changes|collector|config(?! init| import)|doctor|input|logs|"
+    r"mapping|network|output|queue|report|resend|restart|safe-mode|sessions|source|sparkplug(?! decode)|status|"
+    r"support-bundle|pair|time|token|undo|uplink|user)\b)"
 )
 
 
 class _Body(TypedDict, total=False):
-    code: str
     """A response of the API. Any other server's has none of these keys."""
 
+    code: str
+    change: Change
     result: Any
     warnings: list[str]
     error: str
@@ -74,6 +76,12 @@ class Remote:
     mqtt_port: int = 8883
     url_options: str = ""  # without a saved login: the options that selected it
     checks_name: bool = True  # False only for a request without credentials
+    warn: Callable[[str], None] | None = dataclasses.field(default=None, compare=False, repr=False)
+    on_change: Callable[[Change], None] | None = dataclasses.field(default=None, compare=False, repr=False)
+
+    def observed(self, warn: Callable[[str], None], on_change: Callable[[Change], None]) -> "Remote":
+        """Return this gateway, but its calls pass on their warnings and what they change in the settings."""
+        return dataclasses.replace(self, warn=warn, on_change=on_change)
 
     @property
     def options(self) -> str:
@@ -159,7 +167,9 @@ class Remote:
 
     def _result(self, status: int, body: _Body) -> Any:
         for line in body.get("warnings", ()):
-            print_error(addressed(line, self.options))
+            (self.warn or print_error)(addressed(line, self.options))
+        if self.on_change is not None and "change" in body:
+            self.on_change(body["change"])
         if status == 200 and "result" in body:
             return body["result"]
         why = body.get("error") or f"not a Forebay gateway, or too old for this command: HTTP status {status}"

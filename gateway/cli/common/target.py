@@ -2,7 +2,7 @@
 
 import getpass
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar, final
@@ -15,6 +15,7 @@ from gateway.cli.common.terminal import print_error
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import UsageError
 from gateway.common.settings.table import Settings
+from gateway.manage.draft import Change
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operation import Operation
 
@@ -35,12 +36,21 @@ class Local:
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
+        self._on_change: Callable[[Change], None] = lambda change: None
+
+    def observed(self, warn: Callable[[str], None], on_change: Callable[[Change], None]) -> "Local":
+        """Make its calls pass on their warnings and what they change in the settings."""
+        self.gateway.warn, self._on_change = warn, on_change
+        return self
 
     def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         if not other_systems.is_linux():
             other_systems.require_files(self.gateway, operation.name)
         with as_broker(self.gateway.sources):
-            return operation.run(self.gateway, operation.arguments(*args, **kwargs))
+            result = operation.run(self.gateway, operation.arguments(*args, **kwargs))
+        if operation.edits and self.gateway.draft.change is not None:
+            self._on_change(self.gateway.draft.change)
+        return result
 
 
 def choose(remote: Remote | None) -> None:

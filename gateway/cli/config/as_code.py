@@ -12,6 +12,7 @@ import typer
 from gateway.cli import fleet
 from gateway.cli.common import rollout
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.editing import DryRunOption
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import Local, Target
@@ -103,7 +104,7 @@ def apply(
     file: Annotated[Path, typer.Argument(help="Settings as config export prints them; {gateway} stands for the name.")],
     prune: PruneOption = False,
     yes: YesOption = False,
-    dry_run: edit.DryRunOption = False,
+    dry_run: DryRunOption = False,
     wait: rollout.WaitOption = 60,
     discard: edit.DiscardOption = False,
 ) -> None:

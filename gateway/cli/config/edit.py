@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common import completion, logins
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.remote import Remote, first_reachable
 from gateway.cli.common.target import chosen_remote, for_target, gateway_at, is_remote
@@ -19,7 +20,6 @@ from gateway.manage.operations.config import entry_of
 from gateway.manage.settings_edit import Saved
 from gateway.manage.typed_values import from_toml, typed_value
 
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
 DiscardOption = Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")]
 
 
@@ -40,15 +40,13 @@ def get(
     typer.echo(json.dumps(from_toml(value), ensure_ascii=False) if as_json else value)
 
 
+@edit_command()
 def set_(
+    cli: Editing,
     assignments: Annotated[
         list[str],
         typer.Argument(metavar="KEY=VALUE", show_default=False, autocompletion=completion.assignments),
     ],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    dry_run: DryRunOption = False,
-    as_json: JsonOption = False,
     discard: DiscardOption = False,
 ) -> None:
     """Change settings in the file and apply them to the running gateway where possible.
@@ -62,20 +60,18 @@ def set_(
         if not equals:
             raise UsageError(f'"{text}": expected KEY=VALUE')
         changes[name] = typed_value(entry_of(name).kind, value.strip())
-    _report(gateway_at(config, data_dir).call(operations.change, changes, dry_run, discard), dry_run, as_json)
+    _report(cli, cli.call(operations.change, changes, cli.dry_run, discard))
 
 
+@edit_command()
 def unset(
+    cli: Editing,
     names: Annotated[list[str], typer.Argument(metavar="KEY", show_default=False, autocompletion=completion.keys)],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    dry_run: DryRunOption = False,
-    as_json: JsonOption = False,
     discard: DiscardOption = False,
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
     changes = dict.fromkeys(names)
-    _report(gateway_at(config, data_dir).call(operations.change, changes, dry_run, discard), dry_run, as_json)
+    _report(cli, cli.call(operations.change, changes, cli.dry_run, discard))
 
 
 def show_history(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
@@ -84,16 +80,17 @@ def show_history(config: ConfigOption = None, data_dir: DataDirOption = None, as
     typer.echo(json.dumps(names) if as_json else "\n".join(names) or "no earlier versions")
 
 
+@edit_command()
 def rollback(
+    cli: Editing,
     to: Annotated[str, typer.Argument(metavar="NAME", help="Version from config history (default: newest).")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    dry_run: DryRunOption = False,
-    as_json: JsonOption = False,
     discard: DiscardOption = False,
 ) -> None:
-    """Restore an earlier version of the settings file. The current version is added to the history."""
-    _report(gateway_at(config, data_dir).call(operations.rollback, to, dry_run, discard), dry_run, as_json)
+    """Restore an earlier version of the settings file. The current version is added to the history.
+
+    If the last change was the rename of a source, that rename is taken back instead.
+    """
+    _report(cli, cli.call(operations.rollback, to, cli.dry_run, discard))
 
 
 def dismiss(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
@@ -124,15 +121,14 @@ def confirm_listener(remote: Remote, result: Saved) -> Remote:
     return reached
 
 
-def _report(result: Saved, dry_run: bool, as_json: bool) -> None:
+def _report(cli: Editing, result: Saved) -> None:
     if "confirm_within_s" in result and (remote := chosen_remote()) is not None:
         confirm_listener(remote, result)
-    if as_json:
-        typer.echo(json.dumps(result, indent=2, ensure_ascii=False))
+    if cli.printed_json(result):
         raise typer.Exit(1 if result["fault"] else 0)
     for line in result["diff"]:
         typer.echo(line)
-    if not dry_run:
+    if not cli.dry_run:
         print_outcome(result)
 
 

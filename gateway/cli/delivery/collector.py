@@ -12,6 +12,7 @@ import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.destination_state import state_or_none, state_rows
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.out_option import OutOptions, with_out
 from gateway.cli.common.target import for_target, is_remote
@@ -56,7 +57,7 @@ DrainRate = Annotated[
 ]
 
 
-@command(app)
+@edit_command(app)
 @with_out(is_secret=True)
 @with_value_options(_VALUES_HELP)
 @with_options(TimestampOptions)
@@ -64,7 +65,7 @@ DrainRate = Annotated[
 def add(
     keys: Keys,
     stamp: TimestampOptions,
-    cli: Invocation,
+    cli: Editing,
     product: Annotated[Product, typer.Argument(help="The program that fetches the values.")],
     name: Annotated[str, typer.Argument(help="Name of the destination, used as the user name and default client id.")],
     topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
@@ -144,7 +145,7 @@ def add(
         typer.echo(line)
 
 
-@command(app, "set")
+@edit_command(app, "set")
 @with_value_options(_VALUES_HELP, changes=True)
 @with_options(TimestampOptions)
 @with_options(key_options(OPTIONS, changes=True))
@@ -153,7 +154,7 @@ def set_collector(
     file: OutOptions,
     keys: Keys,
     stamp: TimestampOptions,
-    cli: Invocation,
+    cli: Editing,
     name: str,
     topics: Annotated[
         list[str] | None, typer.Option("--topic", "-t", help="Topic filter; may be repeated. They replace the others.")
@@ -243,8 +244,8 @@ def _ca_command(config: Path | None, data_dir: str | None) -> str:
     return f"{CA_COMMAND} {shlex.join(options)}".strip()
 
 
-@command(app)
-def remove(cli: Invocation, name: str) -> None:
+@edit_command(app)
+def remove(cli: Editing, name: str) -> None:
     """Remove a destination's user and settings. Use forebay sessions remove to delete its queue."""
     cli.say(f"{name}: removed", **cli.call(collectors.remove, name))
     with contextlib.suppress(NoBrokerError):

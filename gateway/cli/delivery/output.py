@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, files_in, key_options, without_empty
 from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.out_option import with_out
@@ -48,12 +49,12 @@ TagOption = Annotated[
 ]
 
 
-@command(app)
+@edit_command(app)
 @with_value_options()
 @with_options(_OPTIONS)
 def add(
     options: Keys,
-    cli: Invocation,
+    cli: Editing,
     kind: Annotated[str, typer.Argument(metavar="|".join(TYPES), help="The kind of database.", show_default=False)],
     name: NameArgument,
     url: Annotated[str, typer.Argument(help=FIELDS["url"].plain_help, show_default=False)],
@@ -78,12 +79,12 @@ def add(
         typer.echo(layout)
 
 
-@command(app, "set")
+@edit_command(app, "set")
 @with_value_options("Keep its other options for reading values, or remove them all.", changes=True)
 @with_options(_OPTIONS)
 def set_output(
     options: Keys,
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     url: UrlOption = None,
     topics: Annotated[
@@ -110,21 +111,21 @@ def set_output(
     _report(cli, "changed in", changed)
 
 
-@command(app)
-def pause(cli: Invocation, name: NameArgument) -> None:
+@edit_command(app)
+def pause(cli: Editing, name: NameArgument) -> None:
     """Disconnect from a database, as for a restore. Its messages are queued."""
     cli.say(f"{shown(name)}: paused; its messages are queued until it is resumed", **cli.call(outputs.pause, name))
 
 
-@command(app)
-def resume(cli: Invocation, name: NameArgument) -> None:
+@edit_command(app)
+def resume(cli: Editing, name: NameArgument) -> None:
     """End a pause. The gateway writes again what the database has lost."""
     cli.say(f"{shown(name)}: resumed", **cli.call(outputs.resume, name))
 
 
-@command(app)
+@edit_command(app)
 def remove(
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     discard: Annotated[bool, typer.Option("--discard", help="Also if messages are not stored yet.")] = False,
 ) -> None:

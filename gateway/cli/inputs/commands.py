@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, files_in, without_empty
 from gateway.cli.common.options import PasswordFileOption
 from gateway.cli.common.out_option import with_out
@@ -19,7 +20,6 @@ from gateway.cli.common.transfer import require_new
 from gateway.cli.common.uploads import uploaded
 from gateway.cli.inputs.delivery_text import delivery_rows, poll_text
 from gateway.cli.inputs.options import MatchOption, TagOptions, connection_options, input_options, password_key, tag_of
-from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.input import FIELDS
 from gateway.common.settings.plc.protocols import PROTOCOLS
@@ -35,19 +35,18 @@ from gateway.values.model import BAD, GOOD, UNCERTAIN
 app = typer.Typer(help="Read PLCs over OPC UA, Modbus, S7 and EtherNet/IP.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
-LOSSES_NAMED: Final = 10  # in a warning
 _QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
 PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.", show_default=False)]
 
 
-@command(app)
+@edit_command(app)
 @with_options(TagOptions)
 @with_options(input_options)
 def add(
     options: Keys,
     tag_options: TagOptions,
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     address: Annotated[str, typer.Argument(help=FIELDS["address"].plain_help, show_default=False)],
     password_file: PasswordFileOption = None,
@@ -65,13 +64,13 @@ def add(
         _report(cli, "added to", cli.call(inputs.add, without_empty(keys)))
 
 
-@command(app, "set")
+@edit_command(app, "set")
 @with_options(TagOptions)
 @with_options(input_options)
 def set_input(
     options: Keys,
     tag_options: TagOptions,
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     address: Annotated[str | None, typer.Option(metavar="URL", help="Another address.", show_default=False)] = None,
     remove_tag: Annotated[
@@ -82,16 +81,13 @@ def set_input(
     """Change a source. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
     with _keys(cli, ({"address": address} if address else {}) | options, password_file, keep=True) as keys:
         new = _given_tags(cli, name, tag_options, keys)
-        lost: list[str] = []
         if new or remove_tag:
             settings = cli.call(inputs.show, name)["settings"]
             old = read_table(settings.get("tags", ""))
             if tag_options.tags:
                 tags = {tag.name: tag for tag in new}
-                lost = [f"the tag {tag.name}" for tag in old if tag.name not in tags]
             else:
                 tags = {tag.name: tag for tag in (*old, *new)}
-                lost = [key for tag in old for key in _lost_keys(tag, tags[tag.name])]
             for tag_name in remove_tag or ():
                 if tags.pop(tag_name, None) is None:
                     raise UsageError(f"--remove-tag {tag_name}: {name} has no such tag")
@@ -100,25 +96,10 @@ def set_input(
         if not keys:
             raise UsageError("nothing to change: expected an option such as --tag or --interval")
         _report(cli, "changed in", cli.call(inputs.set_, name, keys))
-        if lost:
-            _warn_of_lost(name, lost)
 
 
-def _lost_keys(old: Tag, new: Tag) -> Iterator[str]:
-    """Name the keys that a tag had before it was replaced. The new address may imply the table."""
-    for key, value in old._asdict().items():
-        if value and not getattr(new, key) and key != "table":
-            yield f"{key}={value} of {old.name}"
-
-
-def _warn_of_lost(name: str, lost: list[str]) -> None:
-    """The user may only have meant to add a tag or a key."""
-    undo = for_target("To undo it: forebay config rollback")
-    print_error(f"{name}: this change has removed {first_few(lost, LOSSES_NAMED)}. {undo}")
-
-
-@command(app)
-def remove(cli: Invocation, name: NameArgument) -> None:
+@edit_command(app)
+def remove(cli: Editing, name: NameArgument) -> None:
     """Stop reading a PLC. What was read stays queued."""
     cli.say(f"{shown(name)}: removed", **cli.call(inputs.remove, name))
 

@@ -57,6 +57,8 @@ def audit(
         result = entry.get("result", OK)  # a gateway before 0.5.0 has none
         operation = entry["operation"] if result == OK else f"{entry['operation']} ({result})"
         typer.echo(shown(f"{time_of(entry['time_ms'])} {author}: {operation} {entry['details']}".rstrip()))
+        for line in entry.get("changes", ()):
+            typer.echo(f"    {shown(line)}")
 
 
 @command()

@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.command import Invocation
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.options import read_password
 from gateway.cli.monitor.alarms import show_alarms
 from gateway.common.errors import RefusedError, UsageError
@@ -26,9 +27,9 @@ class Channel(enum.StrEnum):
     HEARTBEAT = "heartbeat"
 
 
-@command(app)
+@edit_command(app)
 def email(
-    cli: Invocation,
+    cli: Editing,
     recipients: Annotated[list[str], typer.Argument(help="Their e-mail addresses.", show_default=False)],
     server: Annotated[str, typer.Option("--smtp", metavar="HOST[:PORT]", help="The mail server; the port is 587.")],
     user: Annotated[str, typer.Option("--smtp-user", metavar="NAME", help="Log in, and ask for a password.")] = "",
@@ -53,32 +54,32 @@ def email(
     _save_and_test(cli, {key: value or None for key, value in keys.items()})
 
 
-@command(app)
-def teams(cli: Invocation, url: Url) -> None:
+@edit_command(app)
+def teams(cli: Editing, url: Url) -> None:
     """Post alarms to Microsoft Teams, through a workflow's webhook."""
     _save_and_test(cli, {"alarms.teams_url": url})
 
 
-@command(app)
-def slack(cli: Invocation, url: Url) -> None:
+@edit_command(app)
+def slack(cli: Editing, url: Url) -> None:
     """Post alarms to Slack, Mattermost or Google Chat."""
     _save_and_test(cli, {"alarms.slack_url": url})
 
 
-@command(app)
-def webhook(cli: Invocation, url: Url) -> None:
+@edit_command(app)
+def webhook(cli: Editing, url: Url) -> None:
     """Post each alarm to a program, as JSON."""
     _save_and_test(cli, {"alarms.webhook": url, "alarms.webhook_file": None})
 
 
-@command(app)
-def heartbeat(cli: Invocation, url: Url) -> None:
+@edit_command(app)
+def heartbeat(cli: Editing, url: Url) -> None:
     """Call an outside monitor each minute, so that it notices a dead gateway."""
     _save_and_test(cli, {"alarms.heartbeat_url": url})
 
 
-@command(app)
-def off(cli: Invocation, channel: Annotated[Channel, typer.Argument(help="What to turn off.")]) -> None:
+@edit_command(app)
+def off(cli: Editing, channel: Annotated[Channel, typer.Argument(help="What to turn off.")]) -> None:
     """Stop using one of these."""
     saved = cli.call(config.change, dict.fromkeys(CHANNEL_KEYS[channel]))
     if saved["fault"]:

@@ -7,9 +7,10 @@ import typer
 
 from gateway.broker.services.report.sources import node_of, topics_text
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.target import for_target
-from gateway.cli.common.terminal import YesOption, confirm, shown, stdout, table, time_of
+from gateway.cli.common.terminal import confirm, shown, stdout, table, time_of
 from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
 from gateway.cli.monitor.source_tables import detail_rows, refusal_table, source_table
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
@@ -24,10 +25,10 @@ app = typer.Typer(help="List, watch, rename and retire the machines that send da
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]
 
 
-@command(app)
+@edit_command(app)
 @with_options(key_options(FIELDS))
 @with_value_options()
-def add(keys: Keys, cli: Invocation, name: NameArgument, *, values: Given | None = None) -> None:
+def add(keys: Keys, cli: Editing, name: NameArgument, *, values: Given | None = None) -> None:
     """Expect a source: raise an alarm if it falls silent, or if no destination collects it.
 
     The options for reading values apply to every destination. With them, --silence defaults to never.
@@ -40,10 +41,10 @@ def add(keys: Keys, cli: Invocation, name: NameArgument, *, values: Given | None
     cli.say(f"{added['file']}: source {name} added; {effect} from {since}", **added)
 
 
-@command(app, "set")
+@edit_command(app, "set")
 @with_options(key_options(FIELDS, changes=True))
 @with_value_options("Keep its other options for reading values, or remove them all.", changes=True)
-def set_source(keys: Keys, cli: Invocation, name: NameArgument, *, values: ValueChanges | None = None) -> None:
+def set_source(keys: Keys, cli: Editing, name: NameArgument, *, values: ValueChanges | None = None) -> None:
     """Change a source. Options for reading values are added to those that it has, and apply to queued messages too."""
     changes: Keys = {key: FIELDS[key].default if value is None else value for key, value in keys.items()}
     if values is not None:
@@ -132,8 +133,8 @@ def _silence(row: sources.Source) -> str:
     return SILENCE.show(row["silence_s"]).strip('"')
 
 
-@command(app)
-def remove(cli: Invocation, name: NameArgument) -> None:
+@edit_command(app)
+def remove(cli: Editing, name: NameArgument) -> None:
     """Stop expecting a source. Its alarms end."""
     cli.say(f"{shown(name)}: removed", **cli.call(sources.remove, name))
 
@@ -146,18 +147,19 @@ def show(cli: Invocation, name: NameArgument) -> None:
         stdout().print(table(None, detail_rows(source)))
 
 
-@command(app)
-def rename(cli: Invocation, name: NameArgument, to: Annotated[str, typer.Argument(help="Its new name.")]) -> None:
+@edit_command(app)
+def rename(cli: Editing, name: NameArgument, to: Annotated[str, typer.Argument(help="Its new name.")]) -> None:
     """Rename a source. Its login, its topics and its series in the databases stay."""
     cli.say(shown(f"{name}: renamed to {to}"), **cli.call(source_changes.rename, name, to))
 
 
-@command(app)
-def retire(cli: Invocation, name: NameArgument, yes: YesOption = False) -> None:
+@edit_command(app)
+def retire(cli: Editing, name: NameArgument) -> None:
     """Remove a machine with its login, connections, retained messages and births. Its stored values stay."""
-    if not yes:
+    if not cli.yes and not cli.dry_run:
         planned = cli.call(source_changes.retire, name, dry_run=True)
         confirm(f"Retire {planned['name']} ({'; '.join(source_changes.retired_parts(planned)) or 'only listed'})?")
+        cli.yes = True
     retired = cli.call(source_changes.retire, name)
     cli.say(shown("; ".join([f"{retired['name']}: retired", *source_changes.retired_parts(retired)])), **retired)
 

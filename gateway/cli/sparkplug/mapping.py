@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, key_options, key_rows, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
@@ -34,12 +35,12 @@ TypesOption = Annotated[
 ]
 
 
-@command(app)
+@edit_command(app)
 @with_value_options(_VALUES_HELP)
 @with_options(key_options(FIELDS, typed=True))
 def add(
     options: Keys,
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     types: TypesOption = None,
     values: Given | None = None,
@@ -51,11 +52,11 @@ def add(
     cli.say(f"{added['file']}: mapping {name} added; it maps {shown(options['topic'])} from {since}", **added)
 
 
-@command(app, "set")
+@edit_command(app, "set")
 @with_value_options(_VALUES_HELP, changes=True)
 @with_options(key_options(FIELDS, changes=True))
 def set_mapping(
-    options: Keys, cli: Invocation, name: NameArgument, types: TypesOption = None, values: ValueChanges | None = None
+    options: Keys, cli: Editing, name: NameArgument, types: TypesOption = None, values: ValueChanges | None = None
 ) -> None:
     """Change a mapping. '' restores a default, and --type METRIC= frees one datatype."""
     stored = cli.call(mappings.show, name)["settings"] if types or values else {}
@@ -116,8 +117,8 @@ def list_mappings(cli: Invocation) -> None:
         typer.echo(mapping_summary(status) + for_target(hint))
 
 
-@command(app)
-def remove(cli: Invocation, name: NameArgument) -> None:
+@edit_command(app)
+def remove(cli: Editing, name: NameArgument) -> None:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten."""
     cli.say(f"{shown(name)}: removed", **cli.call(mappings.remove, name))
 

@@ -4,7 +4,8 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.command import with_options
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, files_in, key_options, without_empty
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import PasswordFileOption, UsageError
@@ -36,14 +37,14 @@ LiveFirstOption = Annotated[
 ]
 
 
-@command()
+@edit_command()
 @with_value_options(_VALUES_HELP)
 @with_options(TimestampOptions)
 @with_options(key_options(FIELDS))
 def add(
     keys: Keys,
     stamp: TimestampOptions,
-    cli: Invocation,
+    cli: Editing,
     name: Annotated[str, typer.Argument(help="Name of the destination.", show_default=False)],
     addresses: Annotated[
         list[str],
@@ -99,9 +100,8 @@ def add(
         raise UsageError("no rule: expected --out, --in or --both with a topic filter, or --sparkplug")
     if password := password_of(keys.get("user"), password_file):
         row["password"] = password.decode(errors="surrogateescape")
-    gateway = cli.gateway
-    with uploaded(gateway, "uplink", files_in(keys)) as paths:
-        added = gateway.call(uplinks.add, row | paths)
+    with uploaded(cli.gateway, "uplink", files_in(keys)) as paths:
+        added = cli.call(uplinks.add, row | paths)
     but = "but " if added.get("has_failed") else ""
     text = shown(f"{name}: added to {added['file']}, {but}{added['state']}")
     if added.get("is_paced") and (out or both) and not added.get("has_failed"):
@@ -112,14 +112,14 @@ def add(
     cli.say(text, **added)
 
 
-@command()
+@edit_command()
 @with_value_options(_VALUES_HELP, changes=True)
 @with_options(TimestampOptions)
 @with_options(key_options(FIELDS, changes=True))
 def set_uplink(
     keys: Keys,
     stamp: TimestampOptions,
-    cli: Invocation,
+    cli: Editing,
     name: str,
     addresses: Annotated[
         list[str] | None, typer.Option("--address", metavar="URL", help="Replace the addresses; may be repeated.")

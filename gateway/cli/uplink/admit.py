@@ -4,14 +4,14 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.terminal import json_text, shown
 from gateway.manage.operations import line_gateways
 
 
-@command()
+@edit_command()
 def admit(
-    cli: Invocation,
+    cli: Editing,
     name: Annotated[str, typer.Argument(help="User name of the line gateway, such as line-4.", show_default=False)],
     topics: Annotated[
         list[str] | None,

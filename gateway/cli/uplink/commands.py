@@ -9,6 +9,7 @@ from rich.console import Console
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.destination_state import state_or_none, state_rows
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import key_rows
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
@@ -150,9 +151,9 @@ def _sparkplug_cells(replay: ReplayRow) -> list[str]:
     return ["  Sparkplug", state, nodes, str(replay["backlog"]), "", "", "", "", lost, replay["error"] or ""]
 
 
-@command(app)
+@edit_command(app)
 def remove(
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     discard: Annotated[bool, typer.Option("--discard", help="Also delete messages that are still queued.")] = False,
 ) -> None:
@@ -162,9 +163,9 @@ def remove(
     cli.say(f"{name}: removed{lost}", **removed)
 
 
-@command(app)
+@edit_command(app)
 def rename(
-    cli: Invocation,
+    cli: Editing,
     name: NameArgument,
     to: Annotated[str, typer.Argument(help="New name of the destination.", show_default=False)],
 ) -> None:

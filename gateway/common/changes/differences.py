@@ -38,39 +38,29 @@ class Difference(TypedDict):
     text: NotRequired[str]  # only for something outside the settings file, whose path is not in the tree
 
 
-class ChangedSinceError(Exception):
-    """A place no longer has the value that the difference gave it."""
-
-    def __init__(self, difference: Difference) -> None:
-        super().__init__()
-        self.difference = difference
-
-
 def compare(before: Values, after: Values) -> list[Difference]:
     """List the differences of two snapshots."""
     return list(_compare([], before, after, {}))
 
 
-def require_unchanged(present: Values, differences: Iterable[Difference]) -> None:
-    """Raise ChangedSinceError unless a snapshot still has what the differences led to."""
+def changed_since(present: Values, differences: Iterable[Difference]) -> Iterator[Difference]:
+    """Yield the places where a snapshot no longer has what the differences led to, with both values."""
     tree = _Node([], present)
     for difference in differences:
         path, after = difference["path"], difference["after"]
         branches = tree.branches_at(path if "is_order" in difference else path[:-1])
-        if branches is None:
-            raise ChangedSinceError(difference)
-        if "is_order" in difference:
+        if branches is None:  # its row or tag has gone
+            yield Difference(path=path[:-1] if len(path) > ROW else path, before=None, after=None)
+        elif "is_order" in difference:
             names = set(after)
-            has_changed = [name for name in branches if name in names] != after
+            if [name for name in branches if name in names] != after:
+                yield difference
         else:
-            value = branches[path[-1]].value if path[-1] in branches else None
-            has_changed = any(_compare(path, after, value, {}))
-        if has_changed:
-            raise ChangedSinceError(difference)
+            yield from _compare(path, after, branches[path[-1]].value if path[-1] in branches else None, {})
 
 
 def reverted(present: Values, differences: Sequence[Difference]) -> Values:
-    """Return the values with each difference taken back. Call ``require_unchanged`` first."""
+    """Return the values with each difference taken back. Consult ``changed_since`` first."""
     tree = _Node([], present)
     # A position counts in the former order, with all that was removed before it and nothing that was added.
     for difference in sorted(differences, key=lambda difference: difference.get("position", -1)):
@@ -120,10 +110,10 @@ def _branches(path: Path, value: Any) -> Branches | None:
     members = value or []
     if tags := tags_at(path):
         try:
-            members = tags.cells(str(value or ""))
+            return {tags.name_of(tag): tag for tag in tags.cells(str(value or ""))}
         except ValueError:
             return None
-    elif not (isinstance(members, list) and _has_rows(path)):
+    if not (isinstance(members, list) and _has_rows(path)):
         return None
     named: Branches = {}
     for member in members:

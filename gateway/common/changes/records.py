@@ -42,6 +42,7 @@ class Record(TypedDict):
     differences: list[Difference]
     lasting: list[str]  # what an undo leaves, as sentences
     undoes: NotRequired[int]
+    not_returned: NotRequired[list[str]]  # what this undo has left
     leads_to: NotRequired[str]  # the digest of the snapshot after it
 
 

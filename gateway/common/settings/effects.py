@@ -29,10 +29,14 @@ class Effect(NamedTuple):
 class TagTable:
     """Mixed into the kind of a key whose text is a table of tags, so that its changes are told cell by cell."""
 
-    identity = "name"  # the column that no two tags share
+    identity = "name"  # the column that tells its tags apart
     removal: Effect | None = None  # of a tag
     addition: Effect | None = None
     effects: Mapping[str, Effect] = {}  # by column
+
+    def name_of(self, tag: Cells) -> str:
+        """No two tags have the same."""
+        return tag[self.identity]
 
     def cells(self, text: str) -> list[Cells]:
         """Raises ValueError."""
@@ -65,6 +69,7 @@ REDATES: Final = Effect("New values are stored with other times. Stored rows kee
 REREADS: Final = Effect("New and queued messages are read differently, which can change their names, numbers or times.")
 MOVES: Final = Effect("New values are stored in another place. Stored rows stay where they are.")
 THINS: Final = Effect("Some readings are no longer stored.", is_set)
+RETAGS: Final = Effect("New values are stored with other names or numbers, or not at all. Stored rows stay.")
 STOPS_READING: Final = Effect("What is removed is no longer read. Its values of that time cannot be recovered.")
 STOPS_DELIVERY: Final = Effect("Messages are no longer delivered to it.")
 NARROWS: Final = Effect("Some topics are no longer delivered to it.", loses_topics)

@@ -19,7 +19,7 @@ from gateway.manage.operations import collectors, outputs, source_changes, uplin
 from gateway.manage.row_editor import Edit
 from gateway.manage.settings_edit import Saved
 from gateway.manage.source_lookup import look_up
-from gateway.manage.undo import changed_since, reverting_edit
+from gateway.manage.undo import refusal, reverting_edit
 
 _OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
 
@@ -48,7 +48,7 @@ def undo(gateway: Gateway, number: int | None = None, discard: bool = False) -> 
     """Take back one change, and keep the later ones. The default is the last that is neither undone nor an undo.
 
     It needs the role that the change needs, and is refused if the same thing has changed since.
-    `discard` allows it to delete queued messages. The change's `lasting` says what does not return.
+    `discard` allows it to delete queued messages. The change's `not_returned` says what does not return.
     """
     records = read_records(gateway)
     undone_by = _undone_by(records)
@@ -69,12 +69,11 @@ def take_back(gateway: Gateway, record: Record, records: list[Record], discard: 
         raise ForbiddenError(
             f"{caller.name} is {caller.role}: undoing change {record['number']} requires the {record['needs']} role"
         )
-    later = [other for other in records if other["number"] > record["number"]]
+    later = _in_force_after(record["number"], records)
     draft.undoes, draft.needs = record["number"], record["needs"]
-    if "undoes" not in record:
-        draft.lasting += record["lasting"]
+    draft.not_returned += record["lasting"]
     if wording.effects(record["differences"]):
-        draft.lasting.append("Values that were stored or missed in the meantime stay as they are.")
+        draft.not_returned.append("Values that were stored or missed in the meantime stay as they are.")
     names = list(_former_names(gateway, record, later))
     edit = reverting_edit(gateway, record, later)
     if edit is None and not names:
@@ -104,7 +103,7 @@ def _former_names(gateway: Gateway, record: Record, later: list[Record]) -> Iter
             login, former = difference["path"][1], difference["before"]
             source = look_up(gateway, login)
             if source is None or source["name"] != difference["after"]:
-                raise changed_since(record, difference, later)
+                raise refusal(record, difference["path"], later)
             source_changes.plan_name(gateway, source, former)
             yield login, former
 
@@ -159,6 +158,13 @@ def _undone_by(records: list[Record]) -> dict[int, int]:
         if "undoes" in record and record["number"] not in found:
             found.setdefault(record["undoes"], record["number"])
     return found
+
+
+def _in_force_after(number: int, records: list[Record]) -> list[Record]:
+    """Return the later changes, without each pair of a change and its undo."""
+    later = [record for record in records if record["number"] > number]
+    pairs = {change: undo for change, undo in _undone_by(later).items() if change > number}
+    return [record for record in later if record["number"] not in (*pairs, *pairs.values())]
 
 
 def _for_caller(gateway: Gateway, record: Record, undone_by: dict[int, int], most: int | None) -> Change:

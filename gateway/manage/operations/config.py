@@ -109,8 +109,7 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     for last in records[:1]:
         if any(difference["path"][0] == source_changes.NAME for difference in last["differences"]):
             return changes.take_back(gateway, last, records, discard, dry_run)
-        if "undoes" not in last:
-            gateway.draft.lasting += last["lasting"]
+        gateway.draft.not_returned += last["lasting"]
     versions = {found.stem: found for found in file.history(path)}
     if not versions:
         raise UsageError(f"{path}: no earlier version to roll back to")

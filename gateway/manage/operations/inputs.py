@@ -97,7 +97,7 @@ def show(gateway: Gateway, name: str) -> ShownInput:
     return {**listed, "settings": table_of(Inputs().show_row(row))}
 
 
-@operation("POST", "/inputs", ADMIN, upload_bytes_max=BYTES_MAX)
+@operation("POST", "/inputs", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
 def add(gateway: Gateway, input: dict[str, Any]) -> ChangedInput:
     """Add an input, which has the keys of an `[[input]]` table. The PLC need not be reachable."""
     row = _usable(gateway, input)
@@ -108,7 +108,7 @@ def add(gateway: Gateway, input: dict[str, Any]) -> ChangedInput:
     return _save(gateway, row, edit)
 
 
-@operation("POST", "/inputs/set", ADMIN, upload_bytes_max=BYTES_MAX)
+@operation("POST", "/inputs/set", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
 def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
     """Change keys of an input; null restores a default. The other keys stay, and so does a password given as `***`."""
     if changes.get("name", name) != name:
@@ -120,7 +120,7 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
     return _save(gateway, row, edit.change(INPUTS, old.name, _for_file(changes, row) | {"name": old.name}))
 
 
-@operation("DELETE", "/inputs", ADMIN)
+@operation("DELETE", "/inputs", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str) -> ChangedInput:
     """Stop reading a PLC. What the input has published stays queued."""
     row = _named(gateway, name)

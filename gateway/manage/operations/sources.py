@@ -174,7 +174,7 @@ def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
     return found
 
 
-@operation("POST", "/sources", ADMIN, keys=[*_NEW_KEYS, _VALUES])
+@operation("POST", "/sources", ADMIN, keys=[*_NEW_KEYS, _VALUES], edits=True)
 def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
     """Expect messages on a `topic` filter or from a Sparkplug `node` (GROUP/NODE), at most `silence` apart.
 
@@ -188,7 +188,7 @@ def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
     return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
-@operation("POST", "/sources/set", ADMIN, keys=[*key_arguments(_KEYS, changes=True), _VALUES])
+@operation("POST", "/sources/set", ADMIN, keys=[*key_arguments(_KEYS, changes=True), _VALUES], edits=True)
 def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     """Change what is given of a source. An empty `topic` or `node` is removed. `values` replaces all its options."""
     if _declaration(gateway, name) is None and (source := look_up(gateway, name)) and source["login"]:
@@ -208,7 +208,7 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
-@operation("POST", "/sources/fix", ADMIN)
+@operation("POST", "/sources/fix", ADMIN, edits=True)
 def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
     """Add reading options to the source of a topic, such as the `fix` of doctor. Without such a source, add one."""
     rules = gateway.settings.source
@@ -218,7 +218,7 @@ def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
     return add.function(gateway, name_for(topic, {rule.name for rule in rules}), topic=topic, values=values)
 
 
-@operation("DELETE", "/sources", ADMIN)
+@operation("DELETE", "/sources", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str) -> ChangedSource:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""
     name = _named(gateway, name).name

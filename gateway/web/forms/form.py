@@ -78,7 +78,8 @@ class Job:
         self.warnings: list[str] = []
         self.remarks: list[str] = []  # shown like warnings, and kept from a check to the page of the result
         self.step = ""  # what the button that asked for a preview stands for
-        self.change: Change | None = None  # the last that an operation has made or previewed
+        self.change: Change | None = None  # of the last operation that edits, or of its dry run
+        self.confirmed: str | None = None  # the digest of a change that was agreed to; None if nobody can be asked
         self._runner = runner
 
     @property
@@ -99,7 +100,8 @@ class Job:
         if faults := check(arguments, operation.schema):
             raise HttpError(422, faults[0])
         result, warnings, change = await self._runner.run(operation, self.caller, arguments)
-        self.change = change or self.change
+        if operation.edits:
+            self.change = change
         self.warnings += warnings
         return result
 
@@ -149,6 +151,7 @@ class Form:
     steps: tuple[Link, ...] = ()  # the buttons of a preview that runs only on request
     edits: bool = False  # it passes on only what was changed
     destroys: bool = False
+    asks: bool = True  # before a change that affects the data. False if the page itself is that question.
     progress: Operation[Any, Any] | None = None  # lists the running jobs, each with its `percent` and `messages`
 
 

@@ -3,14 +3,17 @@
 import dataclasses
 import json
 from collections.abc import Mapping
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.common.util.times import utc_ms
+from gateway.manage.draft import Change
+from gateway.manage.operation import DRY_RUN, IF_DIGEST
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError, with_host
+from gateway.web.changes_page import page_of
 from gateway.web.forms import fields, wording
 from gateway.web.forms.edits import WAS, Texts, began_with, digest
 from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
@@ -20,7 +23,11 @@ from gateway.web.forms.typed_passwords import TypedPasswords
 from gateway.web.navigation import tab_of
 from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
+from gateway.web.render import Values
+from gateway.web.results import Result
 from gateway.web.views.times import zone_at
+
+CONFIRMED: Final = "confirmed"  # the button that answers a question; its value is the digest of the preview
 
 
 class Fault(NamedTuple):
@@ -39,6 +46,7 @@ class View(NamedTuple):
     preview: Content | None = None
     done: str = ""
     changed: bool = False  # a reload must not send the form again
+    question: Change | None = None  # it is made only once the visitor has agreed
 
 
 @final
@@ -56,6 +64,11 @@ class FormPages:
             job = Job(self._state.runner, caller, subject | dict(request.query_params))
             view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
             warnings = [Note(wording.shown(line, form.fields)) for line in dict.fromkeys(job.remarks + job.warnings)]
+            change = job.change if view.changed else None
+            if change is not None and job.confirmed is not None and not (view.content.printed or view.content.tables):
+                result = Result(view.done, change, [*view.content.notes, *warnings], view.content.links)
+                self._state.results.keep(visitor.session, result)
+                return RedirectResponse(page_of(change) or (form.ends_on(job) if form.ends_on else form.back), 303)
             if view.changed and form.ends_on is not None and not warnings:
                 return RedirectResponse(form.ends_on(job), 303)
             paging = Paging(form.path, job.query, posted.get(ROWS, job.query.get(ROWS, "")), job.step)
@@ -68,6 +81,7 @@ class FormPages:
                 form=form,
                 view=view,
                 warnings=warnings,
+                made=change and Result(view.done, change),
                 sections=_sections(form),
                 paging=paging,
                 was=json.dumps(view.was),
@@ -136,27 +150,42 @@ async def _answer(form: Form, job: Job, posted: Texts | None, unknown_passwords:
             job.step = posted["preview"]
             preview = await form.preview(job)
             return view._replace(preview=preview, texts=texts | preview.values)
-        return _conflict(view, overtaken[0], shown) if overtaken else await _submit(form, job, texts)
+        if WAS in posted:  # a program that posts the fields gets no question
+            job.confirmed = posted.get(CONFIRMED, "")
+        return _conflict(view, overtaken[0], shown) if overtaken else await _submit(form, job, view, texts)
     except FieldError as error:
         return view._replace(status=422, fault=_fault(next(f for f in form.fields if f.name == error.name), str(error)))
     except HttpError as error:
         return view._replace(status=error.status, fault=_fault(*wording.blame(str(error), form.fields, texts)))
 
 
-async def _submit(form: Form, job: Job, texts: Texts) -> View:
+async def _submit(form: Form, job: Job, view: View, texts: Texts) -> View:
     for field in form.fields:
         if field.required and not texts[field.name]:
             raise FieldError(field.name, "this must be filled in")
     if form.edits and not job.changed:
         return View(Content(), done="Nothing was changed.")
     await form.check(job)
+    arguments = form.arguments(job)
+    if preview := await _consequential(form, job, arguments):
+        if preview["digest"] != job.confirmed:
+            return view._replace(question=preview)
+        arguments = arguments | {IF_DIGEST: preview["digest"]}
     job.warnings.clear()  # those of loading were shown with the form
-    result = await job.run(form.operation, **form.arguments(job))
+    result = await job.run(form.operation, **arguments)
     try:
         content = await form.result(job, result)
     except HttpError as error:  # the change was made, so the form must not be offered again
         content = Content([Note(wording.shown(str(error), form.fields), bad=True)])
     return View(content, done=form.done.format(name=job.name), changed=form.operation.audited)
+
+
+async def _consequential(form: Form, job: Job, arguments: Values) -> Change | None:
+    """Return the preview of a change that affects the data, if the visitor is to be asked about it."""
+    if job.confirmed is None or not (form.operation.edits and form.asks) or form.destroys:
+        return None
+    await job.run(form.operation, **arguments, **{DRY_RUN: True})
+    return job.change if job.change and job.change["effects"] else None
 
 
 def _conflict(view: View, field: Field, shown: Texts) -> View:

@@ -5,8 +5,10 @@ from typing import Final
 
 from starlette.routing import Route
 
+from gateway.web.changes_page import ChangesPage
 from gateway.web.forms import (
     accounts,
+    changes,
     collectors,
     dead_letters,
     gaps,
@@ -40,6 +42,7 @@ FORMS: Final = tuple(
         gaps,
         notifications,
         storage,
+        changes,
     )
     for form in module.FORMS
 )
@@ -53,6 +56,7 @@ ACTIONS: Final = {  # pages that pass a POST to one of several forms; their remo
 def form_routes(state: PageState, pages: PageHandlers, guard: Guard) -> list[Route]:
     forms = FormPages(state, pages)
     return [
+        Route("/changes", guard.wrap(ChangesPage(state, pages).show)),
         *(
             Route(
                 form.path,

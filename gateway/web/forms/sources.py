@@ -95,6 +95,7 @@ FORMS: Final = (
         back="/sources",
         operation=sources.fix,
         load=_fix,
+        asks=False,
         arguments=_fix_arguments,
         fields=tuple(dataclasses.replace(field, section="The reading options", is_folded=True) for field in _READING),
         button="Apply the fix",

@@ -9,6 +9,7 @@ from typing import Any, Final, final
 from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options, SourceOptions
+from gateway.common.settings.effects import RENAMES, REREADS, Edited, Effect
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.source_tags import SourceTag, SourceTags, tag_set_of
 from gateway.common.settings.groups.values import VALUES
@@ -20,6 +21,16 @@ from gateway.common.util.working_hours import ALWAYS, WorkingHours, working_hour
 
 NAME_CHARS_MAX: Final = 64
 SILENCE: Final = Duration(1, words={"never": 0})
+
+
+def _has_rules(edited: Edited) -> bool:
+    return any(edited.row.get(key) for key in ("values", "tags", "series"))
+
+
+_MOVES_ITS_RULES: Final = Effect(
+    "Its reading options and tags then apply to other topics, which changes the names or numbers of new values.",
+    _has_rules,
+)
 
 
 def working_hours_key() -> Any:
@@ -77,6 +88,7 @@ class SourceRule:
             "Topic filter",
             "Such as line4/press/#. If it covers several machines, you get an alarm only when all of them are silent.",
         ),
+        effect=_MOVES_ITS_RULES,
     )
     node: str = row_key(
         Text("GROUP/NODE, without wildcards", _is_node),
@@ -84,6 +96,7 @@ class SourceRule:
         "Its Sparkplug edge node, in place of a topic.",
         option=Option("GROUP/NODE", "Its Sparkplug edge node, instead."),
         form=FormField("Sparkplug node", "In place of a topic filter: GROUP/NODE"),
+        effect=_MOVES_ITS_RULES,
     )
     silence: int = row_key(
         SILENCE,
@@ -103,6 +116,7 @@ class SourceRule:
         False,
         "How its payloads are [read as values](values.md#options). With it, `silence` defaults to never.",
         since="0.5.0",
+        effect=REREADS,
     )
     series: str = bare_key(
         Text("the beginning of a topic, or GROUP/NODE for a Sparkplug node", _is_series),
@@ -110,6 +124,7 @@ class SourceRule:
         "The topic or node under which its values are stored; see forebay source replace.",
         option=Option("TOPIC", "Store its values under this topic or GROUP/NODE, in place of its own."),
         since="0.8.0",
+        effect=RENAMES,
     )
     tags: tuple[SourceTag, ...] = bare_key(
         SourceTags(), "", "The names, units and scales of its values, as CSV text.", since="0.8.0"
@@ -146,6 +161,7 @@ class SourceRules(Rows[SourceRule]):
     allowed = "tables with name, either topic or node, and optionally silence, working_hours and values"
     keys = FIELDS
     unique = "name"
+    removal = addition = REREADS.when(_has_rules)
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
         row = parse_table(SourceRule, FIELDS, given, at, silence=default_silence(given.get("values")))

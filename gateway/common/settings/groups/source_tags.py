@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.common.base.source_tags import TagRule, TagSet
 from gateway.common.base.topics import check_filter
+from gateway.common.settings.effects import ALTERS, RENAMES, RETAGS, Cells, Effect, TagTable, is_set
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.kinds import Kind, quoted
 from gateway.common.settings.plc.scaling import number_of
@@ -142,8 +143,25 @@ def rule_of(tag: SourceTag) -> TagRule:
 
 
 @final
-class SourceTags(Kind):
+class SourceTags(TagTable, Kind):
     allowed = "the text of a CSV table"
+    identity = "address"
+    removal = addition = RETAGS
+    effects = dict.fromkeys(("address", "topic"), RETAGS) | {
+        "name": RENAMES,
+        "scale": ALTERS,
+        "offset": ALTERS,
+        "store": Effect("Some values are no longer stored.", is_set),
+    }
+
+    def name_of(self, tag: Cells) -> str:
+        return f"{tag['address']} on {tag['topic']}" if "topic" in tag else tag["address"]
+
+    def cells(self, text: str) -> list[Cells]:
+        return [{column: cell for column, cell in tag._asdict().items() if cell} for tag in read_source_tags(text)]
+
+    def text(self, tags: list[Cells]) -> str:
+        return write_source_tags(SourceTag(**cells) for cells in tags)
 
     def parse(self, value: object) -> tuple[SourceTag, ...]:
         if not isinstance(value, str):

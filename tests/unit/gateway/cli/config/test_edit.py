@@ -49,6 +49,7 @@ def test_running_gateway_applies_reloadable_settings(forebay: Forebay, file: Pat
 def test_change_is_reported_as_json(forebay: Forebay, file: Path, tmp_path: Path) -> None:
     told = json.loads(forebay("config", "set", "mqtt.max_inflight=50", "-c", str(file), "--json").out)
     assert "+max_inflight = 50" in told.pop("diff")
+    assert told.pop("change")["lines"] == ["mqtt.max_inflight: from 32 (default) to 50"]
     assert told == {"file": str(file), "running": False, "later": [], "fault": ""}
     with Broker(tmp_path / "data", arguments=("-c", str(file))):
         told = json.loads(forebay("config", "set", "durability=os", "-c", str(file), "--json").out)

@@ -64,7 +64,8 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
         "user": True,
     } | dict.fromkeys(("queue_qos0", "keep_queue", "grow_window", "by_login"), True)
     assert "line1" in forebay("collector", "list", "-c", str(file)).out
-    assert forebay("collector", "remove", "line1", "-c", str(file)) == (0, "line1: removed\n", "")
+    code, out, err = forebay("collector", "remove", "line1", "-c", str(file))
+    assert (code, err) == (0, "") and out.startswith("line1: removed\n") and "line1: collector removed" in out
     assert json.loads(forebay("collector", "list", "-c", str(file), "--json").out) == []
     assert "line1" not in Passwords(tmp_path / "data" / "passwd").names()
     assert json.loads(forebay("acl", "list", "-c", str(file), "--json").out)[0]["from"] == "role", "no rule of its own"
@@ -73,6 +74,7 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
 
 def test_json_output_has_the_password_and_configuration_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
+    assert told.pop("change")["lines"][0].startswith("h: collector added (product other, topics #")
     assert told.keys() == {"name", "client_id", "password", "set", "file", "raised", "changed", "running", "undated"}
     assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
 

@@ -39,35 +39,6 @@ def test_only_a_file_replaces_all_tags(tmp_path, options, tags):
 
 
 @pytest.mark.parametrize(
-    ("options", "removed"),
-    [
-        ("--tags {file}", "the tag b"),
-        ("--tag a=40001,scale=0.1", "type=int16 of a, unit=bar of a"),
-        ("--tag a=40003,type=uint16,unit=Pa,scale=0.1", None),
-        ("--tag b=40002", None),
-        ("--remove-tag b", None),
-    ],
-)
-def test_what_a_replacement_removes_is_named(tmp_path, options, removed):
-    (tmp_path / "t.csv").write_text("name,address,type\na,40001,int16\n")
-    saved = "name,address,table,type,unit\na,40001,,int16,bar\nb,1,holding,,\n"
-    gateway = Scripted({"inputs.show": {"settings": {"tags": saved}}, "inputs.set": SAVED})
-    result = gateway.run("input set plc --json " + options.format(file=tmp_path / "t.csv"))
-    assert result.code == 0
-    if removed:
-        assert f"this change has removed {removed}. To undo it" in result.err
-    else:
-        assert "removed" not in result.err
-
-
-def test_long_list_of_removed_tags_is_cut(tmp_path):
-    (tmp_path / "t.csv").write_text("name,address\nz,i=99\n")
-    saved = "name,address\n" + "".join(f"t{number},i={number}\n" for number in range(12))
-    gateway = Scripted({"inputs.show": {"settings": {"tags": saved}}, "inputs.set": SAVED})
-    assert "the tag t9 and 2 more." in gateway.run(f"input set plc --json --tags {tmp_path / 't.csv'}").err
-
-
-@pytest.mark.parametrize(
     ("option", "typed", "trusted"), [("", "y\n", ["new"]), ("", "n\n", []), ("", None, []), ("--trust old", "y\n", [])]
 )
 def test_certificate_is_trusted_only_by_consent_and_never_over_a_given_one(option, typed, trusted):

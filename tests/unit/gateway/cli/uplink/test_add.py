@@ -107,7 +107,7 @@ def test_running_gateway_applies_the_uplink(forebay: Forebay, tmp_path: Path) ->
         wait_for(forwards, "the link", 30)
         other = tmp_path / "other.toml"
         out = forebay("uplink", "add", "x", "mqtt://h", "--out", "#", "-c", str(other), *data).out
-        assert out == f"x: added to {other}, but the running broker reads other settings\n"
+        assert out.splitlines()[0] == f"x: added to {other}, but the running broker reads other settings"
 
 
 @pytest.mark.parametrize(

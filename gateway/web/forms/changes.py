@@ -1,0 +1,48 @@
+"""The form that undoes a change. Each Undo button sends it."""
+
+from typing import Final
+
+from gateway.manage.operations import changes
+from gateway.web.callers import HttpError
+from gateway.web.forms.fields import SWITCH, Field
+from gateway.web.forms.form import Content, Form, Job, Note
+from gateway.web.render import Values
+
+
+def _number(job: Job) -> int:
+    if not (job.name.isascii() and job.name.isdecimal() and len(job.name) < 10):
+        raise HttpError(404, "There is no such change.")
+    return int(job.name)
+
+
+async def _change(job: Job) -> Content:
+    change = await job.run(changes.show, number=_number(job))
+    return Content([Note(f"The change was: {'; '.join(change['lines'])}")])
+
+
+def _arguments(job: Job) -> Values:
+    return {"number": _number(job), "discard": job.given["discard"]}
+
+
+async def _undone(_: Job, undone: changes.Undone) -> Content:
+    notes = [Note(f"A restart is needed for {', '.join(undone['later'])}.")] if undone["later"] else []
+    if within_s := undone.get("confirm_within_s"):
+        notes.append(Note(f"Open this site at its former address within {within_s} s; otherwise the undo reverts."))
+    return Content(notes)
+
+
+FORMS: Final = (
+    Form(
+        path="/changes/undo",
+        title="Undo change {name}?",
+        back="/changes",
+        operation=changes.undo,
+        load=_change,
+        fields=(Field("discard", "Delete queued messages, if the undo needs that", SWITCH, section="Queued messages"),),
+        arguments=_arguments,
+        button="Undo the change",
+        done="Change {name} is undone.",
+        result=_undone,
+        ends_on=lambda job: "/changes",
+    ),
+)

@@ -1,0 +1,228 @@
+"""The record of a change, its preview and its undo, on a stopped gateway with real files."""
+
+import json
+import tomllib
+
+import pytest
+
+from gateway.common.changes import records
+from gateway.common.errors import ForbiddenError, RefusedError, UsageError
+from gateway.common.installation import audit_log
+from gateway.common.settings import file
+from gateway.manage import settings_edit
+from gateway.manage.catalog import catalog
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import changes, collectors, config, inputs, outputs, source_changes, uplinks, users
+from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
+
+OPERATOR = Caller("the user olaf", "operator", "olaf")
+TAGS = "name,address,type,scale\nA,40001,int16,0.1\nB,40002,int16,\nC,40003,int16,\n"
+OVEN = f'[[input]]\nname = "oven"  # ours\naddress = "modbus://127.0.0.1:1"\ntags = """\n{TAGS}"""\n'
+DATABASE = '[[output]]\nname = "db"\ntype = "influxdb"\nurl = "http://127.0.0.1:1"\ndatabase = "d"\ntopics = ["a/#"]\n'
+LOGIN = 'user = "u"\npassword = "first-secret"\n'
+
+
+def run(gateway, operation, caller=None, **arguments):
+    """Run an operation as a new command would, and return its change."""
+    fresh = Gateway(gateway.sources, caller or gateway.caller, gateway.warn)
+    fresh.ask = gateway.ask
+    operation.run(fresh, arguments)
+    return fresh.draft.change
+
+
+def listed(gateway):
+    return changes.list_.run(gateway, {"count": 200})
+
+
+def stored(gateway):
+    return tomllib.loads(gateway.settings_file.read_text())
+
+
+def set_tags(gateway, tags, **arguments):
+    return run(gateway, inputs.set_, name="oven", changes={"tags": tags}, **arguments)
+
+
+@pytest.mark.parametrize(
+    ("keys", "lines", "effect"),
+    [
+        ({"tags": TAGS.replace("0.1", "0.01")}, ["oven: scale of A from 0.1 to 0.01"], "other numbers"),
+        ({"tags": TAGS.replace("B,", "Fan,")}, ["oven: name of Fan from B to Fan"], "other names"),
+        ({"tags": "name,address,type\nC,40003,int16\n"}, ["oven: 2 tags removed: A, B"], "no longer read"),
+        ({"tags": TAGS + "D,40004,int16,\n"}, ["oven: tag D added (address 40004, type int16)"], ""),
+        ({"interval": "5s"}, ["oven: interval from 1s (default) to 5s"], ""),
+        ({"word_order": "low-first"}, ["oven: word_order from high-first (default) to low-first"], "other numbers"),
+        ({"word_order": "high-first"}, ["oven: word_order from high-first (default) to high-first"], ""),
+    ],
+)
+def test_change_is_told_in_words_with_its_effect_on_the_data(tmp_path, keys, lines, effect):
+    change = run(prepared(tmp_path, OVEN), inputs.set_, name="oven", changes=keys)
+    assert change["lines"] == lines
+    assert [effect in line for line in change["effects"]] == ([True] if effect else [])
+    (entry,) = audit_log.entries(tmp_path, 10)
+    assert (entry["change"], entry["changes"]) == (1, lines)
+    assert "40003" not in entry["details"]
+
+
+def test_only_topics_that_are_lost_matter(tmp_path):
+    gateway = prepared(tmp_path, DATABASE)
+    assert not run(gateway, outputs.set_, name="db", changes={"topics": ["#"]})["effects"]
+    assert run(gateway, outputs.set_, name="db", changes={"topics": ["a/#"]})["effects"]
+
+
+def test_dry_run_leaves_no_trace_and_a_stale_preview_is_refused(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    preview = set_tags(gateway, "name,address\nZ,40009\n", dry_run=True)
+    assert [path.name for path in tmp_path.iterdir()] == ["forebay.toml"] and stored(gateway)["input"][0][
+        "tags"
+    ] == TAGS
+    set_tags(gateway, TAGS + "D,40004,int16,\n")
+    with pytest.raises(RefusedError, match="changed since the preview"):
+        set_tags(gateway, "name,address\nZ,40009\n", if_digest=preview["digest"])
+
+
+def test_undo_keeps_later_changes_and_comments_and_can_be_undone(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    set_tags(gateway, TAGS.replace("B,40002,int16,\n", ""))
+    set_tags(gateway, TAGS.replace("B,40002,int16,\n", "").replace("0.1", "5"))
+    assert run(gateway, changes.undo, number=1)["not_returned"]
+    assert TAGS.replace("0.1", "5") in gateway.settings_file.read_text()
+    assert "# ours" in gateway.settings_file.read_text()
+    with pytest.raises(RefusedError, match="already undone, by change 3"):
+        run(gateway, changes.undo, number=1)
+    run(gateway, changes.undo, number=3)
+    assert [change["undone_by"] for change in listed(gateway)] == [None, None, 4, None]
+    assert [run(gateway, changes.undo)["undoes"] for _ in range(2)] == [2, 1]
+    with pytest.raises(UsageError, match="no change to undo"):
+        run(gateway, changes.undo)
+
+
+def test_undo_is_refused_with_the_change_that_is_in_its_way(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    for scale in ("2", "3"):
+        set_tags(gateway, TAGS.replace("0.1", scale))
+    with pytest.raises(RefusedError, match=r"scale of A has changed since, in change 2 \(oven: scale of A from 2 to 3"):
+        run(gateway, changes.undo, number=1)
+    run(gateway, inputs.remove, name="oven")
+    with pytest.raises(RefusedError, match=r"in change 3 \(oven: input removed"):
+        run(gateway, changes.undo, number=2)
+
+
+def test_undo_needs_the_role_of_the_change_and_an_operator_learns_no_names(tmp_path):
+    gateway = prepared(tmp_path)
+    run(gateway, collectors.add, product="other", name="h", topics=["#"])
+    run(gateway, config.change, set={"mqtt.max_inflight": 5})
+    with pytest.raises(ForbiddenError, match="undoing change 1 requires the admin role"):
+        run(gateway, changes.undo, OPERATOR, number=1)
+    run(gateway, changes.undo, OPERATOR, number=2)
+    seen = changes.list_.run(Gateway(gateway.sources, OPERATOR, print), {})
+    assert [change["author"] for change in seen] == ["another user", "another user", "the user olaf"]
+    run(gateway, changes.undo, number=1)
+    assert stored(gateway).keys() <= {"data_dir", "mqtt"} and users.list_.function(gateway) == []
+
+
+def test_undo_of_a_new_database_does_not_delete_its_backlog_unasked(tmp_path):
+    gateway = prepared(tmp_path, session=session("x", queue_messages=7))
+    run(gateway, outputs.add, output=tomllib.loads(DATABASE)["output"][0])
+    with pytest.raises(RefusedError, match="queued messages"):
+        run(gateway, changes.undo)
+    assert "deleted queue" in run(gateway, changes.undo, discard=True)["lasting"][0]
+    assert "output" not in stored(gateway)
+
+
+def test_no_secret_is_recorded_and_one_returns_while_a_version_has_it(tmp_path):
+    gateway = prepared(tmp_path, DATABASE + LOGIN)
+    made = [
+        run(gateway, outputs.set_, name="db", changes={"password": "second-secret"}),
+        run(gateway, config.change, set={"alarms.slack_url": "https://hooks.invalid/third-secret"}),
+        run(gateway, outputs.remove, name="db"),
+    ]
+    assert made[0]["lines"] == ["db: password changed"]
+    written = [path.read_text() for path in (*tmp_path.glob("changes/*"), tmp_path / "audit.log")]
+    assert "-secret" not in "".join(written) + json.dumps(made) and "$secret" not in json.dumps(made)
+    run(gateway, changes.undo, number=3)
+    assert stored(gateway)["output"][0]["password"] == "second-secret"
+    for version in file.history(gateway.settings_file):
+        version.unlink()
+    assert "db: password cannot return" in run(gateway, changes.undo, number=1, dry_run=True)["not_returned"][0]
+
+
+def test_operator_cannot_send_a_stored_password_elsewhere_by_an_undo(tmp_path):
+    gateway = prepared(tmp_path, uplink_table())
+    run(gateway, uplinks.set_, OPERATOR, name="hq", uplink={"addresses": ["mqtt://127.0.0.1:2"]})
+    run(gateway, uplinks.set_, name="hq", uplink={"user": "u", "password": "first-secret"})
+    with pytest.raises(ForbiddenError, match="another broker"):
+        run(gateway, changes.undo, OPERATOR, number=1)
+    run(gateway, uplinks.set_, OPERATOR, name="hq", uplink={"password": "own"})
+    assert "only an admin" in run(gateway, changes.undo, OPERATOR, number=3, dry_run=True)["not_returned"][0]
+
+
+def test_edit_by_hand_is_recorded_when_it_is_loaded_and_can_be_undone(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    records.note_loaded(gateway.settings)
+    gateway.settings_file.write_text(gateway.settings_file.read_text().replace(",0.1", ",7") + "# a comment\n")
+    records.note_loaded(gateway.settings)
+    (entry,) = audit_log.entries(tmp_path, 10)
+    assert (entry["operation"], entry["changes"]) == ("file.edit", ["oven: scale of A from 0.1 to 7"])
+    run(gateway, changes.undo)
+    assert stored(gateway)["input"][0]["tags"] == TAGS
+
+
+def test_rollback_takes_back_the_rename_of_a_login_and_not_the_change_before(tmp_path):
+    gateway = prepared(tmp_path, OVEN, alarms={}, source_rename=4, is_saved=True)
+    run(gateway, inputs.set_, name="oven", changes={"word_order": "low-first"})
+    assert run(gateway, source_changes.rename, name="oven", to="ovne")["lines"] == ["oven: source renamed to ovne"]
+    with pytest.raises(RefusedError, match="has changed since"):  # this broker has kept no name
+        run(gateway, config.rollback)
+    assert stored(gateway)["input"][0]["word_order"] == "low-first"
+
+
+def test_change_that_the_broker_refuses_has_no_record(tmp_path):
+    answers = iter([RefusedError("no"), []])
+
+    def reload():
+        if isinstance(answer := next(answers), Exception):
+            raise answer
+        return answer
+
+    gateway = prepared(tmp_path, reload=reload)
+    with pytest.raises(RefusedError):
+        run(gateway, config.change, set={"mqtt.max_inflight": 5})
+    assert listed(gateway) == []
+
+
+def test_records_are_limited_in_number_and_size(tmp_path, monkeypatch):
+    gateway = prepared(tmp_path)
+    monkeypatch.setattr(records, "RECORDS_MAX", 3)
+    for count in range(1, 6):
+        run(gateway, config.change, set={"mqtt.max_inflight": count})
+    assert [change["number"] for change in listed(gateway)] == [3, 4, 5]
+    monkeypatch.setattr(records, "BYTES_MAX", 1)
+    run(gateway, config.change, set={"mqtt.max_inflight": 9})
+    assert sorted(path.name for path in (tmp_path / "changes").iterdir()) == ["000006.json", "known.json"]
+
+
+def test_damaged_or_unwritable_records_stop_no_change(tmp_path):
+    gateway = prepared(tmp_path)
+    (tmp_path / "changes").write_text("")
+    assert run(gateway, config.change, set={"mqtt.max_inflight": 5})["number"] is None
+    assert "not recorded" in gateway.warnings[0]
+    (tmp_path / "changes").unlink()
+    run(gateway, config.change, set={"mqtt.max_inflight": 6})
+    for path in (tmp_path / "changes").iterdir():
+        path.write_text("[")
+    assert run(gateway, config.change, set={"mqtt.max_inflight": 7})["number"] == 2
+    assert len(listed(gateway)) == 1
+
+
+def test_every_operation_that_saves_has_a_dry_run():
+    def names_in(function, seen):
+        for name in function.__code__.co_names:
+            found = function.__globals__.get(name)
+            yield found
+            if getattr(found, "__globals__", None) is function.__globals__ and found not in seen:
+                yield from names_in(found, seen | {found})
+
+    for operation in catalog():
+        used = list(names_in(operation.function, set()))
+        if operation.audited and any(one is changes.Edit or one is settings_edit.save for one in used):
+            assert operation.edits, operation.name
