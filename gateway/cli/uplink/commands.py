@@ -117,7 +117,13 @@ def show(cli: Invocation, name: NameArgument) -> None:
     settings = cli.call(uplinks.show, name)
     state = state_or_none(cli, DestinationId(UPLINK, name))
     if not cli.printed_json({"name": name, "status": state, "settings": settings}):
-        stdout().print(table(None, [*state_rows(state), *key_rows(settings)]))
+        catch_up = _catch_up_rows(cli, name) if state else []
+        stdout().print(table(None, [*state_rows(state), *catch_up, *key_rows(settings)]))
+
+
+def _catch_up_rows(cli: Invocation, name: str) -> list[tuple[str, str]]:
+    seconds = next((row["eta_s"] for row in cli.call(uplinks.list_) if row["name"] == name), None)
+    return [("time to catch up", f"about {span(1000 * seconds)}")] if seconds else []
 
 
 def _cells(row: ListedUplink) -> list[str]:
