@@ -46,6 +46,7 @@ def extract(folder: Path, version: str, *more_parts: str) -> Path:
     """Write the released sources and docs into ``folder``."""
     if not (REPO / ".git").exists():
         require(missing="the released code comes from the git history")
+    require("git")
     parts = ["gateway", "sparkplug", "firmware_profiles", "systemd", "docs", "pyproject.toml", *more_parts]
     archive = subprocess.run(["git", "archive", RELEASES[version], *parts], cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"these tests need a full clone (git fetch --unshallow): {archive.stderr.decode()}"

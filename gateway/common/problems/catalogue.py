@@ -100,7 +100,7 @@ GAP: Final = _gap(
 GAP_RESENDABLE: Final = _gap(
     name="gap_resendable",
     level=FAILING,
-    step="read the gaps in `forebay report`; requeue refused messages, and resend others from the history: "
+    step="read the gaps in `forebay report`; send refused messages again from their list, and others from the history: "
     "`forebay resend --since {start} --until {end} {arg}`; or " + _ACKNOWLEDGE,
     begins="the same, while there is a history",
     ends="when it is filled or acknowledged, or seven days old",

@@ -1,3 +1,4 @@
+import shutil
 from pathlib import Path
 from unittest.mock import MagicMock, Mock
 
@@ -31,7 +32,7 @@ def test_build_time_comes_from_source_date_epoch_or_the_last_commit(
     monkeypatch.delenv("SOURCE_DATE_EPOCH")
     with pytest.raises(BuildError, match="no git history: set SOURCE_DATE_EPOCH"):
         source_epoch(tmp_path)
-    if (TOP / ".git").exists():
+    if (TOP / ".git").exists() and shutil.which("git"):
         assert source_epoch(TOP) > 1_700_000_000
 
 

@@ -10,6 +10,7 @@ from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.common.installation import settings_gate
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.table import Sources, load
+from gateway.manage.gateway import Gateway
 from gateway.manage.operations import resend
 
 ALL = {"queue_qos0", "keep_queue", "grow_window"}
@@ -193,7 +194,7 @@ def test_a_resend_warns_only_of_a_shared_name(run, file):
     run("collector", "add", "other", "cloud", "-t", "line/#")
     run(*UPLINK)
     for name in ("scada", "cloud"):
-        gateway = Mock(active=load(Sources(file)))
+        gateway = Mock(spec=Gateway, warn=Mock(spec=print), active=load(Sources(file)))
         resend._warn_of_shared_name(gateway, name)
         assert gateway.warn.called == (name == "cloud")
 

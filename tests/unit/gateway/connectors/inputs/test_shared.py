@@ -1,7 +1,7 @@
 """When a failed input of a shared process starts again."""
 
 import asyncio
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import create_autospec
 
 from gateway.common.system.child_process import LASTED_S
 from gateway.connectors.inputs import shared
@@ -19,6 +19,6 @@ async def test_an_input_that_has_run_for_long_starts_again_quickly(monkeypatch):
         return "failed"
 
     monkeypatch.setattr(shared._Member, "_run_once", run_once)
-    monkeypatch.setattr(shared, "backoff", Mock(return_value=1))
-    await shared._Member(Mock(member=1), AsyncMock(), 1).task
+    monkeypatch.setattr(shared, "backoff", create_autospec(shared.backoff, return_value=1))
+    await shared._Member(shared.StartOrder(1, None), create_autospec(shared.ControlStream, instance=True), 1).task
     assert [call.args[-1] for call in shared.backoff.mock_calls] == [0, 1, 0, 1]

@@ -21,7 +21,7 @@ async def test_edit_of_the_connection_leaves_the_tags_alone(typed, changes):
 
 
 async def test_edited_tags_are_converted_with_the_keys_of_the_input():
-    site = Site(SAVED, (inputs.import_, {"report": [], "error": None, "tags": "converted"}))
+    site = Site(SAVED, (inputs.import_, {"report": [], "error": None, "tags": "converted", "poll_estimate": ""}))
     await site.open("/inputs/edit", {"tags": "vendor", "unit_id": "3", "first_address": "0"}, name="kiln")
     assert site.calls(inputs.import_)[0]["input"].keys() >= {"address", "unit_id", "first_address"}
     assert site.calls(inputs.set_)[0]["changes"]["tags"] == "converted"

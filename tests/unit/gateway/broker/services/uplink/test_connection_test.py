@@ -17,19 +17,9 @@ from gateway.mqtt.encode import make_publish
 from gateway.mqtt.packets import Connack, Properties, Suback, Subscribe, Unsubscribe
 from tests.support.process.harness import free_port
 from tests.support.uplink.mock_remote import FakeRemote, Told
+from tests.unit.gateway.broker.services.uplink.uplink_gateway import tried
 
 pytestmark = pytest.mark.slow
-
-
-async def tried(remote: FakeRemote, **keys: object) -> list[str]:
-    rules = [{"direction": "out", "filter": "#"}]
-    row = parsed({"name": "u", "addresses": [f"mqtt://127.0.0.1:{remote.port}"], "rules": rules, **keys}, "")
-    steps: list[str] = []
-    try:
-        await trial(row, row.addresses[0], "me-test", lambda step, what: steps.append(step))
-    except DialError as error:
-        steps.append(f"{error.step} failed: {error.why}")
-    return steps
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])

@@ -2,9 +2,6 @@
 
 import asyncio
 import ssl
-import tempfile
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,8 +14,7 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.health import Traffic
-from gateway.broker.services.uplink.saved_state import FILE, SavedState
-from gateway.broker.services.uplink.site import Site
+from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.broker.services.uplink.supervisor import Supervisor
 from gateway.common.base.uplink_config import CONNECTED, DENIED, LOST, REFUSED, STATUS, UNWELCOME, Activity, Event
 from gateway.common.settings.groups.uplink import parsed
@@ -26,24 +22,9 @@ from gateway.mqtt.packets import Publish
 from tests.support.process.harness import free_port
 from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.broker.services.uplink.conftest import server_tls
-from tests.unit.gateway.broker.services.uplink.uplink_gateway import Gateway
+from tests.unit.gateway.broker.services.uplink.uplink_gateway import gateway
 
 pytestmark = pytest.mark.slow
-
-
-@asynccontextmanager
-async def gateway() -> AsyncIterator[Gateway]:
-    with tempfile.TemporaryDirectory() as folder:
-        made = Gateway()
-        (Path(folder) / FILE).write_text('{"id": "gw", "paused": []}')
-        made.site = Site(made.turn, made.log, SavedState(Path(folder)))
-        try:
-            yield made
-        finally:
-            if made.supervisor is not None:
-                made.supervisor.stop()
-            await made.until(lambda: not made.turn.open_connections, "the end of the connection")
-            await made.site.save_soon()  # no write may outlast the folder
 
 
 async def test_uplink_connects_and_verifies_forwarding() -> None:

@@ -1,14 +1,13 @@
 """A broker that does not answer MQTT 5 gets MQTT 3.1.1, and a network fault changes no version for good."""
 
 import random
-from unittest.mock import Mock
 
 import pytest
 
 from gateway.broker.services.uplink import fallbacks, state_machine, supervisor, version_probe
+from gateway.common.settings.groups.uplink import parsed
 from tests.support.uplink.mock_remote import FakeRemote
-from tests.unit.gateway.broker.services.uplink.test_connection_test import tried
-from tests.unit.gateway.broker.services.uplink.test_supervisor import gateway
+from tests.unit.gateway.broker.services.uplink.uplink_gateway import gateway, tried
 
 pytestmark = pytest.mark.slow
 
@@ -58,7 +57,8 @@ async def test_link_that_cuts_half_of_the_connections_causes_no_fallback(monkeyp
         return chance.random() < 0.5
 
     monkeypatch.setattr(version_probe, "answers", answers)
-    row = Mock(connack_timeout_ms=10_000, may_fall_back=True, sparkplug=None)
+    row = parsed({"name": "u", "addresses": ["mqtt://127.0.0.1"], "rules": [{"direction": "out", "filter": "#"}]}, "")
+    assert row.may_fall_back
     assert sum([await version_probe.must_fall_back(row, None) for _ in range(200)]) == 0
 
 

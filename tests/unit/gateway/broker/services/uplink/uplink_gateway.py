@@ -2,19 +2,26 @@
 
 import asyncio
 import io
-from collections.abc import Callable
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 from gateway.broker.core.router import Router
 from gateway.broker.features.builtin import FEATURES
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
+from gateway.broker.services.uplink.connect import DialError
+from gateway.broker.services.uplink.connection_test import trial
 from gateway.broker.services.uplink.core_config import uplink_of
+from gateway.broker.services.uplink.saved_state import FILE, SavedState
 from gateway.broker.services.uplink.site import Site
 from gateway.broker.services.uplink.supervisor import Supervisor
 from gateway.common.base.limits import Limits
 from gateway.common.settings.groups.uplink import parsed
 from gateway.common.util.log import Log
+from tests.support.uplink.mock_remote import FakeRemote
 
 WAIT_S = 60
 
@@ -75,3 +82,29 @@ class Gateway:
     def retained(self, topic: str) -> bytes | None:
         found = self.router.core.retained.get(topic)
         return None if found is None else found.payload
+
+
+@asynccontextmanager
+async def gateway() -> AsyncIterator[Gateway]:
+    with tempfile.TemporaryDirectory() as folder:
+        made = Gateway()
+        (Path(folder) / FILE).write_text('{"id": "gw", "paused": []}')
+        made.site = Site(made.turn, made.log, SavedState(Path(folder)))
+        try:
+            yield made
+        finally:
+            if made.supervisor is not None:
+                made.supervisor.stop()
+            await made.until(lambda: not made.turn.open_connections, "the end of the connection")
+            await made.site.save_soon()  # no write may outlast the folder
+
+
+async def tried(remote: FakeRemote, **keys: object) -> list[str]:
+    rules = [{"direction": "out", "filter": "#"}]
+    row = parsed({"name": "u", "addresses": [f"mqtt://127.0.0.1:{remote.port}"], "rules": rules, **keys}, "")
+    steps: list[str] = []
+    try:
+        await trial(row, row.addresses[0], "me-test", lambda step, what: steps.append(step))
+    except DialError as error:
+        steps.append(f"{error.step} failed: {error.why}")
+    return steps

@@ -83,5 +83,5 @@ def test_malformed_key_of_an_input_is_refused(keys, cause):
 def test_256_inputs_may_each_have_a_serial_port():
     rows = [{"name": f"n{n}", "address": f"modbus-rtu:///dev/ttyS{n}"} for n in range(257)]
     assert len(Inputs().parse(rows[:256])) == 256
-    with pytest.raises(ValueError, match=r"^$"):
+    with pytest.raises(ValueError, match="at most 256 PLCs"):
         Inputs().parse(rows)
