@@ -60,6 +60,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/report", guard.wrap(pages.report)),
         Route("/report.csv", guard.wrap(pages.report_csv)),
         Route("/history.csv", guard.wrap(pages.history_file)),
+        Route("/history.xlsx", guard.wrap(pages.history_file)),
         Route("/history.jsonl", guard.wrap(pages.history_file)),
         Route("/sessions", guard.wrap(pages.sessions)),
         Route("/session", guard.wrap(pages.session)),

@@ -19,7 +19,7 @@ from gateway.common.system.clock import read_clocks
 from gateway.manage import queued
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Operation
-from gateway.manage.operations import history_export, nodes, report, sessions
+from gateway.manage.operations import history_export, history_workbook, nodes, report, sessions
 from gateway.manage.source_directory import find_source
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
@@ -303,10 +303,14 @@ class PageHandlers:
         try:
             selection = {"since": report.DEFAULT_PERIOD} | _selection(request)
             selection["topic"] = request.query_params.get("topic", "").strip() or "#"
-            selection["format"] = request.url.path.rpartition(".")[2]
-            return respond(
-                Outcome(await self.run(history_export.export, request, visitor, own_times=True, **selection), [])
-            )
+            extension = request.url.path.rpartition(".")[2]
+            if extension == "xlsx":
+                selection["zone"] = str(times.zone() or "")
+                download = await self.run(history_workbook.export, request, visitor, own_times=True, **selection)
+            else:
+                selection["format"] = extension
+                download = await self.run(history_export.export, request, visitor, own_times=True, **selection)
+            return respond(Outcome(download, []))
         except HttpError as error:
             return PlainTextResponse(f"{error}\n", error.status)
 

@@ -1,6 +1,8 @@
 """``forebay history``."""
 
+import enum
 import sys
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated, Final
@@ -14,11 +16,21 @@ from gateway.cli.common.terminal import YesOption, confirm, json_text, print_err
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.delivery.queue import Format, format_of
 from gateway.cli.monitor.report import period_arguments
+from gateway.common.errors import UsageError
 from gateway.manage import history_text
+from gateway.manage.operation import chunks_of
 from gateway.manage.operations import history as operations
 from gateway.manage.operations import history_export, trend
+from gateway.manage.spreadsheet.convert import workbook_of
 
 _NOTES_BYTES: Final = 32_768
+
+
+class ExportFormat(enum.StrEnum):
+    JSONL = "jsonl"
+    CSV = "csv"
+    XLSX = "xlsx"
+
 
 OwnTimesOption = Annotated[
     bool, typer.Option("--own-times", help="Also take values of the period that arrived outside it.")
@@ -46,12 +58,13 @@ def export(
     topic: Annotated[str, typer.Option(metavar="FILTER", help="Only the topics that match.")] = "#",
     source: Annotated[str, typer.Option(metavar="NAME", help="Only this source, GROUP/NODE or prefix.")] = "",
     format: Annotated[
-        Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
+        ExportFormat | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
     own_times: OwnTimesOption = False,
 ) -> None:
-    """Export the stored messages of a period: as JSON lines, or as CSV with one row per value."""
-    chosen = format_of(file, format)
+    """Export the stored messages of a period: as an Excel workbook, as CSV with one row per value, or as JSON lines."""
+    is_workbook = _is_workbook(file, format)
+    chosen = Format.CSV if is_workbook else format_of(file, None if format is None else Format(format))
     if file is not None:
         require_new(file)
     download = cli.call(history_export.export, *period_arguments(since, until), topic, source, str(chosen), own_times)
@@ -62,10 +75,30 @@ def export(
         for chunk in chunks:
             typer.echo(chunk, nl=False)
     else:
-        create(file, chunks, 0o666)
-        rows = _count_rows(file, str(chosen) == "csv")
+        if is_workbook:
+            rows = _create_workbook(file, chunks)
+        else:
+            create(file, chunks, 0o666)
+            rows = _count_rows(file, chosen is Format.CSV)
         hint = "; check the period, and the name in forebay source list" if source and not rows else ""
         cli.say(f"{file}: exported {rows} {'row' if rows == 1 else 'rows'}{hint}", file=file, rows=rows)
+
+
+def _is_workbook(file: Path | None, wanted: ExportFormat | None) -> bool:
+    has_extension = file is not None and file.suffix.lower() == ".xlsx"
+    if wanted is ExportFormat.XLSX and not has_extension:
+        raise UsageError("--format xlsx: expected a file whose name ends in .xlsx")
+    if has_extension and wanted not in (None, ExportFormat.XLSX):
+        raise UsageError(f"{file}: its extension contradicts --format {wanted}")
+    return has_extension
+
+
+def _create_workbook(file: Path, csv_chunks: Iterable[bytes]) -> int:
+    """This computer makes the workbook, since it knows the user's time zone. Return the number of rows."""
+    with tempfile.TemporaryDirectory() as folder:
+        workbook = workbook_of(csv_chunks, Path(folder))
+        create(file, chunks_of(workbook.file.open("rb")), 0o666)
+    return workbook.rows
 
 
 def _printing_notes(chunks: Iterable[bytes]) -> Iterator[bytes]:

@@ -32,6 +32,11 @@ def _cell(value: Cell) -> str:
     return '"' + text.replace('"', '""') + '"' if _NEEDS_QUOTES.search(text) else text
 
 
+def original_text(cell: str) -> str:
+    """Remove the apostrophe that ``csv_line`` has put before a text."""
+    return cell[1:] if cell.startswith("'") and _FORMULA.match(cell, 1) else cell
+
+
 def utc_text(ms: int | None) -> str:
     """Format UTC milliseconds as ISO 8601. None is empty, and a time beyond the year 9999 stays a number."""
     if ms is None:

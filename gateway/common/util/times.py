@@ -2,7 +2,7 @@
 
 import re
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final
 
 EXPECTED: Final = "a duration such as 90m, 12h or 7d, a time such as 2026-01-31T06:00, or UTC milliseconds"
@@ -61,6 +61,24 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
         return max(0, round(moment.timestamp() * 1000))
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text}: expected {EXPECTED}") from None
+
+
+def zone_named(name: str) -> tzinfo:
+    """Read a zone such as Europe/Berlin or UTC+01:00. Raises ValueError."""
+    import zoneinfo  # the broker never needs it
+
+    try:
+        if name.startswith("UTC"):
+            return datetime.strptime(name.removeprefix("UTC") or "Z", "%z").tzinfo or UTC
+        return zoneinfo.ZoneInfo(name)
+    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+        raise ValueError(f"zone {name}: expected a time zone such as Europe/Berlin or UTC+01:00") from None
+
+
+def zone_text(moment: datetime) -> str:
+    """Name the zone of a time: "CET", or "UTC+03" for a zone whose abbreviation is a number."""
+    name = moment.strftime("%Z")
+    return name if name[:1].isalpha() else f"UTC{name}"
 
 
 def utc_ms() -> int:

@@ -7,6 +7,8 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
+from gateway.common.util.times import zone_text
+
 ZONE_COOKIE: Final = "forebay_zone"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _COOKIE: Final = re.compile(r"([A-Za-z0-9_+/-]{0,64}):(-?[0-9]{1,3})")  # the name, and the minutes ahead of UTC
@@ -35,9 +37,7 @@ def local(ms: int) -> datetime:
 
 
 def zone_at(ms: int) -> str:
-    """Name the zone at a time: "CET", or "UTC+03" for one whose abbreviation is a number."""
-    name = local(ms).strftime("%Z")
-    return name if name[:1].isalpha() else f"UTC{name}"
+    return zone_text(local(ms))
 
 
 def clock_of(ms: int) -> str:

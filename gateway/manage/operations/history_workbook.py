@@ -1,0 +1,39 @@
+"""Export a period of the history as an Excel workbook."""
+
+import os
+import tempfile
+from pathlib import Path
+
+from gateway.common.auth.tokens import OPERATOR
+from gateway.common.errors import UsageError
+from gateway.common.util.times import zone_named
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Download, chunks_of, operation
+from gateway.manage.operations import history_export
+from gateway.manage.spreadsheet.convert import workbook_of
+
+
+@operation("GET", "/history/workbook", OPERATOR, audited=True, slow=True)
+def export(
+    gateway: Gateway,
+    since: str,
+    until: str = "",
+    topic: str = "#",
+    source: str = "",
+    own_times: bool = False,
+    zone: str = "",
+) -> Download:
+    """Download the values of `/history/export` as an Excel workbook, with a column for each tag.
+
+    `zone` is the zone of its times, such as Europe/Berlin or UTC+01:00. The default is the gateway's zone.
+    """
+    from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
+
+    try:
+        zone_named(zone or "UTC")
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    values = history_export.export.function(gateway, since, until, topic, source, "csv", own_times)
+    with tempfile.TemporaryDirectory(prefix=DOWNLOAD_PREFIX, dir=gateway.data_dir) as folder:
+        file = workbook_of(values.chunks, Path(folder), zone).file.open("rb")
+    return Download("history.xlsx", chunks_of(file), os.fstat(file.fileno()).st_size)

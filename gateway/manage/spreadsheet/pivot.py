@@ -1,0 +1,155 @@
+"""Sort the lines of a CSV export into a table with a column for each tag, in the order of their times.
+
+The rows wait in a temporary database, because the columns are known only at the end.
+"""
+
+import json
+import sqlite3
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from pathlib import Path
+from typing import Final, NamedTuple, final
+
+from sparkplug.topic import COMMANDS, node_topic
+
+ROWS_MAX: Final = 1_048_575  # Excel's, without the headings
+TAGS_MAX: Final = 16_382  # Excel's columns, without those of the time and its zone
+VALUES_MAX: Final = 3_000_000  # which take a Raspberry Pi some minutes
+NOTES_MAX: Final = 1000
+_ROW_SPAN_S: Final = 1.0  # a poll takes several requests, so the times of its values differ a little
+_ADVICE: Final = "choose one machine or a shorter period, or export as CSV"
+
+
+class TooLargeError(Exception):
+    """The values do not fit into a sheet."""
+
+
+class Column(NamedTuple):
+    source: str
+    tag: str
+    unit: str
+
+
+class Reading(NamedTuple):
+    """The cells of one value in the CSV export."""
+
+    text: str
+    datatype: str
+    quality: str
+
+
+class Row(NamedTuple):
+    time: float  # UTC seconds
+    readings: dict[Column, Reading]
+
+
+class Note(NamedTuple):
+    time: float | None
+    topic: str
+    text: str
+
+
+@final
+class Pivot:
+    def __init__(self, database: Path) -> None:
+        self.notes: list[Note] = []
+        self.notes_left_out = 0
+        self.row_count = 0
+        self._values = 0
+        self._columns: dict[Column, int] = {}  # numbered as they appear
+        self._last_units: dict[tuple[str, str], str] = {}  # by source and tag
+        self._message = ("", "")  # the topic and the id of the last line
+        self._message_values: list[tuple[float, int, Reading]] = []  # each with its time and its column's number
+        self._database = sqlite3.connect(database)
+        self._database.executescript(
+            "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF;"
+            "CREATE TABLE rows (time REAL, number INTEGER, readings TEXT, PRIMARY KEY (time, number)) WITHOUT ROWID"
+        )
+
+    def add(self, line: Mapping[str, str]) -> None:
+        """Take the next line of the export. Raises TooLargeError."""
+        if (line["topic"], line["id"]) != self._message:
+            self.end_message()
+            self._message = (line["topic"], line["id"])
+        time, source = _seconds(line["time"]), _source_of(line["topic"])
+        if source is None:
+            return
+        if time is None or not line["metric"]:
+            self._note(Note(time, line["topic"], line["note"] or "a value without a name or a time"))
+            return
+        self._values += 1
+        if self._values > VALUES_MAX:
+            raise TooLargeError(f"the period has more than {VALUES_MAX:,} values, too many for a workbook: {_ADVICE}")
+        reading = Reading(line["value"], line["datatype"], line["quality"])
+        self._message_values.append((time, self._column_number(source, line), reading))
+
+    def end_message(self) -> None:
+        """The values of a message share a row, unless a tag repeats or their times differ. Raises TooLargeError."""
+        row: dict[int, Reading] = {}
+        row_time = 0.0
+        for time, column, reading in sorted(self._message_values, key=lambda value: value[0]):
+            if row and (column in row or time - row_time >= _ROW_SPAN_S):
+                self._store(row_time, row)
+                row = {}
+            if not row:
+                row_time = time
+            row[column] = reading
+        if row:
+            self._store(row_time, row)
+        self._message_values.clear()
+
+    def columns(self) -> list[Column]:
+        """Return the columns of each source together, in the order in which the source has sent them."""
+        return sorted(self._columns, key=lambda column: column.source)
+
+    def rows(self) -> Iterator[Row]:
+        numbered = list(self._columns)
+        for time, text in self._database.execute("SELECT time, readings FROM rows ORDER BY time, number"):
+            yield Row(time, {numbered[int(number)]: Reading(*cells) for number, cells in json.loads(text).items()})
+
+    def first_and_last_time(self) -> tuple[float, float]:
+        first, last = self._database.execute("SELECT min(time), max(time) FROM rows").fetchone()
+        return first or 0.0, last or 0.0
+
+    def close(self) -> None:
+        self._database.close()
+
+    def _column_number(self, source: str, line: Mapping[str, str]) -> int:
+        """A value without a unit, such as a bad value, belongs to the tag's latest column."""
+        tag = line["metric"]
+        unit = self._last_units[source, tag] = line["unit"] or self._last_units.get((source, tag), "")
+        number = self._columns.setdefault(Column(source, tag, unit), len(self._columns))
+        if number == TAGS_MAX:
+            raise TooLargeError(f"the period has more than {TAGS_MAX:,} tags, which is Excel's limit: {_ADVICE}")
+        return number
+
+    def _store(self, time: float, readings: dict[int, Reading]) -> None:
+        self.row_count += 1
+        if self.row_count > ROWS_MAX:
+            raise TooLargeError(f"the period has more than {ROWS_MAX:,} rows, which is Excel's limit: {_ADVICE}")
+        self._database.execute("INSERT INTO rows VALUES (?, ?, ?)", (time, self.row_count, json.dumps(readings)))
+
+    def _note(self, note: Note) -> None:
+        is_about_history = not note.topic
+        if is_about_history or len(self.notes) < NOTES_MAX:
+            self.notes.append(note)
+        else:
+            self.notes_left_out += 1
+
+
+def _seconds(text: str) -> float | None:
+    try:
+        return datetime.fromisoformat(text).timestamp() if text.endswith("Z") else None
+    except ValueError:
+        return None
+
+
+def _source_of(topic: str) -> str | None:
+    """A Sparkplug device's births and data are one source. Commands are no values, and have none."""
+    parsed = node_topic(topic)
+    if parsed is None:
+        return topic
+    if parsed.type in COMMANDS:
+        return None
+    _, group, _, *node_and_device = topic.split("/")
+    return "/".join((group, *node_and_device))

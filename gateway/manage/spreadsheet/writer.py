@@ -1,0 +1,171 @@
+"""The process that writes a workbook: ``writer FILE ZONE``, with the CSV export on stdin.
+
+It prints the number of rows, or else why it has failed. Its temporary files lie beside the workbook.
+"""
+
+import contextlib
+import csv
+import math
+import sqlite3
+import sys
+import tempfile
+from collections.abc import Iterable
+from datetime import UTC, datetime, tzinfo
+from pathlib import Path
+from typing import Any, Final
+
+from openpyxl import Workbook
+from openpyxl.cell import WriteOnlyCell
+from openpyxl.cell.cell import ILLEGAL_CHARACTERS_RE
+from openpyxl.styles import Alignment, Font, PatternFill
+from openpyxl.utils import get_column_letter
+
+from gateway.common.util.safe_csv import original_text
+from gateway.common.util.times import zone_named, zone_text
+from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, TooLargeError
+from gateway.values.model import GOOD, UNCERTAIN
+
+_TIME_FORMAT: Final = "yyyy-mm-dd hh:mm:ss.000"
+_TIME_WIDTH: Final = 24
+_VALUE_WIDTH: Final = 16
+_TEXT_CHARS_MAX: Final = 32_767  # Excel's
+_EXACT_MAX: Final = 10**15  # Excel rounds a whole number with more digits
+_NUMBER_TYPES: Final = ("Int", "UInt", "Float", "Double")
+_BAD_FILL: Final = PatternFill("solid", fgColor="FFC7CE")
+_UNCERTAIN_FILL: Final = PatternFill("solid", fgColor="FFEB9C")
+_LEGEND: Final = (
+    "A red cell has bad quality. It holds text, so that sums and averages leave it out.",
+    "A yellow cell has uncertain quality.",
+    "An empty cell means that this message had no value of the tag.",
+    "The values of one message share a row if their times lie within a second. The row has the first of these times.",
+)
+
+
+def write(lines: Iterable[str], file: Path, zone: tzinfo | None) -> int:
+    """Return the number of rows. Raises TooLargeError."""
+    csv.field_size_limit(2**31 - 1)
+    with contextlib.closing(Pivot(file.with_name("rows.db"))) as pivot:
+        for line in csv.DictReader(lines):
+            pivot.add(line)
+        pivot.end_message()
+        book = Workbook(write_only=True)
+        _add_values(book.create_sheet("Values"), pivot, zone)
+        _add_notes(book.create_sheet("Notes"), pivot, zone)
+        book.save(file)
+    return pivot.row_count
+
+
+def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
+    """If summer time begins or ends within the period, a second column tells the repeated hour apart."""
+    columns = pivot.columns()
+    zones = dict.fromkeys(zone_text(_local(time, zone)) for time in pivot.first_and_last_time())
+    time_headings = [f"Time ({', '.join(zones)})", *(["Zone"] if len(zones) > 1 else [])]
+    has_one_source = len({column.source for column in columns}) == 1
+    headings = [*time_headings, *(_heading(column, has_one_source) for column in columns)]
+    for number in range(1, len(headings) + 1):
+        sheet.column_dimensions[get_column_letter(number)].width = _TIME_WIDTH if number == 1 else _VALUE_WIDTH
+    sheet.freeze_panes = "B2"
+    sheet.append([_heading_cell(sheet, heading) for heading in headings])
+    places = {column: place for place, column in enumerate(columns, len(time_headings))}
+    for row in pivot.rows():
+        moment = _local(row.time, zone)
+        cells: list[Any] = [None] * (1 + max(places[column] for column in row.readings))
+        cells[0] = _time_cell(sheet, moment)
+        if len(zones) > 1:
+            cells[1] = zone_text(moment)
+        for column, reading in row.readings.items():
+            cells[places[column]] = _value_cell(sheet, reading)
+        sheet.append(cells)
+
+
+def _add_notes(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
+    sheet.column_dimensions["A"].width = sheet.column_dimensions["B"].width = _TIME_WIDTH
+    for line in _LEGEND:
+        sheet.append([line])
+    if not pivot.notes:
+        return
+    sheet.append([])
+    sheet.append([_heading_cell(sheet, heading) for heading in ("Time", "Topic", "Not among the values")])
+    for note in pivot.notes:
+        time = None if note.time is None else _time_cell(sheet, _local(note.time, zone))
+        sheet.append([time, _text_cell(sheet, note.topic), _text_cell(sheet, note.text)])
+    if pivot.notes_left_out:
+        sheet.append([f"{pivot.notes_left_out:,} further notes are in the CSV export."])
+
+
+def _local(seconds: float, zone: tzinfo | None) -> datetime:
+    try:
+        return datetime.fromtimestamp(seconds, UTC).astimezone(zone)
+    except (OverflowError, OSError, ValueError):  # Windows knows no zone near 1970, which a device may state
+        return datetime.fromtimestamp(max(0.0, seconds), UTC)
+
+
+def _heading(column: Column, has_one_source: bool) -> str:
+    tag = original_text(column.tag)
+    name = tag if has_one_source else f"{original_text(column.source)}: {tag}"
+    return f"{name} [{original_text(column.unit)}]" if column.unit else name
+
+
+def _heading_cell(sheet: Any, text: str) -> Any:
+    cell = _text_cell(sheet, text)
+    cell.font, cell.alignment = Font(bold=True), Alignment(wrap_text=True, vertical="top")
+    return cell
+
+
+def _time_cell(sheet: Any, moment: datetime) -> Any:
+    cell = WriteOnlyCell(sheet, moment.replace(tzinfo=None))
+    cell.number_format = _TIME_FORMAT
+    return cell
+
+
+def _text_cell(sheet: Any, text: str) -> Any:
+    cell = WriteOnlyCell(sheet, ILLEGAL_CHARACTERS_RE.sub("\ufffd", original_text(text))[:_TEXT_CHARS_MAX])
+    cell.data_type = "s"  # or else a text could be taken for a formula or an error
+    return cell
+
+
+def _value_cell(sheet: Any, reading: Reading) -> Any:
+    is_uncertain = reading.quality == str(UNCERTAIN)
+    is_good = reading.quality in ("", str(GOOD))
+    has_value = bool(reading.text) or reading.datatype == "String"
+    if not has_value or not (is_good or is_uncertain):
+        cell = _text_cell(sheet, f"bad ({original_text(reading.text)})" if reading.text else "bad")
+        cell.fill = _BAD_FILL
+        return cell
+    number = _number_of(reading)
+    if number is not None and is_good:
+        return number
+    cell = _text_cell(sheet, reading.text) if number is None else WriteOnlyCell(sheet, number)
+    if is_uncertain:
+        cell.fill = _UNCERTAIN_FILL
+    return cell
+
+
+def _number_of(reading: Reading) -> float | bool | None:
+    """Return None for a value that must stay text."""
+    if reading.datatype == "Boolean":
+        return reading.text == "true"
+    if not reading.datatype.startswith(_NUMBER_TYPES):
+        return None
+    try:
+        number = float(reading.text)
+    except ValueError:  # an array
+        return None
+    is_long_integer = "Int" in reading.datatype and abs(number) >= _EXACT_MAX
+    return None if is_long_integer or not math.isfinite(number) else number
+
+
+def main() -> None:
+    file, zone = Path(sys.argv[1]), sys.argv[2]
+    tempfile.tempdir = str(file.parent)
+    try:
+        with open(sys.stdin.fileno(), encoding="utf-8", errors="replace", newline="") as lines:
+            print(write(lines, file, zone_named(zone) if zone else None))
+    except TooLargeError as error:
+        sys.exit(str(error))
+    except (OSError, sqlite3.Error) as error:
+        sys.exit(f"the workbook cannot be written: {error}")
+
+
+if __name__ == "__main__":
+    main()
