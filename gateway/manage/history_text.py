@@ -5,7 +5,7 @@ from typing import Final
 
 from gateway.broker.core.model.outcomes import LATE_MS
 from gateway.common.status.history import CAUSES, OFF, RETAINED_LOG, UNUSED, HistoryStatus, Hole
-from gateway.common.status.resend import Period, Resend
+from gateway.common.status.resend import Difference, Period, Resend
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import size, span
 
@@ -71,3 +71,19 @@ def _reach(history: HistoryStatus) -> str:
 
 def _cause(name: str) -> str:
     return CAUSES.get(name, name)  # a later release may have others
+
+
+def names_text(difference: Difference, names: list[str]) -> str:
+    """Join one of the lists of a difference."""
+    is_cut = difference["has_more"] and len(names) == max(map(len, _lists_of(difference)))
+    return ", ".join(names) + (" and more" if is_cut else "")
+
+
+def difference_parts(difference: Difference) -> list[str]:
+    verbs = ("overwrites the rows of", "leaves the old rows of", "adds rows of")
+    pairs = zip(verbs, _lists_of(difference), strict=True)
+    return [f"{verb} {names_text(difference, names)}" for verb, names in pairs if names]
+
+
+def _lists_of(difference: Difference) -> tuple[list[str], ...]:
+    return difference["overwritten"], difference["left"], difference["added"]

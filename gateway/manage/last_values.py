@@ -59,7 +59,7 @@ class LastValues:
         if is_from_host(name) or not payload:
             return []
         topic = node_topic(name)
-        source = name if topic is None else "/".join(filter(None, (topic.id.group, topic.id.node, topic.device)))
+        source = self._series_of(name)
         if topic is not None and topic.type in _DEATHS:
             self._mark_stale(source)
             return []
@@ -76,6 +76,13 @@ class LastValues:
             for row in rows
             if "value" in row and not row.get("historical") and not row.get("name", "").startswith(_CONTROLS)
         ]
+
+    def _series_of(self, name: str) -> str:
+        """Return the topic or GROUP/NODE[/DEVICE] under which a topic's values are stored."""
+        tags = self._table.sources.tags_for(name)
+        stored = name if tags is None else tags.topic
+        topic = node_topic(stored)
+        return stored if topic is None else "/".join(filter(None, (topic.id.group, topic.id.node, topic.device)))
 
     def changes(self) -> list[LiveValue]:
         """Return the values that have arrived since the last call."""

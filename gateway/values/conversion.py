@@ -7,6 +7,7 @@ from gateway.common.base.value_options import Options
 from gateway.values import forms
 from gateway.values.model import CHARS_PER_WORK, STEP_WORK, SteppedReading, Value
 from gateway.values.reader import Reading
+from gateway.values.tags import Tagging
 
 _PLANNED_VALUES_PER_WORK: Final = 4
 
@@ -16,7 +17,7 @@ class Conversion:
     """Call ``advance`` until it returns True. With ``points``, the output is line protocol, and otherwise JSON.
 
     The ``reading`` may be shared with other conversions. A Sparkplug message must come with one, and has an output also
-    if some values are missing.
+    if some values are missing. With ``tagging``, the ``points`` must be ``TaggedPoints``.
     """
 
     def __init__(
@@ -29,6 +30,7 @@ class Conversion:
         points: forms.Points | None,
         reading: SteppedReading | None = None,
         is_sparkplug: bool = False,
+        tagging: Tagging | None = None,
     ) -> None:
         self.arrived = arrived
         self.synchronised = synchronised
@@ -44,6 +46,7 @@ class Conversion:
         self.work: int = 0
         self._topic = topic
         self._points = points
+        self._tagging = tagging
         self._payload = payload
         self._is_sparkplug = is_sparkplug
         self._reading: SteppedReading | None = reading
@@ -68,6 +71,8 @@ class Conversion:
             self.work += reading.result.work - before
             if not self._is_read:
                 return False
+            if self._tagging is not None:
+                self._tagging.begin([value.name for value in reading.result.values])
             if self._points is not None:
                 self._preparation = self._points.begin(self._topic, reading.result.values)
         if self._preparation is not None:
@@ -111,11 +116,13 @@ class Conversion:
     def _written(self, values: list[Value]) -> bytes:
         points = self._points
         if points is None:
-            return forms.json_metrics(values)
+            return forms.json_metrics(values if self._tagging is None else self._tagging.all_tagged(values))
         return points.lines(self._topic, values)
 
     def _joined(self) -> bytes:
         if self._points is not None:
             return b"".join(self._pieces)
         payload = b"" if self.withholds_payload else self._payload
-        return forms.json_document(b",".join(self._pieces), self.arrived, self.error, payload)
+        return forms.json_document(
+            b",".join([piece for piece in self._pieces if piece]), self.arrived, self.error, payload
+        )

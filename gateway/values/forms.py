@@ -83,6 +83,9 @@ class Points:
         """Return a writer with which a plan gives the same points, or None unless every tie is known to be 0."""
         return None
 
+    def prepare_times(self, topic: str, values: list[Value]) -> None:
+        """Prepare for ``timestamp`` the values whose points another object writes."""
+
     def lines(self, topic: str, values: list[Value]) -> bytes:
         """Return the points of the message's next values. They must not change afterwards."""
         prepare_points(topic, values)
@@ -168,6 +171,9 @@ class ChecksumPoints(Points):
         self._ties = ties
         self._origin = origin
 
+    def prepare_times(self, topic: str, values: list[Value]) -> None:
+        prepare_points(topic, values)
+
     def timestamp(self, value: Value) -> str:
         serial = self._serial
         self._serial += self._serial_step
@@ -242,6 +248,10 @@ def fields_of(value: Value) -> str:
 def as_lines(topic: str, values: list[Value], serial: int) -> bytes:
     """Return the points of a message that is written on its own."""
     return ChecksumPoints(serial, ChecksumTies(), Origin("", serial, 0)).lines(topic, values)
+
+
+def cached_series_of(topic: str, name: str) -> str:
+    return _SERIES.series(topic, name)
 
 
 def series_of(topic: str, name: str) -> str:

@@ -12,7 +12,7 @@ from gateway.common.base.decoded_topics import metric_levels
 from gateway.common.base.value_options import Options
 from gateway.values import decoded
 from gateway.values.field_points import number_frame, whole_frame
-from gateway.values.forms import PART_CHARS, fields_of, series_of
+from gateway.values.forms import PART_CHARS, cached_series_of, fields_of, series_of
 from gateway.values.line_writer import Frame, LineWriter, spelled
 from gateway.values.model import (
     GOOD,
@@ -76,6 +76,17 @@ class Layout:
 
     def topic_of(self, name: str) -> str:
         return f"{self.base}/{metric_levels(name, self._levels)}" if self._per_metric else self.base
+
+    def name_series(self, tagged: Value, read: Value) -> None:
+        """Give a value its series, after a tag has changed the value as it was ``read``."""
+        if not self._per_metric:
+            tagged.topic = self.base
+        elif tagged.name == read.name:  # an element of an array has the topic of its metric
+            levels = read.topic.split("/", self.base.count("/") + 1)
+            tagged.topic = f"{self.base}/{levels[-1]}"
+        else:
+            tagged.topic = self.topic_of(tagged.name)
+        tagged.series = cached_series_of(tagged.topic, tagged.name)
 
 
 @final

@@ -38,6 +38,7 @@ from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.session.lifecycle import disconnect
 from gateway.broker.core.sparkplug.births import keep_births_for_copy
 from gateway.broker.core.sparkplug.ingest import reserve
+from gateway.common.base.carried_decisions import AS_NEW, encode_reading, reading_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.topics import matches
 from gateway.common.status.drop_reasons import DISCARDED, EXPIRED
@@ -178,6 +179,9 @@ def apply(core: Core, edit: Edit, backlog: Backlog, message: Message, now: i64) 
             drops.drop_message(core, backlog.sid, EXPIRED, message)
             edit.expired += 1
     elif original is not None:
+        # A corrected reading option reaches a dead letter, as it reaches any queued message.
+        if destination.policy.stamp().values is not None and not reading_in(original.props):
+            original.add_property(encode_reading(AS_NEW))
         edit.moving.append((backlog, message, enqueue(core, destination, inherit_arrival(core, original, message))))
 
 

@@ -398,6 +398,18 @@ class ResendPort:
         """Tell whether the destination gets Sparkplug as values, and so needs a copy of the original's bytes."""
         return any(session.policy.names_metrics for session in _readers(target))
 
+    def receiver_at(self, target: Target) -> str:
+        """Return the ``Stamp.receiver`` of a destination of values, or "" for any other."""
+        return _receiver_among(_readers(target))
+
+    def receiver_of(self, queues: list[str]) -> str:
+        return _receiver_among(self._sessions(queues))
+
+    def is_unsent(self, target: Target, message: Message) -> bool:
+        """Tell whether a pending message has yet to be sent."""
+        backlog = target.backlog
+        return backlog is not None and not backlog.inflight.has(message.offset)
+
     def queue(self, target: Target, original: Message, message: Message, may_wait: bool, now: int) -> Message:
         """Queue ``message`` as a copy, and return the queued one. Sparkplug is marked as late.
 
@@ -473,6 +485,14 @@ def _readers(target: Target) -> list[Session]:
         return [session]
     group = target.group
     return [] if group is None else list(group.members)
+
+
+def _receiver_among(sessions: list[Session]) -> str:
+    for session in sessions:
+        stamp = session.policy.stamp()
+        if stamp.values is not None:
+            return stamp.receiver
+    return ""
 
 
 def _were_used(offsets: int, certain: bool) -> bool:

@@ -5,6 +5,7 @@ from typing import final
 
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
+from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.index import NUMBER_MAX, Span, spans_of
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
@@ -16,9 +17,15 @@ from gateway.values.sparkplug_wire import UnusualError, timestamps_in
 
 @final
 class OwnTimes:
-    """Reads plain payloads with the options of their source, and of the first collector that has any."""
+    """Reads plain payloads with today's options: those of their source, and of the first collector that has any.
 
-    def __init__(self, sources: SourceOptions = NO_SOURCES, collectors: Sequence[Collector] = ()) -> None:
+    With ``rules_of``, it reads them with the options that held at their arrival.
+    """
+
+    def __init__(
+        self, sources: SourceOptions = NO_SOURCES, collectors: Sequence[Collector] = (), rules_of: RulesOf | None = None
+    ) -> None:
+        self._rules_of = rules_of
         self._sources = SourceOptions(sources.declared)  # with a cache of its own, since a thread may use it
         self._of_collectors = [
             (topic_filter, options)
@@ -36,7 +43,11 @@ class OwnTimes:
     def plain_values(self, message: Message) -> list[Value]:
         topic = message.topic.decode(errors="replace")
         is_synchronised = message.clock_state == SYNCHRONISED
-        reading = Reading(topic, message.payload, message.arrived_utc, is_synchronised, self.options_of(topic))
+        if self._rules_of is None:
+            options = self.options_of(topic)
+        else:
+            options = self._rules_of(topic, place_of(message, message.arrived_utc)).options
+        reading = Reading(topic, message.payload, message.arrived_utc, is_synchronised, options)
         while not reading.advance():  # other threads can run between the steps
             pass
         return reading.result.values

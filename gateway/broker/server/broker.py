@@ -23,9 +23,11 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.builtin import FEATURES
 from gateway.broker.features.history_port import HistoryPort
 from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.revision_port import RevisionPort
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.history.opening import Opening
+from gateway.broker.history.revisions.keeper import RevisionKeeper
 from gateway.broker.net.batched_reads import BatchedReads
 from gateway.broker.net.binding import ListenError
 from gateway.broker.net.connection import INLINE_RUNS_PER_MS, Clock, Turn
@@ -375,6 +377,11 @@ class Broker:
             self._is_confirmed,
             self._log,
         )
+        self._revisions = context.revisions = RevisionKeeper(
+            self._router.port(RevisionPort), snapshot.bridge, self.now, self._log
+        )
+        if not held:  # safe mode runs with earlier settings
+            self._revisions.configure(settings)
         install_decoder(context)
         self._services = Services(context, snapshot.bridge)
         for note in self._bridge.notes:
@@ -530,6 +537,8 @@ class Broker:
                 self._log.warning(f"reload: restart required to apply {entry.name}")
                 setattr(new, name, getattr(old, name))
                 later.append(entry.name)
+        self._turn.catch_up()
+        self._revisions.configure(new)
         self._reload_limits(new)
         self._access.apply(new, contexts)
         self._apply(new)

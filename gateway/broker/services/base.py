@@ -7,6 +7,7 @@ from typing import Any, Final, Required, final
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.history.keeper import Keeper
+from gateway.broker.history.revisions.keeper import RevisionKeeper
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.retired_topics import RetiredTopics
@@ -49,6 +50,8 @@ class Request(Expectation, total=False):
     force: bool
     dry_run: bool
     own_times: bool
+    original: bool
+    reread: list[str]  # the names of sources
     folder: str
     progress: Progress
     member: int  # an input in a shared process; ``error`` is why it has ended
@@ -80,6 +83,7 @@ class Context:
     renamed_uplink: tuple[str, str] | None = None  # old and new name, while the settings that rename it are applied
     recorder: Recorder | None = None  # collects the data of the completeness report
     history: Keeper | None = None
+    revisions: RevisionKeeper | None = None
     drops_of_backup: dict[str, int] | None = None  # by reason, at the first start after a restore
 
     def utc(self) -> int:

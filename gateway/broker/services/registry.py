@@ -105,6 +105,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         commands=(
             commands.resend,
             commands.resend_check,
+            commands.resend_receiver,
             commands.resend_progress,
             commands.resend_copies,
             commands.resend_unnamed,

@@ -1,7 +1,9 @@
-"""The reading options of the gateway's sources, for the commands that read payloads themselves."""
+"""The reading options and tags of the gateway's sources, for the commands that read payloads themselves."""
 
 import contextlib
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from gateway.cli.common.discovery import local_file, running_gateways
 from gateway.cli.common.mqtt_options import BrokerOptions
@@ -9,6 +11,8 @@ from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import print_error
 from gateway.common.base.value_options import NO_SOURCES, SourceOptions
 from gateway.common.errors import NoAnswerError, UsageError
+from gateway.common.settings.groups.source import SourceRules
+from gateway.common.settings.groups.source_tags import SourceTags, tag_set_of
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.manage.operations import sources
@@ -21,13 +25,23 @@ def declared_options(broker: BrokerOptions, config: Path | None, data_dir: str |
     if (remote := chosen_remote()) is not None:
         rows = [row["settings"] for row in remote.call(sources.list_)["sources"] if "settings" in row]
         parsed = [(row.get("topic", ""), VALUES.parse(row.get("values", False))) for row in rows]
-        return SourceOptions([(topic, options) for topic, options in parsed if options is not None])
+        tag_sets = [
+            tag_set_of(_filter_of(row), row.get("series", ""), SourceTags().parse(row.get("tags", "")))
+            for row in rows
+            if row.get("series") or row.get("tags")
+        ]
+        return SourceOptions([(topic, options) for topic, options in parsed if options is not None], tag_sets)
     if data_dir is None and broker.host not in ("127.0.0.1", "::1", "localhost"):
         return NO_SOURCES
     with contextlib.suppress(SettingsError, UsageError, OSError):  # reading payloads needs no gateway
         if (settings := _local_settings(broker.port, data_dir)) is not None:
             return settings.source_options
     return NO_SOURCES
+
+
+def _filter_of(row: Mapping[str, Any]) -> str:
+    """The row may have keys of a later release, so only those of its subject are parsed."""
+    return SourceRules().row({key: row[key] for key in ("name", "topic", "node") if key in row}, "").filter
 
 
 def _local_settings(port: int, data_dir: str | None) -> Settings | None:

@@ -1,8 +1,9 @@
 """``forebay resend``."""
 
+import shlex
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final
@@ -19,7 +20,7 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.status.history import Hole
 from gateway.common.status.report import RESTORE, GapRow
 from gateway.common.status.resend import Resend
-from gateway.manage.history_text import OMITS_LATE, hole_cause
+from gateway.manage.history_text import OMITS_LATE, difference_parts, hole_cause
 from gateway.manage.operations import history
 from gateway.manage.operations import resend as operations
 
@@ -52,6 +53,13 @@ def resend(
             help="Deliver the history and queues of another data folder: by default all, to all destinations.",
         ),
     ] = "",
+    original: Annotated[
+        bool, typer.Option("--original", help="Write the rows as they were, not with today's reading options.")
+    ] = False,
+    reread: Annotated[
+        list[str] | None,
+        typer.Option(metavar="SOURCE", help="Also apply today's tags of this source, or '*' for all. Repeatable."),
+    ] = None,
 ) -> None:
     """Queue a period again from the history. Exit code 1 unless all of it was queued."""
     times = period_arguments(since, until)
@@ -59,10 +67,14 @@ def resend(
         raise UsageError("expected a destination and --since, or --from-folder")
     if from_folder and correct_times:
         raise UsageError("--correct-times is for this gateway's own history, not for --from-folder")
+    if from_folder and reread:
+        raise UsageError("--reread is for this gateway's own history, not for --from-folder")
     folder = str(Path(from_folder).absolute()) if from_folder and isinstance(cli.gateway, Local) else from_folder
     asks = not yes and not cli.as_json and sys.stdin.isatty()
     # Where nobody can agree, the gateway's refusal names the folder's risks.
-    risks = _risks(cli, destination, times[0] or "0", folder if yes or asks else "")
+    risks = _risks(cli, destination, times[0] or "0", folder if yes or asks else "", original)
+    if not from_folder and not original:
+        risks += _differences(cli, destination, times, reread)
     for risk in risks:
         print_error(risk)
     if risks and asks:
@@ -70,28 +82,47 @@ def resend(
         yes = True
     if from_folder:
         found = _with_progress(
-            cli, lambda: cli.call(operations.from_folder, folder, destination, *times, force, own_times, yes)
+            cli, lambda: cli.call(operations.from_folder, folder, destination, *times, force, own_times, yes, original)
         )
     else:
         found = _with_progress(
-            cli, lambda: cli.call(operations.resend, destination, *times, force, correct_times, own_times)
+            cli,
+            lambda: cli.call(
+                operations.resend, destination, *times, force, correct_times, own_times, original, reread or None
+            ),
         )
-    switches = {"--own-times": own_times, "--correct-times": correct_times, "--force": force}
-    flags = [flag for flag, is_given in switches.items() if is_given]
+    switches = {"--own-times": own_times, "--correct-times": correct_times, "--force": force, "--original": original}
+    flags = [flag for flag, is_given in switches.items() if is_given] + [
+        f"--reread {shlex.quote(name)}" for name in reread or ()
+    ]
     typer.echo(json_text(found, indent=2) if cli.as_json else "\n".join(_lines(found, _holes(cli, found), flags)))
     lacking = found["not_stored"] or found["gaps"] or found.get("unlogged")
     if lacking or found["expired"] or found["unnamed"] or found["error"]:
         raise typer.Exit(1)
 
 
-def _risks(cli: Invocation, destination: str, since: str, folder: str) -> list[str]:
+def _risks(cli: Invocation, destination: str, since: str, folder: str, original: bool) -> list[str]:
     try:
-        risks = cli.call(operations.risks, destination, since)
+        risks = cli.call(operations.risks, destination, since, original)
         if folder:
             risks += [shown(risk) for risk in cli.call(operations.folder_risks, folder, destination)]
     except (RefusedError, UsageError):  # the resend reports the same, unless the gateway is of an earlier release
         return []
     return risks
+
+
+def _differences(cli: Invocation, destination: str, times: Sequence[str], reread: list[str] | None) -> list[str]:
+    """Say what today's rules do to the rows that were written by others."""
+    try:
+        found = cli.call(operations.preview, destination, times[0], times[1], reread or None)
+    except (RefusedError, UsageError):  # as for the risks
+        return []
+    lines = [
+        f"{shown(difference['source'] or 'all sources')} until {time_of(difference['to'])}: "
+        + shown("; ".join(difference_parts(difference)))
+        for difference in found
+    ]
+    return [*lines, "--original writes the rows as they were"] if lines else []
 
 
 def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:

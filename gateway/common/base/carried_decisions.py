@@ -1,9 +1,10 @@
 """The user properties with which a message keeps its meaning in a copy, and at a second gateway.
 
-Three of them are stored with the message:
+Four of them are stored with the message:
 - ``forebay-carried-original``: its place in the first gateway's log, from which the keys of its rows are made.
 - ``forebay-carried-ties``: the ties of its values (values/ties/carried.py).
 - ``forebay-carried-definitions``: the part of a birth that names its Sparkplug metrics. No stored birth then applies.
+- ``forebay-carried-reading``: on a copy, which reading options apply in place of those at its original's offset.
 
 Two exist only between gateways:
 - ``forebay-carried-sparkplug``: how the sender has classified it, and the digest of its birth.
@@ -28,6 +29,9 @@ PREFIX: Final = b"forebay-carried-"
 DEFINITIONS_KEY: Final = b"forebay-carried-definitions"
 _ORIGINAL_KEY: Final = b"forebay-carried-original"
 _TIES_KEY: Final = b"forebay-carried-ties"
+_READING_KEY: Final = b"forebay-carried-reading"
+AS_NEW: Final = b"new"  # those that held when the copy was made
+BY_ARRIVAL: Final = b"arrival"  # those that held at its arrival time
 _SPARKPLUG_KEY: Final = b"forebay-carried-sparkplug"
 _BIRTH_KEY: Final = b"forebay-carried-birth"
 _PART_CHARS: Final = 65_532  # a longer value continues in another property with the same key
@@ -86,6 +90,16 @@ def ties_in(props: bytes) -> bytes:
     if len(props) == 0:
         return b""
     start, end = find_value(props, _TIES_KEY)
+    return props[start:end]
+
+
+def encode_reading(reading: bytes) -> bytes:
+    """``reading`` is AS_NEW or BY_ARRIVAL."""
+    return encode_pair(_READING_KEY, reading)
+
+
+def reading_in(props: bytes) -> bytes:
+    start, end = find_value(props, _READING_KEY)
     return props[start:end]
 
 

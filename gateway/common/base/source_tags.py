@@ -13,6 +13,7 @@ from gateway.common.base.topics import matches
 SPARKPLUG: Final = "spBv1.0/"
 CACHED_TOPICS_MAX: Final = 10_000
 CACHED_CHARS_MAX: Final = 256  # of one topic
+_EXACT_MAX: Final = 0x20_0000_0000_0000  # a float has every whole number up to it
 _WILDCARDS: Final = ("+", "#")
 _NO_ADDRESSES: Final[frozenset[str]] = frozenset()
 
@@ -41,8 +42,10 @@ class TagRule:
 
     def scaled(self, raw: int | float) -> float | None:
         """Calculate in decimals, so that 12.3 times 0.1 is 1.23. Return None if the result is no finite number."""
-        if isinstance(raw, int) and -(1 << 64) <= raw <= 1 << 64:
-            return (raw * self._factor + self._summand) / self._divisor
+        if isinstance(raw, int):
+            numerator = raw * self._factor + self._summand
+            if abs(numerator) <= _EXACT_MAX and self._divisor <= _EXACT_MAX:
+                return numerator / self._divisor
         result = float(Decimal(repr(raw)) * self._scale + self._offset)
         return result if isfinite(result) else None
 

@@ -38,7 +38,7 @@ class Stamp(NamedTuple):
     values: Options | None = None  # for JSON_VALUES and LINE_VALUES
     sparkplug: bool = False  # Sparkplug messages are converted to values too
     exact_times: bool = False  # for LINE_VALUES: new readings get no checksum within their millisecond
-    receiver: str = ""  # the name under which changes of ``exact_times`` are stored
+    receiver: str = ""  # of values: the name under which its revisions and changes of ``exact_times`` are stored
     as_fields: bool = False  # for LINE_VALUES: one point for each message and time, with a field for each value
 
 
@@ -54,14 +54,16 @@ _STRICT: Final = json.JSONDecoder(parse_int=len, parse_float=len, parse_constant
 _LENIENT: Final = json.JSONDecoder(parse_int=len, parse_float=len, strict=False)  # an object may hold NaN
 
 
-def with_values(stamp: Stamp, values: Options | None, place: str = JSON_VALUES, sparkplug: bool = False) -> Stamp:
+def with_values(
+    stamp: Stamp, values: Options | None, place: str = JSON_VALUES, sparkplug: bool = False, receiver: str = ""
+) -> Stamp:
     """Return the form for a receiver that may get values. They have their times, so they replace its ``stamp``.
 
     A receiver of JSON may expect Sparkplug as it is, unless it is declared with ``sparkplug``.
     """
     if values is None:
         return stamp
-    return Stamp(place, NO_STAMP.field, UNIX_MS, values, sparkplug or place == LINE_VALUES)
+    return Stamp(place, NO_STAMP.field, UNIX_MS, values, sparkplug or place == LINE_VALUES, False, receiver)
 
 
 def line_values(values: Options, receiver: str, exact_times: bool, as_fields: bool = False) -> Stamp:

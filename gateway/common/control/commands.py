@@ -273,13 +273,20 @@ def resend(
     force: bool = False,
     own_times: bool = False,
     correct_times: bool = False,
+    original: bool = False,
+    reread: list[str] | None = None,
 ) -> Resend:
     """Begin to queue a period again."""
 
 
 @command
-def resend_check(*, destination: str, since: str) -> list[str]:
+def resend_check(*, destination: str, since: str, original: bool = False) -> list[str]:
     """List the reasons why a resend may double rows."""
+
+
+@command
+def resend_receiver(*, destination: str) -> str:
+    """Return the name of a destination's revisions, or "" if it gets no values."""
 
 
 @command

@@ -1,8 +1,10 @@
 """The progress and result of a resend. Times are in UTC ms; see docs/fix/resend.md."""
 
-from typing import NotRequired, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from gateway.common.status.report import GapRow
+
+ALL_SOURCES: Final = "*"  # in ``reread``
 
 Period = TypedDict("Period", {"from": int, "to": int})
 
@@ -15,6 +17,16 @@ class UnnamedRun(TypedDict):
     first: int  # the earliest arrival time
     last: int
     messages: int
+
+
+class Difference(Period):
+    """What today's rules would do to a source's rows of a period. The names are those in some of its messages."""
+
+    source: str  # "" = all, since the destination's own options differ
+    overwritten: list[str]  # their rows get other values, qualities or units
+    left: list[str]  # their rows stay, although today's rules do not give them
+    added: list[str]
+    has_more: bool  # some list is cut short
 
 
 class Resend(Period):
@@ -39,5 +51,7 @@ class Resend(Period):
     stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued
     own_times: NotRequired[bool]  # it also takes the messages whose own times lie in the period
     omits_late: NotRequired[bool]  # without that, it has left out such messages
+    original: NotRequired[bool]  # each message is read by the reading options of its arrival, not by today's
+    reread: NotRequired[list[str]]  # the sources whose messages are also read by today's tags
     folder: NotRequired[str]  # the data folder of another gateway, which it reads in place of the history
     covered: NotRequired[Period]  # of which that folder has all that its gateway has not delivered

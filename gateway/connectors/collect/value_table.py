@@ -2,21 +2,24 @@
 
 import base64
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.core.model.recent_births import RecentBirths
 from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN
+from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
-from gateway.common.base.value_options import NO_SOURCES, Options, SourceOptions
+from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions
 from gateway.common.util.safe_csv import Cell, csv_line, utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
-from gateway.values.model import Result
+from gateway.values.model import BAD, Result
 from gateway.values.reader import read
+from gateway.values.tags import Tagging, tagged_values
 from gateway.values.times import Clock
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
@@ -55,6 +58,7 @@ class Entry(NamedTuple):
     foreign: bool = False  # another client with the same node id sent the last birth, whose aliases do not apply
     definitions: bytes | None = None  # the part of a birth that the gateway has sent with it
     stored: Unnamed | None = None  # the message from the store, with its births; no others then apply
+    place: Place = Place(BY_TIME, BY_TIME, 0)  # of a stored message, which chooses its reading options and tags
 
 
 class Decoded(NamedTuple):
@@ -88,8 +92,9 @@ class ValueTable:
 
     With ``options``, plain messages are read as values too. One that cannot be read stays whole, with the reason.
     With ``exact_times``, the samples of one tag that share a time keep it, as in an output's rows.
-    ``options_of`` gives the options with which a destination reads a topic. They replace ``options`` and ``sources``,
+    ``rules_of`` gives the rules by which a destination reads a message. They replace ``options`` and ``sources``,
     and Sparkplug values then get the times that the destination has stored.
+    The row of a replaced device has the ``topic`` of its series.
     """
 
     def __init__(
@@ -97,13 +102,13 @@ class ValueTable:
         options: Options | None = None,
         sources: SourceOptions = NO_SOURCES,
         exact_times: bool = False,
-        options_of: Callable[[str], Options] | None = None,
+        rules_of: RulesOf | None = None,
     ) -> None:
         self.unread = self.rejected_times = 0  # counts of unreadable messages, and of device times that were not used
         self._options = options
         self.sources = sources
         self._exact_times = exact_times
-        self._options_of = options_of
+        self._rules_of = rules_of
         self._interpreter = Interpreter()
         self._births = RecentBirths(_BIRTH_BYTES_MAX)
 
@@ -117,7 +122,7 @@ class ValueTable:
         return [line_of(entry, value) for value in self.values(entry)]
 
     def values(self, entry: Entry) -> list[Values]:
-        """Return the rows of the next message: at least one, except for a repeated birth."""
+        """Return the rows of the next message: at least one, unless it is a repeated birth or its tags store none."""
         topic = node_topic(entry.topic)
         if topic is None:
             return self._read(entry)
@@ -138,19 +143,25 @@ class ValueTable:
             found = self._interpreter.rows(entry.stored or self._births.follow(_unnamed(entry)))
             fault = found.fault
         values = [row | {"note": ""} for row in found.rows]
-        if self._options_of is not None and topic.type not in COMMANDS:
-            _date_as_delivered(values, entry, self._options_of(entry.topic))
+        if topic.type not in COMMANDS:
+            rules = self._rules(entry)
+            if self._rules_of is not None:
+                _date_as_delivered(values, entry, rules.options)
+            if rules.tags is not None:
+                values = _tagged_metrics(rules.tags, values)
         if fault:
             return Decoded(values, f"not decoded: {fault}")
-        return Decoded(values or [{"note": "death" if topic.type in DEATHS else "no values"}])
+        return Decoded(values if found.rows else [{"note": "death" if topic.type in DEATHS else "no values"}])
+
+    def _rules(self, entry: Entry) -> Rules:
+        if self._rules_of is not None:
+            return self._rules_of(entry.topic, entry.place)
+        return Rules(self.sources.for_topic(entry.topic, self._options or DEFAULTS), self.sources.tags_for(entry.topic))
 
     def _read(self, entry: Entry) -> list[Values]:
         if self._options is None or is_sparkplug(entry.topic.encode()):
             return [_plain(entry.payload)]
-        if self._options_of is None:
-            options = self.sources.for_topic(entry.topic, self._options)
-        else:
-            options = self._options_of(entry.topic)
+        options, tags = self._rules(entry)
         result = read(entry.topic, entry.payload, entry.time or 0, entry.clock == "synchronised", options)
         if result.error:
             self.unread += 1
@@ -160,8 +171,8 @@ class ValueTable:
             result.doubts.pop("same_time", None)
             for value in result.values:
                 value.time -= value.shift
-        note = "; ".join(result.notes)
-        return [metric_of(value) | {"note": note} for value in result.values]
+        shared = {"note": "; ".join(result.notes), **_series_of(tags)}
+        return [metric_of(value) | shared for value in tagged_values(tags, result.values)]
 
 
 @final
@@ -177,6 +188,28 @@ class BatchValues:
         if rows is not self._batch:
             self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
         return self._found
+
+
+def _series_of(tags: TopicTags | None) -> Values:
+    return {"topic": tags.topic} if tags is not None and tags.is_moved else {}
+
+
+def _tagged_metrics(tags: TopicTags, metrics: list[Values]) -> list[Values]:
+    """Do to decoded Sparkplug metrics what ``Tagging.tagged`` does to a value."""
+    tagging = Tagging(tags)
+    tagging.begin([str(metric["name"]) for metric in metrics])
+    found = []
+    for metric in metrics:
+        row, rule, raw = metric | _series_of(tags), tagging.rule_for(str(metric["name"])), metric["value"]
+        if rule is not None:
+            if not rule.is_stored:
+                continue
+            row |= {"name": rule.name, "unit": rule.unit or row.get("unit")}
+            if rule.is_scaled and isinstance(raw, int | float) and not isinstance(raw, bool):
+                row |= {"value": rule.scaled(raw), "datatype": "Double"}
+                row["quality"] = BAD if row["value"] is None else row["quality"]
+        found.append(row)
+    return found
 
 
 def _date_as_delivered(values: list[Values], entry: Entry, options: Options) -> None:
@@ -219,7 +252,7 @@ def line_of(entry: Entry, found: Values) -> bytes:
     value = found.get("value")
     cells: list[Cell] = [
         utc_text(found.get("timestamp") or entry.time),
-        entry.topic,
+        found.get("topic", entry.topic),
         found.get("name"),
         json.dumps(value, ensure_ascii=False) if isinstance(value, list | dict) else value,
         *(found.get(key) for key in ("datatype", "unit", "quality", "historical")),

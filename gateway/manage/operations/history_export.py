@@ -10,8 +10,10 @@ from typing import Final
 from gateway.broker.core.model.history_coverage import Hole
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.features.conversion.rules_in_force import RulesOf
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
+from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.coverage import index_of
@@ -66,16 +68,17 @@ def export(
         raise QueueError(f"{gateway.data_dir / DATABASE}: there is no database")
     selection = Selection(first, last, topic_selection(gateway, topic, source), own_times)
     is_running = _write_waiting(gateway, first, last)
+    rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
     # A remote caller gets only the warnings that precede the first chunk.
-    if until and not own_times and _reading(gateway, selection).finds_late_values():
+    if until and not own_times and _reading(gateway, selection, rules_of).finds_late_values():
         gateway.warn(message("omits_late", history_text.OMITS_LATE + ": {option[own_times]} adds them"))
-    reading = _reading(gateway, selection)
+    reading = _reading(gateway, selection, rules_of)
     messages = _messages(gateway, reading, is_running)
     if format == "csv":
         from gateway.connectors.collect.value_table import ValueTable  # imported late: they load the Sparkplug decoder
         from gateway.manage.queue_csv import csv_lines
 
-        table = ValueTable(DEFAULTS, exact_times=True, options_of=_own_times(gateway).options_of)
+        table = ValueTable(DEFAULTS, exact_times=True, rules_of=rules_of)
         lines: Iterator[bytes] = chain(csv_lines(messages, table), _csv_notes(reading, selection))
     else:
         lines = (json_line(found) for found, _ in messages)
@@ -146,13 +149,8 @@ def _write_waiting(gateway: Gateway, first: int, last: int) -> bool:
     return True
 
 
-def _own_times(gateway: Gateway) -> OwnTimes:
-    limits = gateway.settings.limits()
-    return OwnTimes(limits.source_options, limits.declared)
-
-
-def _reading(gateway: Gateway, selection: Selection) -> Reading:
-    return Reading(gateway.data_dir, selection, _own_times(gateway), with_queues=True)
+def _reading(gateway: Gateway, selection: Selection, rules_of: RulesOf) -> Reading:
+    return Reading(gateway.data_dir, selection, OwnTimes(rules_of=rules_of), with_queues=True)
 
 
 def _messages(gateway: Gateway, reading: Reading, is_running: bool) -> Iterator[tuple[Waiting, list[KnownBirth]]]:

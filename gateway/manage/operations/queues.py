@@ -50,7 +50,7 @@ def export(
         from gateway.manage.queue_csv import csv_lines, json_lines, table_for_queue, with_births
 
         database = gateway.data_dir / "forebay.db"
-        table = table_for_queue(gateway.settings.limits(), database, session_id, options)
+        table = table_for_queue(gateway, session_id, options)
         lines = csv_lines if format == "csv" else json_lines
         chunks = in_chunks(lines(with_births(messages, database), table))
     else:

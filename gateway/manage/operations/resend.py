@@ -36,12 +36,13 @@ from gateway.common.status.report import (
     GapRow,
     InterruptionRow,
 )
-from gateway.common.status.resend import Resend, UnnamedRun
+from gateway.common.status.resend import ALL_SOURCES, Difference, Resend, UnnamedRun
 from gateway.manage import audit
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.manage.operations.history_export import parse_period, topic_selection
 from gateway.manage.operations.report import close_gaps, query_of, read_stored
-from gateway.manage.source_lookup import read_facts, traffic_rows
+from gateway.manage.source_lookup import look_up, read_facts, traffic_rows
 
 _POLL_S: Final = 0.05
 _RESTART_S: Final = 180.0  # how long the broker may be away before the caller stops waiting
@@ -63,12 +64,47 @@ class _Options(TypedDict, total=False):
     force: bool
     own_times: bool
     correct_times: bool
+    original: bool
+    reread: list[str]
 
 
 @operation("GET", "/resend/risks", OPERATOR)
-def risks(gateway: Gateway, destination: str, since: str) -> list[str]:
+def risks(gateway: Gateway, destination: str, since: str, original: bool = False) -> list[str]:
     """Tell beforehand why a resend to this destination can double or misdate rows. An empty list knows no reason."""
-    return gateway.ask(commands.resend_check, destination=destination, since=since)
+    return gateway.ask(commands.resend_check, destination=destination, since=since, original=original)
+
+
+@operation("POST", "/resend/preview", OPERATOR, audited=False, slow=True)
+def preview(
+    gateway: Gateway, destination: str, since: str, until: str = "", reread: list[str] | None = None
+) -> list[Difference]:
+    """Tell which rows POST /resend would write otherwise than they were first written. It changes nothing.
+
+    Each entry is a period in which a source was read by other rules than today's. It names the values whose rows are
+    `overwritten`, those whose old rows are `left`, and those that are `added`, as found in some of its messages.
+    """
+    from gateway.manage.reread_preview import differences  # it loads the Sparkplug decoder
+
+    first, last = parse_period(since, until)
+    receiver = gateway.ask(commands.resend_receiver, destination=destination)
+    sources = _declared_names(gateway, reread or [])
+    return differences(gateway, receiver, first, last, sources, topic_selection(gateway, "#")) if receiver else []
+
+
+def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
+    """Raises UsageError unless each source has a declaration, which is where its tags are."""
+    if not names:
+        return []
+    declared = {ALL_SOURCES, *(rule.name for rule in gateway.settings.source)}
+    found = []
+    for name in names:
+        if name not in declared and (source := look_up(gateway, name)) and source["declaration"]:
+            name = source["declaration"]
+        if name not in declared:
+            text = "{name}: no source of this name has reading options or a tag table; a PLC's tags cannot be reread"
+            raise UsageError(message("not_found", text, name=name))
+        found.append(name)
+    return found
 
 
 @operation("GET", "/resend/folder/risks", ADMIN)
@@ -130,6 +166,8 @@ def resend(
     force: bool = False,
     correct_times: bool = False,
     own_times: bool = False,
+    original: bool = False,
+    reread: list[str] | None = None,
 ) -> Resend:
     """Queue the messages of a period again, with their original times and Sparkplug as history.
 
@@ -139,9 +177,27 @@ def resend(
     With `correct_times`, values that were sent before the clock was set get their right times. That doubles their
     rows unless the misdated ones were deleted.
     The period selects by arrival, and `omits_late` tells if that has left out values of it. `own_times` adds those.
+    The messages are read with today's reading options, and with the tags of their time. `reread` names the sources
+    whose tags of today apply too, or is `*`. Later repairs keep both corrections.
+    `original` gives the rows as they were first written.
     """
+    if original and reread:
+        text = "expected either the original rows ({option[original]}) or today's tags ({option[reread]})"
+        raise UsageError(message("exclusive_options", text))
+    sources = _declared_names(gateway, reread or [])
+    if set(sources) - {ALL_SOURCES} and not gateway.ask(commands.resend_receiver, destination=destination):
+        raise UsageError(f"{destination} gets the original messages, to which no tags apply")
     given: _Given = {"destination": destination, "since": since, "until": until}
-    return _run(gateway, "resend.resend", given, force=force, correct_times=correct_times, own_times=own_times)
+    return _run(
+        gateway,
+        "resend.resend",
+        given,
+        force=force,
+        correct_times=correct_times,
+        own_times=own_times,
+        original=original,
+        reread=sources,
+    )
 
 
 @operation("POST", "/resend/folder", ADMIN, slow=True)
@@ -154,6 +210,7 @@ def from_folder(
     force: bool = False,
     own_times: bool = False,
     yes: bool = False,
+    original: bool = False,
 ) -> Resend:
     """Deliver the history and the queues of another gateway's data folder, which stays unchanged.
 
@@ -165,7 +222,7 @@ def from_folder(
         text = "nothing was resent: {risks}. {option[yes]} resends anyway"
         raise RefusedError(message("may_double_rows", text, risks="; ".join(found)))
     given: _Given = {"folder": folder, "destination": destination, "since": since or f"{0:011d}", "until": until}
-    return _run(gateway, "resend.from_folder", given, force=force, own_times=own_times)
+    return _run(gateway, "resend.from_folder", given, force=force, own_times=own_times, original=original)
 
 
 def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]) -> Resend:

@@ -10,6 +10,7 @@ from typing import Final, final
 
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
+from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
 from gateway.common.status.history import CAUSES
 from gateway.common.util.safe_csv import csv_line, utc_text
@@ -39,10 +40,13 @@ class Query:
         absences: Sequence[tuple[int, int]] = (),
     ) -> None:
         """``downtimes`` are periods in which the gateway was down, and ``absences`` those in which the source was."""
-        limits = gateway.settings.limits()
+        if warning := history_flush.flush(gateway.ask):  # even an old period may have values that have just arrived
+            gateway.warn(warning)
         self._data_dir = gateway.data_dir
-        self._own_times = OwnTimes(limits.source_options, limits.declared)
-        self._reader = TagReader(tag, self._own_times)
+        self._revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
+        rules_of = self._revisions.as_stored()
+        self._own_times = OwnTimes(rules_of=rules_of)
+        self._reader = TagReader(tag, rules_of)
         self._topics = topics
         self._series = series
         self._tag = tag
@@ -50,8 +54,6 @@ class Query:
         self._until = until
         self._downtimes = downtimes
         self._absences = absences
-        if warning := history_flush.flush(gateway.ask):  # even an old period may have values that have just arrived
-            gateway.warn(warning)
 
     def chart_lines(self) -> Iterator[bytes]:
         # This comes first, so that the reader knows whose tag it is when the node dies in the period.
@@ -106,7 +108,10 @@ class Query:
         return Reading(self._data_dir, selection, self._own_times)
 
     def _is_wanted(self, topic: str) -> bool:
-        return (not self._series or origin_of(topic).concerns(self._series)) and self._topics(topic)
+        """The topic of a replaced device belongs to the series that it has continued."""
+        stored_as = self._revisions.stored_topics(topic)
+        is_of_series = not self._series or any(origin_of(stored).concerns(self._series) for stored in stored_as)
+        return is_of_series and self._topics(topic)
 
     def _last_before(self, progress_line: bytes) -> Generator[bytes, None, dict[str, Sample]]:
         """Return the last sample before the period, by series. The search widens until it has the whole history."""

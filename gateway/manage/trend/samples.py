@@ -3,25 +3,18 @@
 from functools import lru_cache
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.sparkplug_nodes import Birth
-from gateway.broker.core.model.unnamed import Unnamed
-from gateway.broker.features.conversion.sparkplug_births import follows_current_birth
-from gateway.broker.history.own_times import OwnTimes
+from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.services.nodes.interpreter import Interpreter
-from gateway.common.base.value_options import Options
-from gateway.values.model import BAD, Result, Scalar, Value
-from gateway.values.reader import read
-from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
-from gateway.values.times import Clock
+from gateway.common.base.source_tags import TopicTags
+from gateway.manage.stored_values import StoredValues
+from gateway.values.model import BAD, Scalar, Value
+from gateway.values.sparkplug_metrics import Definitions
+from gateway.values.tags import tagged_values
 from sparkplug.topic import node_topic
 
 TAGS_MAX: Final = 2000  # that are listed as seen
 _TOPICS_CACHED: Final = 4096
 _BIRTHS_CACHED: Final = 8
-_LAYOUT: Final = Layout("", False, 0)
-_DATA: Final = ("NDATA", "DDATA")
-_BIRTHS: Final = ("NBIRTH", "DBIRTH")
 _DEATHS: Final = ("NDEATH", "DDEATH")
 
 
@@ -52,30 +45,34 @@ def origin_of(topic: str) -> Origin:
 
 @final
 class TagReader:
-    def __init__(self, tag: str, own_times: OwnTimes) -> None:
+    def __init__(self, tag: str, rules_of: RulesOf) -> None:
         self.seen: set[tuple[str, str]] = set()  # the series and names of all tags
         self.unread = 0  # messages of which values are missing
         self._tag = tag
+        self._rules_of = rules_of
         self._series_with_tag: set[str] = set()
-        self._interpreter = Interpreter()
+        self._values = StoredValues(only_name=tag)
         self._origin_of = lru_cache(_TOPICS_CACHED)(origin_of)
-        self._options_of = lru_cache(_TOPICS_CACHED)(own_times.options_of)
-        self._definitions_of = lru_cache(_BIRTHS_CACHED)(self._read_birth)
         self._names: tuple[str, list[str]] = ("", [])  # of the last message
+        self._note_birth = lru_cache(_BIRTHS_CACHED)(self._note_metrics)
 
     def samples_in(self, stored: StoredMessage) -> list[Sample]:
         """A node's death is a bad sample."""
         topic = stored.message.topic.decode(errors="replace")
-        origin = self._origin_of(topic)
+        rules = self._rules_of(topic, place_of(stored.message, stored.arrived))
+        origin = self._origin_of(topic if rules.tags is None else rules.tags.topic)
         if origin.kind in _DEATHS and not stored.unnamed().late:
             return [Sample(stored.arrived, None, BAD, "", own) for own in self._series_with_tag if origin.concerns(own)]
-        values = self._values_of(stored, topic, origin)
-        names = [value.name for value in values]
+        result = self._values.of(stored, topic, rules)
+        self.unread += bool(result.error)
+        if self._values.definitions is not None:
+            self._note_birth(origin.series, self._values.definitions, rules.tags)
+        names = [value.name for value in result.values]
         if (origin.series, names) != self._names:
             self._note_names(origin.series, names)
         return [
             Sample(value.time - value.shift or stored.arrived, value.value, value.quality, value.unit, origin.series)
-            for value in values
+            for value in result.values
             if value.name == self._tag
         ]
 
@@ -85,37 +82,6 @@ class TagReader:
         if self._tag in names and len(self._series_with_tag) < TAGS_MAX:
             self._series_with_tag.add(series)
 
-    def _values_of(self, stored: StoredMessage, topic: str, origin: Origin) -> list[Value]:
-        options, is_synchronised = self._options_of(topic), stored.clock == "synchronised"
-        if not origin.kind and stored.message.payload:
-            result = read(topic, stored.message.payload, stored.arrived, is_synchronised, options)
-        elif origin.kind in _DATA or origin.kind in _BIRTHS:
-            result = self._read_sparkplug(stored.unnamed(), origin, stored.arrived, is_synchronised, options)
-        else:
-            return []
-        self.unread += bool(result.error)
-        return result.values
-
-    def _read_sparkplug(
-        self, message: Unnamed, origin: Origin, arrived: int, is_synchronised: bool, options: Options
-    ) -> Result:
-        """As at delivery, the fast reader takes the data that only one birth can name."""
-        if origin.kind in _DATA and message.definitions is None and follows_current_birth(message):
-            own = [known for known in message.births if known.of_node == (origin.kind == "NDATA")]
-            if len(own) == 1 and not own[0].late:
-                definitions = self._definitions_of(own[0].birth, own[0].of_node, origin.series)
-                usual = UsualReader(message.payload, definitions, message.received, arrived, is_synchronised, options)
-                usual.only_name = self._tag
-                while not usual.advance():
-                    pass
-                if not usual.has_failed:
-                    return usual.result
-        result, named = Result(), self._interpreter.rows(message)
-        read_rows(named.rows, _LAYOUT, Clock(arrived, is_synchronised, options, result), result)
-        result.error = named.fault or result.error
-        return result
-
-    def _read_birth(self, birth: Birth, of_node: bool, series: str) -> Definitions:
-        definitions = Definitions(birth.payload, of_node, _LAYOUT)
-        self._note_names(series, definitions.names())
-        return definitions
+    def _note_metrics(self, series: str, definitions: Definitions, tags: TopicTags | None) -> None:
+        defined = [Value(name, None, 0, BAD, "") for name in definitions.names()]
+        self._note_names(series, [value.name for value in tagged_values(tags, defined)])

@@ -6,10 +6,10 @@ from gateway.broker.services.report.sources import ANY
 from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
 from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, describe
-from gateway.common.status.resend import Resend
+from gateway.common.status.resend import ALL_SOURCES, Resend
 from gateway.common.util.units import count
 from gateway.manage.gap_ids import gap_kind
-from gateway.manage.history_text import OMITS_LATE, hole_cause
+from gateway.manage.history_text import OMITS_LATE, hole_cause, names_text
 from gateway.manage.operations import history, report, resend
 from gateway.web.callers import HttpError
 from gateway.web.forms import storage
@@ -23,7 +23,18 @@ from gateway.web.views.times import clock_of
 _SELECTION: Final = ("since", "until", "destination", "source")
 _GAPS_MAX: Final = 5000  # whose ids fit into one posted form
 _CHECKED_MAX: Final = 20  # destinations whose risks the form lists
+_BEGINNING: Final = f"{0:011d}"  # of all time, in UTC ms
 _KEEP_FIRST: Final = "The gateway keeps no history, so there is nothing to resend."
+_ORIGINAL: Final = "original"
+_TODAY: Final = "today"
+_READING: Final = Field(
+    "reading",
+    "Write the rows",
+    CHOICE,
+    "This matters only if reading options or tags have changed since. Later repairs keep your choice.",
+    preset=_ORIGINAL,
+    options=((_ORIGINAL, "As they were first written"), (_TODAY, "With today's reading options and tags")),
+)
 _SWITCHES: Final = (
     Field("own_times", "Also take values of this period that arrived outside it", SWITCH, preset=ON),
     Field("force", "Also send to a device", SWITCH, "It may take the copies as new commands.", section="Devices"),
@@ -86,10 +97,14 @@ async def _destinations(job: Job) -> Content:
     if (await job.run(history.show))["state"] in (OFF, UNUSED):
         notes.append(Note(_KEEP_FIRST, True, link("Keep a history from now on", storage.PATH)))
     is_kept = not notes
+    tables = []
     if is_kept:
-        notes += await _cautions(job, list(dict.fromkeys(names))[:_CHECKED_MAX])
+        checked = list(dict.fromkeys(names))[:_CHECKED_MAX]
+        notes += await _cautions(job, checked)
+        tables = await _differences(job, checked)
     return Content(
         notes,
+        tables,
         values={"since": job.query.get("since") or "1h", "until": job.query.get("until") or None, "kept": is_kept},
         options={
             "to": (
@@ -106,9 +121,22 @@ async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
         for state in await job.peek(resend.progress) or []
     ]
     for name in destinations:
-        risks = await job.peek(resend.risks, destination=name, since="0") or []
+        risks = await job.peek(resend.risks, destination=name, since="0", original=True) or []
         notes += [Note(f"Caution: {risk}.") for risk in risks]
     return notes
+
+
+async def _differences(job: Job, destinations: list[str]) -> list[Table]:
+    """Show what the second way of writing does, for each period that was read by other rules."""
+    rows = []
+    for name in destinations:
+        for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=[ALL_SOURCES]) or []:
+            until = clock_of(found["to"])
+            period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
+            lists = [names_text(found, found[part]) or "none" for part in ("overwritten", "left", "added")]
+            rows.append((named(name), found["source"] or "all", period, *lists))
+    columns = ("Destination", "Source", "Period", "Overwrites the rows of", "Leaves the old rows of", "Adds rows of")
+    return [Table("What today's reading options and tags would change", columns, rows)] if rows else []
 
 
 def _period(job: Job) -> Values:
@@ -125,6 +153,8 @@ def _period(job: Job) -> Values:
         "force": job.given["force"],
         "own_times": job.given["own_times"],
         "correct_times": job.given["correct_times"],
+        "original": job.given["reading"] != _TODAY,
+        "reread": [ALL_SOURCES] if job.given["reading"] == _TODAY else None,
     } | times
 
 
@@ -187,6 +217,8 @@ async def _resent(job: Job, found: Resend) -> Content:
             for field in _SWITCHES
             if job.given[field.name] != bool(field.preset)
         )
+        if job.given["reading"] == _TODAY:
+            again += " For the rest, choose today's reading options and tags again."
         notes.append(Note(f"The resend has stopped: {found['error']}.{again}", True, rest))
     return Content(notes, [_gaps("Gaps that the history may not fill", found["gaps"])] if found["gaps"] else [])
 
@@ -203,6 +235,7 @@ FORMS: Final = (
             Field("to", "Destination", CHOICE, required=True),
             Field("since", "From", TIME, required=True),
             Field("until", "Until", END_TIME, "Empty for now."),
+            _READING,
             *_SWITCHES,
         ),
         arguments=_period,

@@ -15,12 +15,14 @@ from typing import Final, cast
 
 from mypy_extensions import i64
 
+from gateway.broker.core.client.policy import reader_of
 from gateway.broker.core.log.arrival import time_for_sending
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message
 from gateway.broker.core.model.session import Connection, Session
-from gateway.broker.features.conversion.sparkplug_values import MetricReading, read_sparkplug
+from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, place_of
+from gateway.broker.features.conversion.sparkplug_values import MetricReading, layout_of, read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.carried_decisions import original_in, ties_in
 from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
@@ -30,6 +32,7 @@ from gateway.values.conversion import Conversion
 from gateway.values.field_points import FieldPoints
 from gateway.values.forms import ChecksumPoints, ExactPoints, Points
 from gateway.values.model import STEP_WORK, SteppedReading
+from gateway.values.tags import TaggedPoints, Tagging
 
 LARGE_BYTES: Final = 2048  # a smaller payload is converted at once
 UNSENT_MAX: Final = 2  # conversions per connection; a message of a higher priority may overtake one
@@ -202,7 +205,9 @@ def _take_or_begin(
     session = connection.session
     permissions = None if session is None else session.permissions
     is_named = names_metrics(connection, message)
-    options = core.limits.source_options.for_topic(topic, receiver_options)
+    earlier = _earlier_rules(core, connection, message, topic, arrived)
+    options = core.limits.source_options.for_topic(topic, receiver_options) if earlier is None else earlier.options
+    tags = core.limits.source_options.tags_for(topic) if earlier is None else earlier.tags
     if connection.stamping.conversions and message in connection.stamping.conversions:
         begun = cast(Conversion, connection.stamping.conversions.pop(message))
         has_same_time = begun.arrived == arrived and begun.synchronised == synchronised
@@ -214,7 +219,11 @@ def _take_or_begin(
     else:
         is_named = False
         reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
-    if points is not None and connection.stamping.stamp.as_fields:
+    tagging = None if tags is None else Tagging(tags)
+    if points is not None and tagging is not None:
+        layout = layout_of(core, tagging.tags.topic) if is_named else None
+        points = TaggedPoints(points, tagging, layout, connection.stamping.stamp.as_fields)
+    elif points is not None and connection.stamping.stamp.as_fields:
         points = FieldPoints(points, reading.layout.base if isinstance(reading, MetricReading) else topic)
     conversion = Conversion(
         topic,
@@ -225,9 +234,25 @@ def _take_or_begin(
         points=points,
         reading=reading,
         is_sparkplug=is_named,
+        tagging=tagging,
     )
     conversion.rights = permissions
     return conversion
+
+
+def _earlier_rules(core: Core, connection: Connection, message: Message, topic: str, arrived: int) -> Rules | None:
+    """Return the rules of a message from before their last change. None means today's."""
+    past = conversion_of(core).past
+    if not past.may_include(message, arrived):
+        return None
+    look_up = past.look_up
+    if look_up is None:
+        return None
+    place = place_of(message, arrived)
+    session = connection.session
+    if session is not None and reader_of(session) is not None and not message.is_copy:
+        place = Place(BY_TIME, BY_TIME, arrived)  # its offset may be that of NATS or Kafka
+    return look_up(connection.stamping.stamp.receiver, topic, place)
 
 
 def plain_reading(

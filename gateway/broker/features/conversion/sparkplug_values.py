@@ -90,6 +90,16 @@ def read_sparkplug(
     return reading
 
 
+def layout_of(core: Core, topic: str) -> Layout | None:
+    """Return the decoded topics of the node or device that has a Sparkplug topic."""
+    found = parse(topic)
+    if found is None:
+        return None
+    limits = core.limits
+    base = source_topic(limits.series_prefix, found[1], found[2], found[3] or None)
+    return Layout(base, limits.series_per_metric, limits.max_topic_levels)
+
+
 @final
 class NoValues(SteppedReading):
     def __init__(self, error: str) -> None:

@@ -160,7 +160,7 @@ def _with_content(delivery: Delivery, payload: bytes, props: bytes) -> Delivery:
 def _as_values(
     core: Core, connection: Connection, delivery: Delivery, options: Options, arrived: int, synchronised: bool, now: i64
 ) -> bytes:
-    """Return a payload as values. A redelivery is the same, unless the reading options have been corrected.
+    """Return a payload as values. A redelivery is the same, unless a resend has corrected how it is read.
 
     An unreadable payload is no gap, since it may never have been meant as values. The alarms judge that by its topic.
     """

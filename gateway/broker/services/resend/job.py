@@ -28,9 +28,11 @@ from gateway.broker.services.report import sources
 from gateway.broker.services.report.records import Interval, joined
 from gateway.broker.services.resend.copies import Copier
 from gateway.broker.services.resend.history_source import messages_of, require_other_folder
+from gateway.broker.services.resend.rereading import Rereading
 from gateway.broker.services.resend.retained_source import RetainedLog
 from gateway.broker.services.resend.waiting import PATIENCE_MS, StoppedError, Waits
 from gateway.broker.services.resend.window import Window
+from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, reading_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import describe
 from gateway.common.base.topics import matches
@@ -60,7 +62,7 @@ class _Deferred(NamedTuple):
 class Job:
     """``start`` is the first log offset of the broker's present run, and ``decoded`` the prefix of decoded topics.
 
-    Set ``own_times`` or ``folder`` in ``state`` before ``run``.
+    Set ``own_times``, ``original``, ``reread`` or ``folder`` in ``state`` before ``run``.
     """
 
     def __init__(
@@ -98,6 +100,7 @@ class Job:
         self._missing: list[tuple[int, int]] = []  # periods, in UTC ms, of which messages may be missing
         self._damage = Coverage()  # its holes are what could not be read, also before a restart
         self._former_filters: list[tuple[str, int]] = []  # of an output that is repaired, with their ends in UTC ms
+        self._rereading: Rereading | None = None  # while it corrects how this gateway's messages are read
         self._start = start
         self._end = 0  # the log's next offset when the resend began
         self._position = 0  # the offset up to which the copies are queued
@@ -136,7 +139,12 @@ class Job:
         self._save_at = self._turn.now() + (SAVE_MS if self._windows else 0)
         unread = [{"from": hole.first, "to": hole.last} for hole in self._damage.holes]
         state = {**self.state, "not_stored": unread}
+        self._save_corrections()
         self._port.save(ROW_KEY, json.dumps([state, position, self._end]).encode(), self._turn.now())
+
+    def _save_corrections(self) -> None:
+        if self._context.revisions is not None:
+            self._context.revisions.save()
 
     async def run(self) -> None:
         """Do the resend. A failure is not raised, but left in ``state``, with the time at which the copies stop."""
@@ -146,6 +154,8 @@ class Job:
             await self._commit()
             if "first_offset" in state and (recorder := self._context.recorder) is not None:
                 self._former_filters = recorder.lost_rows.former_filters(state["queues"][0], state["from"])
+            if self._context.revisions is not None and not state.get("original") and "folder" not in state:
+                self._rereading = Rereading(self._context.revisions, state)
             await self._copy_period()
             await self._commit()
         except StoppedError as error:
@@ -157,6 +167,7 @@ class Job:
         state["done"] = True
         self._deferred.clear()
         self._foreign, self._copier = None, Copier("")  # a finished job stays, for its counts
+        self._save_corrections()
         self._port.save(ROW_KEY, None, self._turn.now())
 
     def _stop(self, error: str, uncopied_from: int) -> None:
@@ -186,15 +197,21 @@ class Job:
         else:
             if history is not None:  # from before keep_bytes was set
                 await self._flush(history)
-                reading = Reading(history.data_dir, self._selection(history.manifest.end), history.own_times())
+                reading = Reading(history.data_dir, self._selection(history.manifest.end), self._own_times())
                 await self._copy_all(reading, messages_of(reading, self._waits))
-            period = PeriodFilter(self._selection(self._end), history.own_times() if history else OwnTimes())
+            period = PeriodFilter(self._selection(self._end), self._own_times())
             log = RetainedLog(self._turn, self._waits, period, self._start, self._end)
             await self._copy_all(log, log.messages())
             self._missing += log.missing
             if (recorder := self._context.recorder) is not None:
                 self._missing += [(first, last) for first, last in recorder.ledger.state.elsewhere]
         self.state["percent"] = 100
+
+    def _own_times(self) -> OwnTimes:
+        history, keeper = self._context.history, self._context.revisions
+        if keeper is not None and self.state.get("original"):
+            return OwnTimes(rules_of=keeper.revisions.as_sent_to(self._port.receiver_of(self.state["queues"])))
+        return OwnTimes() if history is None else history.own_times()
 
     def _selection(self, end: int) -> Selection:
         state = self.state
@@ -220,7 +237,7 @@ class Job:
         if (kept_since := self._port.kept_since(state["queues"])) > state["from"]:
             state["kept_since"] = kept_since
         self._note_missing(coverage.lacks(state["from"], state["to"] + MARGIN_MS))
-        reading = Reading(history.data_dir, self._selection(self._end), history.own_times())
+        reading = Reading(history.data_dir, self._selection(self._end), self._own_times())
         await self._feed(reading)
         self._note_missing(reading.missing())
         for hole in reading.damage.holes:
@@ -299,6 +316,7 @@ class Job:
                 return
             if self._is_pending(target, stored, was_addressed=addressed_id != 0):
                 state["pending"] += 1
+                self._reread(target, stored, name, will_be_sent=port.is_unsent(target, message))
             elif not addressed_id and queue not in stored.awaited_by and port.may_be_own(target, name):
                 state["own"] += 1
             elif message.expires_at and message.expires_at <= self._turn.now():
@@ -314,7 +332,16 @@ class Job:
                     self._leave_out(queue, stored, REFUSED)
                 if copy is not None:
                     self._date_if_foreign(copy, message, addressed_id)
+                    self._mark_if_foreign(copy, target)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
+
+    def _reread(self, target: Target, stored: StoredMessage, topic: str, will_be_sent: bool = True) -> None:
+        if self._rereading is None or not (receiver := self._port.receiver_at(target)):
+            return
+        if will_be_sent:
+            self._rereading.take(receiver, topic, stored)
+        else:
+            self._rereading.skip()
 
     def _is_pending(self, target: Target, stored: StoredMessage, was_addressed: bool) -> bool:
         """Tell whether the destination will get the message anyway."""
@@ -362,6 +389,11 @@ class Job:
             copy.arrived_utc, clock_state = self._foreign.clock.time_of(original, queue_id)
             copy.clock_state = UNSYNCHRONISED if clock_state == PROVISIONAL else clock_state
 
+    def _mark_if_foreign(self, copy: Message, target: Target) -> None:
+        """The offset in another gateway's log says nothing about this gateway's revisions."""
+        if self._foreign is not None and self._port.receiver_at(target) and not reading_in(copy.props):
+            copy.add_property(encode_reading(BY_ARRIVAL if self.state.get("original") else AS_NEW))
+
     async def _queue(self, queue: str, original: StoredMessage, copy: Message, becomes_gap: bool) -> None:
         """Queue a copy as soon as there is room. Raises StoppedError."""
         port, now, topic, window = self._port, self._turn.now, copy.topic.decode(), self._windows.get(queue)
@@ -379,6 +411,7 @@ class Job:
         await self._waits.until_clear(obstacle, PATIENCE_MS if window is None else DESTINATION_MS)
         if (target := self._target(queue, topic, original.arrived)) is None:
             return
+        self._reread(target, original, original.message.topic.decode(errors="replace"))
         queued = port.queue(target, original.message, copy, window is not None, now())
         if window is not None:
             window.add(queued)

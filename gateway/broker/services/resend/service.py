@@ -56,6 +56,10 @@ OPTIONS_CHANGED: Final = (
     "the reading options of {name} changed at {time}: copies of earlier messages can get other names or times, "
     "so rows can be doubled or misdated"
 )
+RULES_FORGOTTEN: Final = (
+    "the reading options and tags of {name} from before {time} are no longer all kept: copies of earlier messages can "
+    "get other names, values or times"
+)
 
 
 @final
@@ -81,6 +85,8 @@ class Resends(Service):
             state, position, end = json.loads(row)
             job = self._new_job(state["id"], state["queues"], state["from"], state["to"])
             job.resume(state, position, end)
+            if "first_offset" in state:  # a repair that an earlier release began
+                job.state["original"] = True
             is_wanted = self.context.utc() - state["id"] < RESUME_MS and turn.router.port(ResendPort).keeps_times()
         except (ValueError, TypeError, LookupError):
             is_wanted = False
@@ -107,7 +113,9 @@ class Resends(Service):
     def command(self, name: str, request: Request) -> object:
         destination, since, until = (str(request.get(key, "")) for key in ("destination", "since", "until"))
         if name == commands.resend_check:
-            return self._risks(destination, self._period(since, until)[0])
+            return self._risks(destination, self._period(since, until)[0], bool(request.get("original")))
+        if name == commands.resend_receiver:
+            return self.context.turn.router.port(ResendPort).receiver_of(self._queues(destination))
         if name == commands.resend:
             started = self._start(destination, since, until, request)
             corrected = started["queues"] if request.get("correct_times") else []
@@ -137,16 +145,20 @@ class Resends(Service):
             for run in runs:
                 yield UnnamedRun(queue=queue, source=source, first=run.first, last=run.last, messages=run.messages)
 
-    def _risks(self, destination: str, first: int) -> list[str]:
+    def _risks(self, destination: str, first: int, original: bool) -> list[str]:
         """Say why the copies may not give the rows of their originals."""
         if not destination:
-            return [risk for name in self._declared_queues() for risk in self._risks(name, first)]
+            return [risk for name in self._declared_queues() for risk in self._risks(name, first, original)]
         port, queues = self.context.turn.router.port(ResendPort), self._queues(destination)
         label = describe(destination).label
         risks = [NO_TIMES.format(name=label)] if port.gets_no_times(queues) else []
         if port.lacked_keys(queues, first):
             risks.append(OTHER_KEYS.format(name=label))
-        if (changed_at := port.options_changed_at(queues)) > first:
+        keeper, receiver = self.context.revisions, port.receiver_of(queues)
+        book = None if keeper is None or not receiver else keeper.revisions.books.get(receiver)
+        if book is not None and book.forgotten_until > first:
+            risks.append(RULES_FORGOTTEN.format(name=label, time=utc_text(book.forgotten_until)))
+        if (book is None or not original) and (changed_at := port.options_changed_at(queues)) > first:
             risks.append(OPTIONS_CHANGED.format(name=label, time=utc_text(changed_at)))
         return risks
 
@@ -178,6 +190,10 @@ class Resends(Service):
         job = self._new_job(self._next_id(), queues, first, last)
         if request.get("own_times"):
             job.state["own_times"] = True
+        if request.get("original"):
+            job.state["original"] = True
+        if reread := request.get("reread"):
+            job.state["reread"] = [str(name) for name in reread]
         if folder:
             job.state["folder"] = folder
         self._run(job)
@@ -207,6 +223,7 @@ class Resends(Service):
         others = {known.name for known in recorder.ledger.destinations.by_sid.values() if known.may_be_ignored}
         job = Rescue(self.context, self._next_id(), declared, int(since), self._settings.decoded_prefix)
         job.state["folder"] = folder
+        job.state["original"] = True
         job.progress = self._rescue_progress
         # A device could take a late copy for the newest command.
         job.undeclared = {name for name in others - recorder.ignored() if not self._device_among([name])}
@@ -246,6 +263,7 @@ class Resends(Service):
             return None
         job = self._new_job(self._next_id(), [queue], first, last)
         job.state["first_offset"] = first_offset
+        job.state["original"] = True
         self._run(job)
         return job
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from gateway.broker.services.uplink.connect import read_password
+from gateway.common.base.destinations import uplink_id
 from gateway.common.base.stamp import Stamp, with_values
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX, IN, OUT, Login, Rule, TopicLimits, Uplink
 from gateway.common.settings.groups.uplink import PACED, UplinkRow
@@ -88,7 +89,8 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.ack_timeout_ms = row.ack_timeout_ms
     uplink.max_qos = row.max_qos
     uplink.max_payload = row.max_payload
-    uplink.stamp = with_values(Stamp(row.timestamp, row.timestamp_field, row.timestamp_format), row.values)
+    stamp = Stamp(row.timestamp, row.timestamp_field, row.timestamp_format)
+    uplink.stamp = with_values(stamp, row.values, receiver=uplink_id(row.name))
     uplink.trusts_time = row.trust_timestamp
     preset = PRESETS.get(row.preset, NO_PRESET)
     uplink.paces_live = "max_rate" in preset.defaults()

@@ -133,7 +133,7 @@ class CollectorRule:
         """Return the form in which it gets messages."""
         if self.traits.takes_points and self.values is not None:
             return line_values(self.values, self.name, self.exact_times)
-        return with_values(self.stamp, self.values, JSON_VALUES, self.sparkplug_values)
+        return with_values(self.stamp, self.values, JSON_VALUES, self.sparkplug_values, self.name)
 
     def must_choose_times(self) -> bool:
         """Tell whether Factry gets plain payloads without times, although nobody has chosen that."""

@@ -7,7 +7,9 @@ from unittest import mock
 import pytest
 
 from gateway.broker.history.reader import Reading
+from gateway.broker.history.revisions import stored
 from gateway.common.base.acl import READ, Acl, Rule
+from gateway.common.base.store_batch import Snapshot
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.table import Settings
 from gateway.manage.gateway import Caller
@@ -24,6 +26,7 @@ LOCAL = Caller("root", "admin")
 def warnings_of(monkeypatch, tmp_path):
     monkeypatch.setattr(history_export, "_messages", lambda *_: [])
     (tmp_path / "forebay.db").touch()
+    monkeypatch.setattr(stored, "read_rows", lambda *_: Snapshot())
 
     def export(error=None, **history):
         def ask(command):
@@ -112,7 +115,8 @@ def test_a_download_ends_with_the_damage_that_it_has_met(monkeypatch, tmp_path, 
     (file,) = tmp_path.glob("history/*.fbh")
     file.write_bytes(file.read_bytes().replace(noise[99:199], bytes(100)))
     monkeypatch.setattr(history_export, "topic_selection", lambda *_: bool)
-    monkeypatch.setattr(history_export, "_reading", lambda _, selection: Reading(tmp_path, selection))
+    monkeypatch.setattr(history_export, "_reading", lambda _, selection, __: Reading(tmp_path, selection))
+    monkeypatch.setattr(stored, "read_rows", lambda *_: Snapshot())
     gateway = mock.Mock(ask=lambda _: WHOLE, settings=Settings(), data_dir=tmp_path)
     gateway.caller = Caller("Ann's token", "operator", "ann", "127.0.0.1")
     content = b"".join(history_export.export.function(gateway, str(START), str(END), format=format).chunks)

@@ -56,8 +56,7 @@ UNSET_CLOCK, SLOW_CLOCK = 86_400_000, T0 - 3_600_000
 
 
 def queue_row(tmp_path, settings, client_id, asked, topic, payload):
-    limits = prepared(tmp_path, settings).settings.limits()
-    table = queue_csv.table_for_queue(limits, tmp_path / "forebay.db", client_id, asked)
+    table = queue_csv.table_for_queue(prepared(tmp_path, settings), client_id, asked)
     message = Message(topic.encode(), payload, 1, False)
     message.offset, message.ingested_utc = 2, T0
     births = [KnownBirth(nbirth()[0], Birth(1, T0, nbirth()[1]), False)]

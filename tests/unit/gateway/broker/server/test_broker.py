@@ -12,6 +12,7 @@ from gateway.common.settings.table import Sources, load
 from tests.support.history_files import T0
 
 PARTS = "safe_mode access driver page faults bridge store turn services router recorder history ticker commands".split()
+PARTS += ["revisions"]
 
 
 @pytest.fixture

@@ -30,7 +30,12 @@ async def resend(site, since=0, start=1, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
     job = Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, site.utc + 9 * HOUR, start
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+        1,
+        ["historian"],
+        since,
+        site.utc + 9 * HOUR,
+        start,
     )
     await job.run()
     return job.state
@@ -136,7 +141,9 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
         site.put(payload=b"%04d" % number)
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
-    job = Job(SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], 0, site.utc + HOUR, 1)
+    job = Job(
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None), 1, ["historian"], 0, site.utc + HOUR, 1
+    )
     job.resume(job.state, 0, end)
     await job.run()
     assert received(site) == [0]
@@ -146,7 +153,12 @@ def job_for(site, since=0, until=None, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
     return Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, until or site.utc + HOUR, 1
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+        1,
+        ["historian"],
+        since,
+        until or site.utc + HOUR,
+        1,
     )
 
 

@@ -14,6 +14,7 @@ GAP = {"source": "oven", "from": 2000, "to": 3000, "cause": "crash", "messages":
 
 def resending(risks=(), **changes):
     answers = {"resend.risks": list(risks), "resend.folder_risks": ["another gateway"], "history.show": {"holes": []}}
+    answers["resend.preview"] = []
     return Scripted(answers | dict.fromkeys(("resend.resend", "resend.from_folder"), RESENT | changes))
 
 
@@ -50,7 +51,7 @@ def test_each_omission_is_named_and_only_a_loss_fails(changes, code, text):
     assert printed(result)[1].startswith(text)
 
 
-@pytest.mark.parametrize("option", ["force", "correct_times", "own_times"])
+@pytest.mark.parametrize("option", ["force", "correct_times", "own_times", "original"])
 def test_each_option_reaches_the_gateway(option):
     gateway = resending()
     gateway.run(f"resend db --since 2h --until 1h --{option.replace('_', '-')}")
@@ -85,6 +86,15 @@ def test_incomplete_or_contradictory_request_is_refused(options):
     assert Scripted().run(f"resend {options}").code == 2
 
 
+def test_correction_is_described_and_can_be_declined():
+    gateway = resending()
+    changed = {"source": "meter", "to": 9000, "overwritten": ["kwh"], "left": ["ai1"], "added": [], "has_more": False}
+    gateway.answers["resend.preview"] = [changed]
+    result = gateway.run("resend db --since 2h --reread meter", "n\n")
+    assert "overwrites the rows of kwh; leaves the old rows of ai1" in result.err
+    assert (gateway.sent("resend.preview")[0]["reread"], gateway.sent("resend.resend")) == (["meter"], [])
+
+
 def test_json_asks_nothing_even_at_a_terminal():
     gateway = resending()
     result = gateway.run("resend --from-folder old --json", "y\n")
@@ -93,7 +103,7 @@ def test_json_asks_nothing_even_at_a_terminal():
 
 def test_gateway_that_tells_neither_risks_nor_holes_still_resends():
     gateway = resending(not_stored=[GAP])
-    gateway.answers |= dict.fromkeys(("resend.risks", "history.show"), RefusedError("too old"))
+    gateway.answers |= dict.fromkeys(("resend.risks", "resend.preview", "history.show"), RefusedError("too old"))
     assert "no longer stored" in gateway.run("resend db --since 2h").out
 
 
@@ -101,7 +111,7 @@ def test_omitted_late_values_name_their_option():
     assert "--own-times adds them" in resending(omits_late=True).run("resend db --since 2h").out
 
 
-@pytest.mark.parametrize("options", ["--own-times", "--correct-times --force"])
+@pytest.mark.parametrize("options", ["--own-times", "--correct-times --force", "--original", "--reread '*'"])
 def test_stopped_resend_continues_with_its_options(options):
     result = resending(error="full", stopped_at=4000).run(f"resend db --since 2h {options}")
     assert printed(result)[1].endswith(f"--until 00000009000 {options}")

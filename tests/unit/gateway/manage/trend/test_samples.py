@@ -2,8 +2,9 @@
 
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
-from gateway.broker.history.own_times import OwnTimes
+from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.stored_message import StoredMessage
+from gateway.common.base.value_options import DEFAULTS
 from gateway.manage.trend.samples import Sample, TagReader
 from gateway.values.model import BAD, GOOD
 from tests.support.history_files import BIRTH, DATA_TOPIC, T0
@@ -11,7 +12,7 @@ from tests.support.sparkplug import spb_bytes as spb
 
 
 def test_tag_is_named_by_its_birth_and_ends_with_its_own_node():
-    reader, samples = TagReader("force", OwnTimes()), []
+    reader, samples = TagReader("force", lambda topic, place: Rules(DEFAULTS, None)), []
     births = [KnownBirth(BIRTH.topic, Birth(0, T0, BIRTH.payload), False)]
     sent = [(DATA_TOPIC, spb.data(1, 7, T0)), ("spBv1.0/STATE/h", b"{}"), ("a", b"")]
     sent += [(f"spBv1.0/g/NDEATH/{node}", spb.ndeath(0, T0)) for node in ("oven", "press")]

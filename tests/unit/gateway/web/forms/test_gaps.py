@@ -30,7 +30,7 @@ def site_with(*gaps, state="on", destinations=(), **resent):
 async def test_linked_times_are_exact_and_typed_ones_cover_their_second(typed, since, until):
     site = site_with()
     await site.open("/resend", typed, to="db", since=f"{NOON + 123}", until=f"{NOON + 5456}")
-    switches = {"force": False, "own_times": True, "correct_times": False}
+    switches = {"force": False, "own_times": True, "correct_times": False, "original": True, "reread": None}
     assert site.calls(resend.resend) == [
         {"destination": "db", "since": f"{NOON + since}", "until": f"{NOON + until}", **switches}
     ]
@@ -40,7 +40,22 @@ async def test_linked_times_are_exact_and_typed_ones_cover_their_second(typed, s
 async def test_risky_switch_is_set_by_the_visitor_and_not_by_a_link(switch):
     site = site_with()
     await site.open("/resend", {switch: "on", "own_times": ""}, to="db", force="on", correct_times="on")
-    assert [key for key, value in site.calls(resend.resend)[0].items() if value is True] == [switch]
+    assert [key for key, value in site.calls(resend.resend)[0].items() if value is True] == [switch, "original"]
+
+
+async def test_correction_is_a_choice_and_the_form_says_what_it_does():
+    changed = {"source": "meter", "from": 0, "to": NOON, "has_more": True}
+    changed |= {"overwritten": ["kwh", "volts"], "left": ["ai1"], "added": []}
+    site = Site(
+        (report.report, {"destinations": [{"name": "db", "kind": "session", "ended": False}], "gaps": []}),
+        (history.show, {"state": "on", "holes": []}),
+        (resend.preview, [changed]),
+        (resend.resend, RESENT),
+    )
+    (table,) = (await site.open("/resend")).content.tables
+    assert [row[3:] for row in table.rows] == [("kwh, volts and more", "ai1", "none")]
+    await site.open("/resend", {"to": "db", "reading": "today"})
+    assert [(call["original"], call["reread"]) for call in site.calls(resend.resend)] == [(False, ["*"])]
 
 
 @pytest.mark.parametrize("state", [OFF, UNUSED])

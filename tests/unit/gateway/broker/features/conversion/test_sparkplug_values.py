@@ -97,7 +97,14 @@ class NamedValuesRig:
 
     async def resend(self, since=0):
         turn = SimpleNamespace(router=self.b.router, now=lambda: self.b.now, touch=lambda: self.b.advance(10))
-        job = Job(SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, T0 + 10**8, 1)
+        job = Job(
+            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+            1,
+            ["historian"],
+            since,
+            T0 + 10**8,
+            1,
+        )
         await job.run()
         assert not job.state["error"]
 

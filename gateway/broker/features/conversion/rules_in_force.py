@@ -1,0 +1,70 @@
+"""Choose the reading options and the tags of a message: those that held when it arrived.
+
+Today's rules are in ``Limits``, and serve every message since the last change. For an earlier one, ``Past.look_up``
+asks the stored revisions (gateway/broker/history/revisions). docs/design/revisions.md explains the rule.
+"""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeAlias, final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.history_record import has_original
+from gateway.broker.core.model.message import Message
+from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, original_in, reading_in
+from gateway.common.base.source_tags import TopicTags
+from gateway.common.base.value_options import Options
+
+BY_TIME: Final = 0  # in place of an offset
+
+
+class Rules(NamedTuple):
+    options: Options
+    tags: TopicTags | None
+
+
+class Place(NamedTuple):
+    """The log offsets that choose a message's rules. With BY_TIME, ``arrived`` chooses, which is UTC ms."""
+
+    for_options: int
+    for_tags: int
+    arrived: int
+
+
+RulesOf: TypeAlias = Callable[[str, Place], Rules]  # it takes a topic
+
+
+def place_of(message: Message, arrived: int) -> Place:
+    """The offset is preferred, since a clock can jump."""
+    provenance = message.provenance
+    offset: int = message.offset
+    if provenance is not None and provenance.offset:
+        offset = provenance.offset
+    elif has_original(message):  # such as a retained message, whose offset is not kept
+        offset = BY_TIME
+    if message.props:
+        reading = reading_in(message.props)
+        if reading == AS_NEW:
+            return Place(message.offset, BY_TIME, arrived)
+        if reading == BY_ARRIVAL:
+            return Place(BY_TIME, BY_TIME, arrived)
+        if original_in(message.props) is not None:  # each resend of its first gateway gets another offset here
+            return Place(offset, BY_TIME, arrived)
+    return Place(offset, offset, arrived)
+
+
+@final
+class Past:
+    """The last change of any rule was at ``end_offset`` and ``end_utc``; 0 = there has been none."""
+
+    def __init__(self) -> None:
+        self.end_offset: i64 = 0
+        self.end_utc: int = 0
+        # It takes the destination's name and a topic, and returns None for a destination that it does not know.
+        self.look_up: Callable[[str, str, Place], Rules | None] | None = None
+
+    def may_include(self, message: Message, arrived: int) -> bool:
+        """Tell cheaply whether a message may be from before the last change."""
+        if self.end_offset == 0:
+            return False
+        return 0 < message.offset < self.end_offset or arrived < self.end_utc or message.provenance is not None

@@ -1,0 +1,100 @@
+"""The rules by which one destination has been sent each message."""
+
+import json
+from collections.abc import Iterator
+from typing import NamedTuple, final
+
+from gateway.broker.features.conversion.rules_in_force import Place, Rules
+from gateway.broker.history.revisions.texts import Texts
+from gateway.broker.history.revisions.timeline import UNSET, Timeline, unpack_timeline
+from gateway.common.base.source_tags import CACHED_CHARS_MAX, CACHED_TOPICS_MAX, breadth_of, is_of_source
+from gateway.common.base.value_options import DEFAULTS, combined
+
+
+class Filters(NamedTuple):
+    """The filters of a book that have some topic, the narrowest first."""
+
+    with_options: list[str]
+    with_tags: list[str]
+
+
+@final
+class Book:
+    """A source is known by its topic filter, so its name may change. Call ``tidy`` after adding a timeline."""
+
+    def __init__(self) -> None:
+        self.own = Timeline()  # the destination's own reading options
+        self.options: dict[str, Timeline] = {}  # those of the sources
+        self.tags: dict[str, Timeline] = {}  # their tables and series
+        self.forgotten_until = 0  # UTC ms before which the revisions may be missing
+        self.removed_at = 0  # UTC ms since which the settings lack the destination
+        self._filters: dict[str, Filters] = {}  # by topic
+
+    def timelines(self) -> Iterator[Timeline]:
+        yield self.own
+        yield from self.options.values()
+        yield from self.tags.values()
+
+    def filters_of(self, topic: str) -> Filters:
+        found = self._filters.get(topic)
+        if found is None:
+            found = Filters(_filters_with(topic, self.options), _filters_with(topic, self.tags))
+            if len(self._filters) >= CACHED_TOPICS_MAX:
+                self._filters = {}
+            if len(topic) <= CACHED_CHARS_MAX:
+                self._filters[topic] = found
+        return found
+
+    def rules(self, topic: str, place: Place, texts: Texts) -> Rules:
+        """As in ``SourceOptions``, the destination's own options win, and then those of the narrowest filter."""
+        filters = self.filters_of(topic)
+        of_sources = DEFAULTS
+        for filter in filters.with_options:
+            options = texts.options(self.options[filter].at(place.for_options, place.arrived))
+            of_sources = options if of_sources is DEFAULTS else combined(of_sources, options)
+        own = texts.options(self.own.at(place.for_options, place.arrived))
+        options = of_sources if own is DEFAULTS else combined(own, of_sources)
+        for filter in filters.with_tags:
+            digest = self.tags[filter].at(place.for_tags, place.arrived)
+            if digest != UNSET:
+                return Rules(options, texts.tag_set(filter, digest).for_topic(topic))
+        return Rules(options, None)
+
+    def forget_oldest(self) -> None:
+        """The book must have some change."""
+        oldest = min((timeline for timeline in self.timelines() if timeline.changes), key=Timeline.first_change_utc)
+        self.forgotten_until = max(self.forgotten_until, oldest.first_change_utc())
+        oldest.forget_oldest()
+
+    def tidy(self) -> None:
+        """Remove the timelines that have nothing to say."""
+        self._filters = {}
+        self.options = {filter: timeline for filter, timeline in self.options.items() if timeline.digests()}
+        self.tags = {filter: timeline for filter, timeline in self.tags.items() if timeline.digests()}
+
+    def copy(self) -> "Book":
+        return unpack_book(self.packed())
+
+    def packed(self) -> bytes:
+        content = {
+            "own": self.own.packed(),
+            "options": {filter: timeline.packed() for filter, timeline in self.options.items()},
+            "tags": {filter: timeline.packed() for filter, timeline in self.tags.items()},
+            "forgotten_until": self.forgotten_until,
+            "removed_at": self.removed_at,
+        }
+        return json.dumps(content, separators=(",", ":")).encode()
+
+
+def unpack_book(packed: bytes) -> Book:
+    """Raises ValueError, TypeError, LookupError and AttributeError."""
+    content, book = json.loads(packed), Book()
+    book.own = unpack_timeline(content["own"])
+    book.options = {filter: unpack_timeline(steps) for filter, steps in content["options"].items()}
+    book.tags = {filter: unpack_timeline(steps) for filter, steps in content["tags"].items()}
+    book.forgotten_until, book.removed_at = int(content["forgotten_until"]), int(content["removed_at"])
+    return book
+
+
+def _filters_with(topic: str, timelines: dict[str, Timeline]) -> list[str]:
+    return sorted((filter for filter in list(timelines) if is_of_source(filter, topic)), key=breadth_of)

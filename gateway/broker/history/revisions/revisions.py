@@ -1,0 +1,216 @@
+"""The books of all destinations of values: take in the settings, look a message up, and correct the past."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import lru_cache
+from typing import Final, NamedTuple, final
+
+from gateway.broker.features.conversion.rules_in_force import Place, Rules, RulesOf
+from gateway.broker.history.revisions.book import Book, unpack_book
+from gateway.broker.history.revisions.texts import Texts
+from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Timeline
+from gateway.broker.history.revisions.today import Today
+from gateway.common.base.output_notes import LogPosition
+from gateway.common.base.source_tags import is_of_source
+from gateway.common.settings.table import Settings
+from gateway.common.status.resend import ALL_SOURCES
+
+ROW_PREFIX: Final = "revision "
+CHANGES_MAX: Final = 2000  # in one book
+PAST_BYTES_MAX: Final = 4 << 20  # of the compressed texts that today's settings no longer have
+REMOVED_MAX: Final = 20  # destinations whose books are kept, since they may be added again for the same database
+NOBODY: Final = ""  # this book serves the topics that no destination takes as values, and begins each new book
+_BOOK_ROW: Final = ROW_PREFIX + "book "
+_TEXT_ROW: Final = ROW_PREFIX + "text "
+_TOPICS_CACHED: Final = 4096
+
+
+class Correction(NamedTuple):
+    """A timeline, and what a resend with today's rules makes of it."""
+
+    filter: str  # "" for the destination's own options
+    source: str  # today's name; "" if it has none
+    is_of_tags: bool
+    timeline: Timeline
+    digest: str
+    end: LogPosition | None = None  # of a replaced device: when its successor took over
+
+    def concerns(self, topic: str) -> bool:
+        return not self.filter or is_of_source(self.filter, topic)
+
+
+@final
+class Revisions:
+    """Call ``note`` before anything else but ``look_up``."""
+
+    def __init__(self, rows: Iterable[tuple[str, bytes]] = ()) -> None:
+        self.texts = Texts()
+        self.books: dict[str, Book] = {}  # by ``Stamp.receiver``
+        self.damaged: set[str] = set()  # the names of the books that could not be loaded
+        self.today = Today(Settings(), self.texts)
+        self._stored = {key: data for key, data in rows if key.startswith(ROW_PREFIX)}
+        for key, data in self._stored.items():
+            if key.startswith(_TEXT_ROW):
+                self.texts.packed[key.removeprefix(_TEXT_ROW)] = data
+        for key, data in self._stored.items():
+            if key.startswith(_BOOK_ROW):
+                self._load_book(key.removeprefix(_BOOK_ROW), data)
+
+    def _load_book(self, name: str, packed: bytes) -> None:
+        try:
+            book = unpack_book(packed)
+        except (ValueError, TypeError, LookupError, AttributeError):
+            self.damaged.add(name)
+            return
+        if all(timeline.digests() <= self.texts.packed.keys() for timeline in book.timelines()):
+            self.books[name] = book
+        else:
+            self.damaged.add(name)
+
+    # Changes of the settings
+
+    def note(self, settings: Settings, present: LogPosition, first_unsent: Callable[[str], LogPosition]) -> None:
+        """Begin a revision for whatever has changed.
+
+        Tags apply from the ``present``. Reading options apply from a destination's ``first_unsent`` message, so a new
+        destination reads everything with today's.
+        """
+        today = self.today = Today(settings, self.texts)
+        is_first = present.offset <= 1 or NOBODY in self.damaged
+        for name in dict.fromkeys((NOBODY, *today.receivers, *self.books)):
+            is_new = name not in self.books
+            if is_new:
+                self.books[name] = self.books[NOBODY].copy() if name != NOBODY else Book()
+            book = self.books[name]
+            if name in self.damaged:
+                book.forgotten_until = present.utc
+            book.removed_at = 0 if name == NOBODY or name in today.receivers else book.removed_at or present.utc
+            self._note_tags(book, BEGINNING if is_new and is_first else present)
+            if is_new or name == NOBODY:
+                self._note_options(name, BEGINNING, present)
+            else:
+                self._note_options(name, first_unsent(name), present)
+        self.damaged = set()
+        self.keep_within_limits()
+
+    def _note_tags(self, book: Book, first: LogPosition) -> None:
+        for filter in {*book.tags, *self.today.tags}:
+            _revise(book.tags.setdefault(filter, Timeline()), self.today.tags.get(filter, UNSET), first)
+
+    def _note_options(self, name: str, first: LogPosition, present: LogPosition) -> None:
+        """The queued messages of a source that was retired or replaced keep its options."""
+        book, today = self.books[name], self.today
+        if name in today.receivers:
+            _revise(book.own, today.receivers[name].own, first)
+        for filter, digest in today.options.items():
+            _revise(book.options.setdefault(filter, Timeline()), digest, first)
+        for filter in book.options.keys() - today.options.keys():
+            _revise(book.options[filter], UNSET, present)
+
+    def end_at(self, offset: int) -> None:
+        """A crash may have left the log shorter than it was at the last change. Its offsets are then used again."""
+        for book in self.books.values():
+            for timeline in book.timelines():
+                timeline.end_at(offset)
+
+    def keep_within_limits(self) -> None:
+        """Forget the oldest revisions. The oldest that is left then stands in for them."""
+        removed = sorted((book.removed_at, name) for name, book in self.books.items() if book.removed_at)
+        for _, name in removed[:-REMOVED_MAX]:
+            del self.books[name]
+        for book in self.books.values():
+            for _ in range(sum(timeline.changes for timeline in book.timelines()) - CHANGES_MAX):
+                book.forget_oldest()
+        while self.texts.bytes_of(self._digests() - self.today.digests()) > PAST_BYTES_MAX:
+            changed = [book for book in self.books.values() if any(timeline.changes for timeline in book.timelines())]
+            if not changed:
+                break
+            min(changed, key=_first_change_of).forget_oldest()
+        for book in self.books.values():
+            book.tidy()
+        self.texts.keep_only(self._digests() | self.today.digests())
+
+    def _digests(self) -> set[str]:
+        return {digest for book in self.books.values() for line in book.timelines() for digest in line.digests()}
+
+    def last_change(self) -> LogPosition:
+        changes = [timeline.last_change for book in self.books.values() for timeline in book.timelines()]
+        offset, utc = max([0, *(last.offset for last in changes)]), max([0, *(last.utc for last in changes)])
+        return LogPosition(max(offset, 1) if utc else offset, utc)
+
+    def take_rows(self) -> dict[str, bytes | None]:
+        """Return the state rows that have changed since the last call. None deletes a row."""
+        rows = {_TEXT_ROW + digest: self.texts.packed[digest] for digest in self._digests()}
+        for name, book in self.books.items():
+            if name != NOBODY or book.tags or any(timeline.changes for timeline in book.timelines()):
+                rows[_BOOK_ROW + name] = book.packed()
+        before, self._stored = self._stored, rows
+        return {key: rows.get(key) for key in {*before, *rows} if before.get(key) != rows.get(key)}
+
+    # Reading
+
+    def look_up(self, receiver: str, topic: str, place: Place) -> Rules | None:
+        book = self.books.get(receiver)
+        return None if book is None else book.rules(topic, place, self.texts)
+
+    def as_sent_to(self, receiver: str) -> RulesOf:
+        book = self.books.get(receiver) or self.books[NOBODY]
+        return lambda topic, place: book.rules(topic, place, self.texts)
+
+    def as_stored(self) -> RulesOf:
+        """Read each topic as its database does, for trends and exports."""
+
+        @lru_cache(_TOPICS_CACHED)
+        def book_of(topic: str) -> Book:
+            takers = (name for name, receiver in self.today.receivers.items() if receiver.takes(topic))
+            return self.books[next(takers, NOBODY)]
+
+        return lambda topic, place: book_of(topic).rules(topic, place, self.texts)
+
+    def stored_topics(self, topic: str) -> set[str]:
+        """Return the topic itself, and each under which a series has ever had its values."""
+        found = {topic}
+        for book in self.books.values():
+            for filter in book.filters_of(topic).with_tags:
+                for digest in book.tags[filter].digests():
+                    found.add(self.texts.tag_set(filter, digest).for_topic(topic).topic)
+        return found
+
+    # Corrections
+
+    def corrections(self, receiver: str, reread: Collection[str]) -> list[Correction]:
+        """List the timelines that today's reading options, and the tags of the sources ``reread``, would change."""
+        return [
+            correction
+            for correction in self._corrections(receiver)
+            if correction.timeline.changes
+            and (not correction.is_of_tags or correction.source in reread or ALL_SOURCES in reread)
+        ]
+
+    def _corrections(self, receiver: str) -> Iterator[Correction]:
+        book, today = self.books.get(receiver), self.today
+        if book is None:
+            return
+        yield Correction("", "", False, book.own, book.own.latest)
+        for is_of_tags, timelines, digests in ((False, book.options, today.options), (True, book.tags, today.tags)):
+            for filter, timeline in timelines.items():
+                if filter in digests:
+                    yield Correction(filter, today.names[filter], is_of_tags, timeline, digests[filter])
+                elif successor := today.successor_of(filter, self._last_series(book, filter)):
+                    end = timeline.last_change
+                    yield Correction(filter, today.names[successor], is_of_tags, timeline, digests[successor], end)
+                elif not is_of_tags:
+                    yield Correction(filter, "", False, timeline, UNSET)
+
+    def _last_series(self, book: Book, filter: str) -> str:
+        steps = book.tags[filter].by_offset if filter in book.tags else []
+        last = next((step.digest for step in reversed(steps) if step.digest != UNSET), UNSET)
+        return "" if last == UNSET else self.texts.tag_set(filter, last).series
+
+
+def _revise(timeline: Timeline, digest: str, first: LogPosition) -> None:
+    if timeline.latest != digest:
+        timeline.assign(digest, first)
+
+
+def _first_change_of(book: Book) -> int:
+    return min(timeline.first_change_utc() for timeline in book.timelines() if timeline.changes)
