@@ -6,9 +6,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, UPLINK
-from gateway.common.changes.records import RECORDS_MAX
+from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME
 from gateway.manage.draft import Change
-from gateway.manage.operations import changes, source_changes
+from gateway.manage.operations import changes
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
 from gateway.web.forms.form import link
@@ -51,7 +51,7 @@ def page_of(change: Change) -> str:
     for difference in change["differences"]:
         table, *within = difference["path"]
         is_removal = len(within) == 1 and difference["after"] is None
-        if table == source_changes.NAME:
+        if table == SOURCE_NAME:
             pages.add(link("", "/source", name=difference["after"]).href)
         elif table in ("input", "source") and within and not is_removal:
             pages.add(link("", "/source", name=within[0]).href)

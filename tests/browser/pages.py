@@ -25,6 +25,7 @@ PAGES = (
     "/users",
     "/system",
     "/settings",
+    "/changes",
     "/log",
 )
 # It leaves out the rules that cannot find anything serious, and the rest of the result, which takes long to transfer.

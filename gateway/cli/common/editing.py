@@ -63,6 +63,12 @@ class Editing(Invocation):
         if not self.as_json:
             self._untold = []
 
+    def tell(self) -> None:
+        """Print the change as the command's result."""
+        for line in self._untold:
+            typer.echo(shown(line))
+        self._untold = []
+
     def finish(self) -> None:
         """Tell the change on stderr if stdout is for a program. A script hears of it only if it affects the data."""
         matters = self.change is not None and (self.change["effects"] or self.change["not_returned"])

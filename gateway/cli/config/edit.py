@@ -88,7 +88,7 @@ def rollback(
 ) -> None:
     """Restore an earlier version of the settings file. The current version is added to the history.
 
-    If the last change was the rename of a source, that rename is taken back instead.
+    Without NAME, it takes back the last change, also if that was a rename or an edit by hand.
     """
     _report(cli, cli.call(operations.rollback, to, cli.dry_run, discard))
 
@@ -128,6 +128,8 @@ def _report(cli: Editing, result: Saved) -> None:
         raise typer.Exit(1 if result["fault"] else 0)
     for line in result["diff"]:
         typer.echo(line)
+    if not result["diff"]:  # it may have changed something besides the file
+        cli.tell()
     if not cli.dry_run:
         print_outcome(result)
 

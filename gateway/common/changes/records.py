@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict, cast, final
 
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.changes import wording
 from gateway.common.changes.differences import Difference, compare
 from gateway.common.changes.snapshot import Values, digest, snapshot, values_of
@@ -28,6 +29,7 @@ FOLDER: Final = "changes"
 RECORDS_MAX: Final = 200
 BYTES_MAX: Final = 16 << 20  # of all records; the newest stays in any case
 BY_HAND: Final = "file.edit"  # the operation
+SOURCE_NAME: Final = "name of a source"  # begins the path of a difference, and is followed by the login
 _KNOWN: Final = "known.json"
 
 
@@ -83,7 +85,7 @@ class Records:
                 role="",
                 address="",
                 operation=BY_HAND,
-                needs="admin",
+                needs=OPERATOR,  # as for any change of the file; saving refuses an operator the settings of an admin
                 differences=differences,
                 lasting=[],
             )

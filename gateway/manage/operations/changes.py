@@ -7,7 +7,7 @@ from typing import Annotated, Final
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.changes import wording
 from gateway.common.changes.differences import KEY, ROW, Difference
-from gateway.common.changes.records import RECORDS_MAX, Record
+from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME, Record
 from gateway.common.errors import ForbiddenError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.lock import settings_lock
@@ -99,7 +99,7 @@ def take_back(gateway: Gateway, record: Record, records: list[Record], discard: 
 def _former_names(gateway: Gateway, record: Record, later: list[Record]) -> Iterator[tuple[str, str]]:
     """Yield each login whose source the change has renamed, with its former name."""
     for difference in record["differences"]:
-        if difference["path"][0] == source_changes.NAME:
+        if difference["path"][0] == SOURCE_NAME:
             login, former = difference["path"][1], difference["before"]
             source = look_up(gateway, login)
             if source is None or source["name"] != difference["after"]:

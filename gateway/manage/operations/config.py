@@ -6,6 +6,7 @@ from typing import Any, NotRequired, TypedDict
 
 from gateway.broker.server import last_good, start_check
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.changes.records import BY_HAND, SOURCE_NAME, Record
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.facts import CARD_ERRORS
@@ -100,16 +101,16 @@ def history(gateway: Gateway) -> list[str]:
 def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: bool = False) -> Saved:
     """Restore an earlier version of the settings file, by default the newest.
 
-    Without `to`, if the last change was the rename of a source, that rename is taken back instead.
+    Without `to`, it takes back the last change, also one that no version precedes, such as a rename or an edit by hand.
     """
-    from gateway.manage.operations import changes, source_changes  # most commands of this module need neither
+    from gateway.manage.operations import changes  # most commands of this module do not need it
 
     path = gateway.settings_file
-    records = [] if to else changes.read_records(gateway)
-    for last in records[:1]:
-        if any(difference["path"][0] == source_changes.NAME for difference in last["differences"]):
-            return changes.take_back(gateway, last, records, discard, dry_run)
-        gateway.draft.not_returned += last["lasting"]
+    records = changes.read_records(gateway) if not to and _is_valid(gateway) else []
+    if records and not _is_in_history(records[0]):
+        return changes.take_back(gateway, records[0], records, discard, dry_run)
+    if records:
+        gateway.draft.not_returned += records[0]["lasting"]
     versions = {found.stem: found for found in file.history(path)}
     if not versions:
         raise UsageError(f"{path}: no earlier version to roll back to")
@@ -117,6 +118,19 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     if name not in versions:
         raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
     return save(gateway, file.read_version(path, versions[name]), dry_run, discard=discard)
+
+
+def _is_valid(gateway: Gateway) -> bool:
+    with contextlib.suppress(SettingsError):
+        return gateway.settings is not None
+    return False
+
+
+def _is_in_history(record: Record) -> bool:
+    """Tell whether the newest version of the settings file is the state before this change."""
+    paths = [difference["path"] for difference in record["differences"]]
+    has_saved = any("text" not in difference for difference in record["differences"])
+    return has_saved and record["operation"] != BY_HAND and all(path[0] != SOURCE_NAME for path in paths)
 
 
 @operation("POST", "/settings/reload", OPERATOR, control="reload")

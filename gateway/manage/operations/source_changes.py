@@ -8,6 +8,7 @@ from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
 from gateway.common.changes.differences import Difference
+from gateway.common.changes.records import SOURCE_NAME
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import invalid, message
@@ -24,7 +25,6 @@ from gateway.manage.source_directory import find_source
 from gateway.manage.source_lookup import read_overview, require_source
 
 DRAIN_S: Final = 30  # for the destinations to take a node's last messages
-NAME: Final = "name of a source"  # begins the path of a difference, and is followed by the login
 
 
 class Retired(Removals):
@@ -66,7 +66,7 @@ def plan_name(gateway: Gateway, source: SourceSummary, to: str) -> None:
     if source["login"] and to != source["name"]:
         text = f"{source['name']}: source renamed to {to}"
         gateway.draft.outside.append(
-            Difference(path=[NAME, source["login"]], before=source["name"], after=to, text=text)
+            Difference(path=[SOURCE_NAME, source["login"]], before=source["name"], after=to, text=text)
         )
 
 

@@ -17,7 +17,7 @@ def _number(job: Job) -> int:
 
 async def _change(job: Job) -> Content:
     change = await job.run(changes.show, number=_number(job))
-    return Content([Note(f"The change was: {'; '.join(change['lines'])}")])
+    return Content([Note(f"The change: {'; '.join(change['lines'])}")])
 
 
 def _arguments(job: Job) -> Values:
@@ -38,7 +38,7 @@ FORMS: Final = (
         back="/changes",
         operation=changes.undo,
         load=_change,
-        fields=(Field("discard", "Delete queued messages, if the undo needs that", SWITCH, section="Queued messages"),),
+        fields=(Field("discard", "Allow it to delete queued messages", SWITCH),),
         arguments=_arguments,
         button="Undo the change",
         done="Change {name} is undone.",

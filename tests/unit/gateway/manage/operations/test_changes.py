@@ -176,6 +176,15 @@ def test_rollback_takes_back_the_rename_of_a_login_and_not_the_change_before(tmp
     assert stored(gateway)["input"][0]["word_order"] == "low-first"
 
 
+def test_rollback_takes_back_an_edit_by_hand_and_not_the_change_before(tmp_path):
+    gateway = prepared(tmp_path)
+    run(gateway, config.change, set={"mqtt.max_inflight": 5})
+    before = gateway.settings_file.read_text()
+    gateway.settings_file.write_text(f'sys_interval = "3s"\n{before}')
+    assert run(gateway, config.rollback, OPERATOR)["lines"] == ["sys_interval: from 3s to 10s (default)"]
+    assert gateway.settings_file.read_text() == before
+
+
 def test_change_that_the_broker_refuses_has_no_record(tmp_path):
     answers = iter([RefusedError("no"), []])
 
