@@ -92,6 +92,8 @@ def state_of(destination: Destination, reasons: Iterable[Reason]) -> Destination
 def _is_about(reason: Reason, destination: Destination) -> bool:
     if "destination" in reason:
         return destination.includes(DestinationId(**reason["destination"]))
+    if client_ids := reason.get("fields", {}).get("destinations"):  # one event has cost several of them messages
+        return any(destination.includes(destination_of(client_id)) for client_id in client_ids)
     is_of_source = PROBLEMS[reason["problem"]].alarm in states.OF_SOURCES  # which may have the name of a client
     return not is_of_source and destination.includes(DestinationId(SUBSCRIBER, reason["subject"]))
 

@@ -5,6 +5,7 @@ A gap is a period in which a destination has lost messages, or may have. A user 
 
 import hashlib
 import json
+from collections.abc import Container
 
 from gateway.common.status.report import GapRow
 
@@ -18,6 +19,11 @@ def gap_id(gap: GapRow) -> str:
 def without_size(id: str) -> str:
     """Return the part of an id that stays when its gap grows."""
     return id.partition("-")[0]
+
+
+def is_named(gap: GapRow, names: Container[str]) -> bool:
+    """Tell whether a gap is selected by its id, its event or its kind."""
+    return any(name in names for name in (gap.get("id"), gap.get("event"), gap_kind(gap)) if name)
 
 
 def gap_kind(gap: GapRow) -> str:

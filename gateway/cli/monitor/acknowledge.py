@@ -11,7 +11,7 @@ from gateway.cli.common.terminal import confirm
 from gateway.cli.monitor import shown_gaps
 from gateway.common.errors import RefusedError
 from gateway.common.status.report import GapRow, Report
-from gateway.manage.gap_ids import gap_kind, without_size
+from gateway.manage.gap_ids import is_named, without_size
 from gateway.manage.operations import report as operations
 
 IDS_PER_REQUEST: Final = 2000  # within the API's limit for a body
@@ -27,7 +27,7 @@ class Selection(NamedTuple):
 
 
 def acknowledge(cli: Invocation, note: str, selection: Selection, names: Sequence[str], show: ShowGaps) -> None:
-    """Close the gaps whose ids or kinds are in ``names``; none means all.
+    """Close the gaps whose ids, events or kinds are in ``names``; none means all.
 
     Unless each is named by its id, ask at a terminal, or else go by the user's last reports.
     """
@@ -37,7 +37,7 @@ def acknowledge(cli: Invocation, note: str, selection: Selection, names: Sequenc
     if names:
         if any("id" not in gap for gap in gaps):
             raise RefusedError("this gateway's release cannot acknowledge single gaps: leave out --gap, or update it")
-        gaps = [gap for gap in gaps if gap.get("id") in names or gap_kind(gap) in names]
+        gaps = [gap for gap in gaps if is_named(gap, names)]
     is_exact = all(gap.get("id") in names for gap in gaps)
     is_asked = not is_exact and not cli.as_json and _is_interactive()
     if is_asked:

@@ -16,10 +16,12 @@ from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.cli.monitor import shown_gaps
 from gateway.cli.monitor.acknowledge import Selection
 from gateway.cli.monitor.acknowledge import acknowledge as acknowledge_gaps
+from gateway.common.base.wording import first_few
 from gateway.common.status.history import ON, STOPPED
 from gateway.common.status.report import (
     COMPLETE,
     DOUBLES_MEANING,
+    GATEWAY_DOWN,
     INEXACT_TOTALS,
     MEANINGS,
     PROOF_STORED,
@@ -35,10 +37,12 @@ from gateway.common.status.report import (
     UncollectedRow,
     describe,
     ongoing_note,
+    sender_note,
 )
 from gateway.common.util.times import is_relative, parse_time, utc_ms, with_dates
 from gateway.manage import history_text
 from gateway.manage.operations import report as operations
+from gateway.manage.report_events import NAMED_MAX, by_event, machines_text
 
 T = TypeVar("T")
 
@@ -103,7 +107,9 @@ def report(
     ] = None,
     gap: Annotated[
         list[str] | None,
-        typer.Option(metavar="ID", help="Acknowledge only these, named as in --json or a problem's step. Repeatable."),
+        typer.Option(
+            metavar="ID", help="Acknowledge only these gaps or events, as in --json or a problem's step. Repeatable."
+        ),
     ] = None,
 ) -> None:
     """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
@@ -177,18 +183,20 @@ def _print(found: Report, source: str) -> None:
     _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
     uncollected = found.get("uncollected", [])
     _table("Sent while no destination collected all of it", ("source", "from", "to"), uncollected, _span)
-    _print_gaps(_open_last(found), found.get("labels", {}))
+    _print_gaps(found["gaps"], found.get("labels", {}))
     filled = found.get("filled", [])
     _table(
         "Filled by a resend", ("destination", "source", "from", "to", "cause", "messages", "resent"), filled, _filled
     )
     _table("Interruptions", ("source", "from", "to", "cause"), _longest_last(found), _interruption, kept="longest")
     if doubles := found.get("possible_doubles"):
-        _table("Possible doubles", ("source", "from", "to", "values"), doubles, _doubles)
+        _table("Possible doubles", ("source", "from", "to", "values"), by_event(doubles), _doubles)
         typer.echo(DOUBLES_MEANING)
     typer.echo()
     for cause in dict.fromkeys(gap["cause"] for gap in found["gaps"]):
         typer.echo(f"{shown(cause)}: {describe(cause)}")
+    for note in list(dict.fromkeys(filter(None, map(sender_note, found["gaps"]))))[-ROWS_MAX:]:
+        typer.echo(f"  {shown(note)}")
     seen = (gap.get("acknowledged") for gap in found["gaps"])
     for at, by, note in sorted(
         {
@@ -224,19 +232,23 @@ def _print_proofs(found: Report) -> None:
 
 
 def _print_gaps(gaps: list[GapRow], labels: Mapping[str, str]) -> None:
-    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), gaps, lambda gap: _gap(gap, labels))
+    """Print one line for each event. The open ones stay among the printed lines."""
+    events = by_event(gaps)
+    if len(events) > ROWS_MAX:
+        events.sort(key=lambda event: any(gap.get("open") for gap in event))
+    headings = ("destination", "source", "from", "to", "cause", "messages")
+    _table("Gaps", headings, events, lambda event: _gap(event, labels))
 
 
-def _open_last(found: Report) -> list[GapRow]:
-    """Keep the open gaps among the printed rows. A gateway of an earlier release does not tell which they are."""
-    gaps = found["gaps"]
-    return gaps if len(gaps) <= ROWS_MAX else sorted(gaps, key=lambda gap: bool(gap.get("open")))
-
-
-def _longest_last(found: Report) -> list[InterruptionRow]:
-    """Keep a long outage among the printed rows, also after a short interruption of every source."""
-    rows = found["interruptions"]
-    return rows if len(rows) <= ROWS_MAX else sorted(rows, key=lambda row: row["to"] - row["from"])
+def _longest_last(found: Report) -> list[list[InterruptionRow]]:
+    """Return the events that are not among the gaps. A long outage stays among the printed lines, also after a short
+    interruption of every source.
+    """
+    with_gaps = {gap["event"] for gap in found["gaps"] if "event" in gap}
+    events = by_event(row for row in found["interruptions"] if row.get("event") not in with_gaps)
+    if len(events) > ROWS_MAX:
+        events.sort(key=lambda event: max(row["to"] - row["from"] for row in event))
+    return events
 
 
 def _time(ms: int) -> str:
@@ -277,15 +289,18 @@ def _span(row: UncollectedRow) -> list[object]:
     return [row["source"], _time(row["from"]), _time(row["to"] + 999)]
 
 
-def _gap(gap: GapRow, labels: Mapping[str, str]) -> list[object]:
-    cause = (
-        gap["cause"] + (" (refused and kept)" if gap["dead_lettered"] else "") + (" (merged)" if gap["merged"] else "")
-    )
-    cause += " (acknowledged)" if gap.get("acknowledged") else ""
-    messages = "unknown" if gap["messages"] is None else gap["messages"]
-    period = [_time(gap["from"]), _time(gap["to"] + 999)]
-    destination = gap["destination"] or "any"
-    return [labels.get(destination, destination), _source_name(gap["source"]), *period, cause, messages]
+def _period(event: Sequence[GapRow | InterruptionRow | DoublesRow]) -> list[str]:
+    return [_time(min(row["from"] for row in event)), _time(max(row["to"] for row in event) + 999)]
+
+
+def _gap(event: list[GapRow], labels: Mapping[str, str]) -> list[object]:
+    cause = ", ".join(sorted({gap["cause"] for gap in event}))
+    cause += " (refused and kept)" if any(gap["dead_lettered"] for gap in event) else ""
+    cause += " (merged)" if any(gap["merged"] for gap in event) else ""
+    if any(gap.get("acknowledged") for gap in event):
+        cause += " (partly acknowledged)" if any(gap.get("open") for gap in event) else " (acknowledged)"
+    destinations = sorted({labels.get(name, name) for gap in event if (name := gap["destination"])})
+    return [first_few(destinations, NAMED_MAX) or "any", machines_text(event), *_period(event), cause, _missing(event)]
 
 
 def _filled(gap: FilledRow) -> list[object]:
@@ -293,17 +308,16 @@ def _filled(gap: FilledRow) -> list[object]:
     return [gap["destination"], _source_name(gap["source"]), *period, gap["cause"], gap["messages"], _time(gap["at"])]
 
 
-def _interruption(interruption: InterruptionRow) -> list[object]:
-    return [
-        _source_name(interruption["source"]),
-        _time(interruption["from"]),
-        "now" if interruption["ongoing"] else _time(interruption["to"] + 999),
-        interruption["cause"],
-    ]
+def _interruption(event: list[InterruptionRow]) -> list[object]:
+    first, last = _period(event)
+    is_ongoing = any(row["ongoing"] for row in event)
+    causes = {row["cause"] for row in event}
+    cause = GATEWAY_DOWN if GATEWAY_DOWN in causes else ", ".join(sorted(causes))
+    return [machines_text(event), first, "now" if is_ongoing else last, cause]
 
 
-def _doubles(row: DoublesRow) -> list[object]:
-    return [_source_name(row["source"]), _time(row["from"]), _time(row["to"] + 999), row["values"]]
+def _doubles(event: list[DoublesRow]) -> list[object]:
+    return [machines_text(event), *_period(event), sum(row["values"] for row in event)]
 
 
 def _table(

@@ -8,9 +8,9 @@ from rich.console import RenderableType
 from gateway.broker.services.report.sources import topics_text
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table, time_of
-from gateway.common.status.report import describe
 from gateway.common.status.sources import RefusalRow, SourceDetails, SourceSummary
 from gateway.common.util.units import rate
+from gateway.manage.report_events import by_event, cause_text
 
 LINES_MAX: Final = 10  # of one kind; --json has all
 
@@ -57,8 +57,9 @@ def detail_rows(source: SourceDetails) -> Iterator[tuple[str, str]]:
     yield "destinations", ", ".join(source["destinations"]) or "none"
     if source["certificate_expires"]:
         yield "certificate", f"valid until {_time(source['certificate_expires'])}"
-    for gap in source["gaps"][-LINES_MAX:]:
-        yield "gap", f"{_time(gap['from'])} to {_time(gap['to'])}: {describe(gap['cause'])}"
+    for event in by_event(source["gaps"])[-LINES_MAX:]:
+        first, last = min(gap["from"] for gap in event), max(gap["to"] for gap in event)
+        yield "gap", f"{_time(first)} to {_time(last)}: {cause_text(event)}"
     for row in source["refusals"][:LINES_MAX]:
         yield "refused", f"{_time(row['last'])} from {row['host']}: {row['why']}"
 

@@ -176,7 +176,17 @@ InterruptionRow = TypedDict(
         "event": NotRequired[str],
     },
 )
-DoublesRow = TypedDict("DoublesRow", {"source": str, "from": int, "to": int, "values": int})
+DoublesRow = TypedDict(
+    "DoublesRow",
+    {
+        "source": str,
+        "from": int,
+        "to": int,
+        "values": int,
+        "machines": NotRequired[list[str]],
+        "event": NotRequired[str],
+    },
+)
 UncollectedRow = TypedDict("UncollectedRow", {"source": str, "from": int, "to": int})
 Report = TypedDict(
     "Report",
@@ -207,8 +217,13 @@ def describe(cause: str) -> str:
     return _DESCRIPTIONS.get(cause) or drop_reason(cause).description
 
 
-def names_in(row: GapRow | InterruptionRow) -> list[str]:
-    """Return the machines of a gap or an interruption, or else its source."""
+def sender_note(gap: GapRow) -> str:
+    """Say who has sent a refused message and what was wrong with it, or return ""."""
+    return f"the client {gap['client_id']} was refused: {gap.get('detail', '')}" if "client_id" in gap else ""
+
+
+def names_in(row: GapRow | InterruptionRow | DoublesRow) -> list[str]:
+    """Return the machines of a row, or else its source."""
     return row.get("machines") or [row["source"]]
 
 

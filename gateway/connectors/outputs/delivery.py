@@ -21,7 +21,7 @@ from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesError
 from gateway.connectors.outputs.inbox import Inbox, Message
 from gateway.connectors.outputs.loss_watch import LossWatch
-from gateway.connectors.outputs.points import name_of
+from gateway.connectors.outputs.points import count_unreadable, name_of
 from gateway.connectors.outputs.wide_points import count_values, first_name_of, first_value, single_values
 from gateway.connectors.outputs.writer import Refusals, UndecidedError, Writer
 
@@ -194,7 +194,7 @@ class Delivery:
             elif losses == self._watch.losses:
                 break
         points = _points_in(batch)
-        stored = self._count(points) - self._count([points[at] for at in refusals])
+        stored = self._count_readable(points) - self._count_readable([points[at] for at in refusals])
         self._values += stored
         if refusals or any(message.is_given_up for message in batch):
             start = 0
@@ -211,6 +211,10 @@ class Delivery:
     def _count(self, points: list[bytes]) -> int:
         """Return the number of their values."""
         return count_values(points) if self._has_fields else len(points)
+
+    def _count_readable(self, points: list[bytes]) -> int:
+        """A payload that could not be read is stored with its error, but is no value."""
+        return self._count(points) - count_unreadable(points)
 
     def _reason_for(self, points: list[bytes], first_refusal: RefusedValuesError) -> str:
         """Name the refused values too, since a message can have thousands and the server seldom says which it means."""

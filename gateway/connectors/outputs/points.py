@@ -49,6 +49,11 @@ def points_of(payload: bytes) -> list[bytes]:
     return points
 
 
+def count_unreadable(points: list[bytes]) -> int:
+    """Count the points that hold a payload with its error, in either layout. A text has its quotes escaped."""
+    return b"".join(points).count(b',error="')
+
+
 def series_of(tags: bytes) -> Series:
     found = {key: unescaped(value) for key, value in _TAG.findall(tags.decode())}
     return Series(found["topic"], found.get("metric", ""), int(found.get("part", 0)))

@@ -1,10 +1,11 @@
-"""Turn the report's open gaps into problems, one for each destination."""
+"""Turn the report's open gaps into problems, one for each destination, and one for all that crashes have cost."""
 
 import shlex
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from gateway.broker.services.report.period_records import PADDING_MS
+from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.state import Destination
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name
 from gateway.common.base.wording import first_few
@@ -12,16 +13,35 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
 from gateway.common.status.drop_reasons import REFUSED
-from gateway.common.status.report import CRASH, MISDATED, NO_SUBSCRIBER, RESTORE, SEQ_GAP, TABLE_LOST, GapRow
+from gateway.common.status.report import CRASH, MISDATED, NO_DESTINATION, NO_SUBSCRIBER, RESTORE, TABLE_LOST, GapRow
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.gap_ids import gap_kind
+from gateway.manage.report_events import machines_of
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
-NODES_NAMED: Final = 3
+NAMED_MAX: Final = 3  # machines or destinations
+EVENTS_MAX: Final = 10  # that one step accepts
+QUIET_MS: Final = 300_000  # without a further loss, after which a cause counts as over
 REFUSED_AGAIN: Final = ". No resend helps with Sparkplug values that no birth names"
 REFUSED_FIRST: Final = ". If the refused messages are still kept, send those again: a resend would double them"
-SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE})  # causes that are over once their gap is recorded
+SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE, NO_DESTINATION})  # over once their gap is recorded
+STILL_LOSING: Final = (catalogue.MESSAGES_DROPPED, catalogue.STORE_FULL, catalogue.PUBLISHER_STUCK)
+
+
+class Present(NamedTuple):
+    """What tells whether a loss has ended: the UTC time, and the gateway's other problems."""
+
+    now: int
+    problems: Sequence[Found]
+
+    def has_outlasted(self, gaps: list[GapRow]) -> bool:
+        """A queue loses its oldest messages, so an old gap of a destination in trouble may still grow."""
+        is_of_destination = any(gap["destination"] for gap in gaps)
+        for found in self.problems:
+            if found.problem in STILL_LOSING or (is_of_destination and found.destination is not None):
+                return False
+        return self.now - max(gap["to"] for gap in gaps) >= QUIET_MS
 
 
 def check(
@@ -30,6 +50,7 @@ def check(
     log_is_kept: bool,
     host_id: str = "",
     kept_since: int | None = 0,
+    present: Present | None = None,
 ) -> Iterator[Found]:
     """``log_is_kept`` says whether the log holds delivered messages, without which nothing can be resent.
     ``kept_since`` is the time of the oldest one, or None if that is unknown.
@@ -40,7 +61,11 @@ def check(
     collectors[HOST_STREAM_ID] = host_id
     by_destination: dict[str, list[GapRow]] = {}
     misdated: dict[str, list[GapRow]] = {}
-    for gap in gaps:
+    of_crashes, others = _apart_from_crashes(list(gaps))
+    if of_crashes:
+        names = sorted({gap["destination"] for gap in of_crashes if gap["destination"]})
+        yield _crashes(of_crashes, {name: describe(name, collectors.get(name, "")).label for name in names})
+    for gap in others:
         group = misdated if gap["cause"] == MISDATED else by_destination
         group.setdefault(gap["destination"] or "", []).append(gap)
     for client_id, own in misdated.items():
@@ -64,34 +89,72 @@ def check(
         else:
             problem = catalogue.GAP_RESENDABLE if client_id and log_is_kept else catalogue.GAP
         first, causes = min(gap["from"] for gap in own), sorted({gap["cause"] for gap in own})
-        has_ended = SINGLE_EVENTS.issuperset(causes)
+        has_ended = SINGLE_EVENTS.issuperset(causes) or (present is not None and present.has_outlasted(own))
         is_refused = problem is catalogue.GAP_RESENDABLE and output_name(client_id) and REFUSED in causes
         caveat = REFUSED_AGAIN if is_refused else ""
         has_dead_letters = any(gap.get("dead_lettered") for gap in own)
         if problem is catalogue.GAP_RESENDABLE and has_dead_letters and not output_name(client_id):
             caveat = REFUSED_FIRST
+        if client_id and (machines := _machines(own)):
+            caveat += f". The messages are{machines}"
         yield problem.found(
             client_id,
             amount=_amount(missing),
-            whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else _nodes(own),
+            whose=f" for {describe(client_id, collectors.get(client_id, '')).label}" if client_id else _machines(own),
             since=_period(first, max(gap["to"] for gap in own) if has_ended else None),
             has_ended=has_ended,
             outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept) + caveat,
             start=utc_text(first),
             end=utc_text(max(gap["to"] for gap in own)),
             causes=", ".join(causes),
-            why="; ".join(map(report.describe, causes[:CAUSES_DESCRIBED])),
+            why=_why(own, causes),
             count=missing,
             kind=_kinds(own),
         )
 
 
-def _nodes(gaps: list[GapRow]) -> str:
-    """Name the Sparkplug nodes, if all gaps are in their sequence numbers."""
-    if any(gap["cause"] != SEQ_GAP for gap in gaps):
-        return ""
-    nodes = sorted({gap["source"] for gap in gaps})
-    return f" from {first_few(nodes, NODES_NAMED)}"
+def _apart_from_crashes(gaps: list[GapRow]) -> tuple[list[GapRow], list[GapRow]]:
+    """Return the gaps of crashes, and the others. Those of a single destination stay with its other gaps."""
+    crashes = {gap["event"] for gap in gaps if gap["cause"] == CRASH and "event" in gap}
+    own = [gap for gap in gaps if gap.get("event") in crashes]
+    if len({gap["destination"] for gap in own}) <= 1:
+        return [], gaps
+    return own, [gap for gap in gaps if gap.get("event") not in crashes]
+
+
+def _crashes(gaps: list[GapRow], labels: dict[str, str]) -> Found:
+    """``labels`` has the destinations that the gaps concern, by client id."""
+    missing, causes = sum(gap["messages"] or 0 for gap in gaps), sorted({gap["cause"] for gap in gaps})
+    first, last = min(gap["from"] for gap in gaps), max(gap["to"] for gap in gaps)
+    events = list(dict.fromkeys(gap["event"] for gap in gaps))
+    return (catalogue.GAP if missing else catalogue.GAP_UNCERTAIN).found(
+        amount=_amount(missing),
+        whose=f" for {first_few(list(labels.values()), NAMED_MAX)}",
+        since=_period(first, last),
+        has_ended=True,
+        outlook=_outlook(has_ended=True, is_final=False),
+        start=utc_text(first),
+        end=utc_text(last),
+        causes=", ".join(causes),
+        why=_why(gaps, causes),
+        count=missing,
+        kind=" --gap ".join(events[:EVENTS_MAX]),
+        destinations=list(labels),
+    )
+
+
+def _machines(gaps: list[GapRow]) -> str:
+    """Name the machines whose messages are missing, unless those may be of any."""
+    names = machines_of(gaps)
+    return "" if names == [ANY] else f" from {first_few(names, NAMED_MAX)}"
+
+
+def _why(gaps: list[GapRow], causes: list[str]) -> str:
+    """The latest refused message is described by its sender and its fault."""
+    sender = next(filter(None, map(report.sender_note, reversed(gaps))), "")
+    return "; ".join(
+        sender if cause == report.REJECTED and sender else report.describe(cause) for cause in causes[:CAUSES_DESCRIBED]
+    )
 
 
 def _period(first: int, last: int | None) -> str:
@@ -101,7 +164,7 @@ def _period(first: int, last: int | None) -> str:
 
 
 def _outlook(has_ended: bool, is_final: bool) -> str:
-    ended = ". This loss has ended" if has_ended else ""
+    ended = ". This loss has ended" if has_ended else ". This loss may not have ended yet"
     return ended + (". There is no history, so no resend can bring the messages back" if is_final else "")
 
 

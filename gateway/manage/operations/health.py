@@ -51,6 +51,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
         findings = found.findings
     problems = list(problems_of(findings))
     problems += problems_of(_misread_topics(gateway))
+    watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     stored = read_stored(gateway)
     if missing := open_gaps(gateway, stored):
         destinations = stored_destinations(stored.rows).values()
@@ -58,12 +59,11 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
         history = store.get("history")
         log_is_kept = bool(store["kept_bytes"]) or _has_history_of(missing, history)
         kept_since = history["since"] if history else None
-        problems += gaps.check(
-            missing, destinations, log_is_kept, current_settings(gateway).primary_host_id, kept_since
-        )
+        present = gaps.Present(stored.now, [*watched, *problems])
+        host_id = current_settings(gateway).primary_host_id
+        problems += list(gaps.check(missing, destinations, log_is_kept, host_id, kept_since, present))
     if facts.get("takes_survey"):
         gateway.ask(commands.surveyed, problems=for_alarms(problems))
-    watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     named = [with_name(problem, facts.get("source_names", {})) for problem in problems]
     return Examination(judge(watched, named), found, all_reasons(watched, named))
 

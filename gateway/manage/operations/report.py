@@ -29,7 +29,7 @@ from gateway.common.messages import message
 from gateway.common.settings.groups.collector import is_sparkplug
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.status.outputs import Assurance
-from gateway.common.status.report import INEXACT_TOTALS, PROOF_STORED, GapRow, Report
+from gateway.common.status.report import INEXACT_TOTALS, PROOF_STORED, GapRow, Report, sender_note
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.safe_csv import csv_line, utc_text
 from gateway.common.util.times import is_relative, parse_time
@@ -37,7 +37,8 @@ from gateway.manage.destination_names import label_of
 from gateway.manage.gap_ids import gap_id
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
-from gateway.manage.source_lookup import topics_of, traffic_rows
+from gateway.manage.report_events import Row, assign_events, name_machines
+from gateway.manage.source_lookup import read_machines, topics_of, traffic_rows
 
 DEFAULT_PERIOD: Final = "7d"
 NOTE_CHARS_MAX: Final = 500
@@ -65,13 +66,23 @@ def report(
         found = summarize(stored, query)
     for gap in found["gaps"]:
         gap["id"] = gap_id(gap)
+    _add_events(gateway, found)
     if found["running"]:
         with suppress(NoBrokerError, RefusedError):  # it has just stopped, or is of an earlier release
             found["history"] = gateway.ask(commands.history)
     _qualify_proofs(gateway, found)
     settings = current_settings(gateway)
     found["labels"] = {row["name"]: label_of(row["name"], settings) for row in found["destinations"]}
-    return with_sources(found, traffic_rows(gateway), stored.rows, query.last, query.source, settings, query.topics)
+    side_topics = read_machines(gateway).side_topics if query.topics else ()
+    counts = traffic_rows(gateway)
+    return with_sources(found, counts, stored.rows, query.last, query.source, settings, query.topics, side_topics)
+
+
+def _add_events(gateway: Gateway, found: Report) -> None:
+    rows: list[Row] = [*found["gaps"], *found["interruptions"], *found.get("possible_doubles", ())]
+    if rows:
+        name_machines(rows, read_machines(gateway))
+        assign_events(found)
 
 
 def _qualify_proofs(gateway: Gateway, found: Report) -> None:
@@ -92,7 +103,11 @@ def _qualify_proofs(gateway: Gateway, found: Report) -> None:
 
 def open_gaps(gateway: Gateway, stored: Stored) -> list[GapRow]:
     """Return the gaps of the default period that count against the gateway's health."""
-    return summary.open_gaps(stored, query_of(gateway, stored))
+    found = summarize(stored, query_of(gateway, stored))
+    gaps = [gap for gap in found["gaps"] if gap["open"]]
+    if gaps:  # most checks of the health need no names
+        _add_events(gateway, found)
+    return gaps
 
 
 @operation("POST", "/report/acknowledge", OPERATOR)
@@ -266,6 +281,7 @@ def _gap_note(gap: GapRow) -> str:
     seen = gap.get("acknowledged")
     notes = [
         ("merged" if gap["merged"] else ""),
+        sender_note(gap),
         f"acknowledged by {seen['by']} at {utc_text(seen['at'])}: {seen['note']}" if seen else "",
     ]
     return "; ".join(filter(None, notes))

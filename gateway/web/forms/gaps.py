@@ -2,15 +2,15 @@
 
 from typing import Final
 
-from gateway.broker.services.report.sources import ANY
 from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
 from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, describe
 from gateway.common.status.resend import ALL_SOURCES, Resend
 from gateway.common.util.units import count
-from gateway.manage.gap_ids import gap_kind
+from gateway.manage.gap_ids import gap_kind, is_named
 from gateway.manage.history_text import OMITS_LATE, hole_cause, names_text
 from gateway.manage.operations import history, report, resend
+from gateway.manage.report_events import machines_text
 from gateway.web.callers import HttpError
 from gateway.web.forms import storage
 from gateway.web.forms.fields import CHOICE, END_TIME, HIDDEN_WORDS, ON, SWITCH, TIME, Field
@@ -52,7 +52,7 @@ def _gaps(title: str, gaps: list[GapRow]) -> Table:
     rows = [
         (
             named(gap["destination"] or "any"),
-            "any" if gap["source"] == ANY else gap["source"],
+            machines_text([gap]),
             clock_of(gap["from"]),
             clock_of(gap["to"]),
             "unknown" if gap["messages"] is None else count(gap["messages"]),
@@ -70,7 +70,7 @@ def _selection(job: Job) -> Values:
 async def _open_gaps(job: Job) -> Content:
     gaps = [gap for gap in (await job.run(report.report, **_selection(job)))["gaps"] if gap["open"]]
     if kind := job.query.get("kind"):
-        gaps = [gap for gap in gaps if gap_kind(gap) == kind]
+        gaps = [gap for gap in gaps if is_named(gap, [kind])]
     gaps = gaps[:_GAPS_MAX]
     if not gaps:
         raise HttpError(404, "This period has no gap that is still open.")

@@ -1,12 +1,13 @@
 """The rows of the sources, and the template values of a source's page."""
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from gateway.broker.services.report.sources import node_of, topics_text
 from gateway.common.problems.states import OFFLINE, UNCOLLECTED
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import CONNECTED, InputStatus
-from gateway.common.status.report import GapRow, describe
+from gateway.common.status.report import GapRow, InterruptionRow
 from gateway.common.status.sources import (
     ADDED,
     CLIENT,
@@ -21,6 +22,7 @@ from gateway.common.status.sources import (
 )
 from gateway.common.util.units import count, span
 from gateway.manage.operations.sources import subject_of
+from gateway.manage.report_events import by_event, cause_text
 from gateway.manage.source_directory import LISTED_MS, ONLINE, QUIET_MS, SENDING
 from gateway.web.render import Values
 from gateway.web.views import advice
@@ -123,12 +125,13 @@ def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_a
     reasons = [advice.reason_of(reason, is_admin) for reason in source["reasons"]]
     uncollected = set(source["uncollected"])
     topics = sorted(source["topics"], key=lambda topic: topic not in uncollected)[:SHOWN_MAX]
-    gaps = [_gap_entry(gap) for gap in reversed(details["gaps"])]
+    gaps = [_gap_entry(event) for event in reversed(by_event(details["gaps"]))]
     as_gaps = {(gap["from"], gap["cause"]) for gap in details["gaps"]}
+    with_gaps = {gap["event"] for gap in details["gaps"] if "event" in gap}
+    pauses = [row for row in details["interruptions"] if (row["from"], row["cause"]) not in as_gaps]
     gaps += [
-        Entry(f"Interruption: {describe(pause['cause'])}", range_of(pause["from"], pause["to"]))
-        for pause in reversed(details["interruptions"])
-        if (pause["from"], pause["cause"]) not in as_gaps
+        Entry(f"Interruption: {cause_text(event)}", _period(event))
+        for event in reversed(by_event(row for row in pauses if row.get("event") not in with_gaps))
     ]
     return {
         "source": source,
@@ -152,10 +155,16 @@ def _key(source: SourceSummary) -> str | None:
     return source["input"] or source["declaration"]
 
 
-def _gap_entry(gap: GapRow) -> Entry:
-    amount = "Possible gap" if gap["messages"] is None else f"Gap of {count(gap['messages'])} messages"
-    whose = f" for {named(gap['destination'])}" if gap["destination"] else ""
-    return Entry(f"{amount}{whose}: {describe(gap['cause'])}", range_of(gap["from"], gap["to"]))
+def _period(event: Sequence[GapRow | InterruptionRow]) -> str:
+    return range_of(min(row["from"] for row in event), max(row["to"] for row in event))
+
+
+def _gap_entry(event: list[GapRow]) -> Entry:
+    missing = sum(gap["messages"] or 0 for gap in event)
+    amount = f"Gap of {count(missing)} messages" if missing else "Possible gap"
+    destinations = sorted({named(gap["destination"]) for gap in event if gap["destination"]})
+    whose = f" for {', '.join(destinations)}" if destinations else ""
+    return Entry(f"{amount}{whose}: {cause_text(event)}", _period(event))
 
 
 def _client_entry(client: ClientRow) -> Entry:

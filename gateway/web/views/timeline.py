@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 
 from gateway.broker.services.report import traffic
 from gateway.broker.services.report.coverage import Span
+from gateway.broker.services.report.sources import ANY
 from gateway.common.base.destinations import dead_queue_of
+from gateway.common.base.wording import first_few
 from gateway.common.status.report import (
     COMPLETE,
     DOUBLES_MEANING,
@@ -20,15 +22,17 @@ from gateway.common.status.report import (
     DestinationRow,
     FilledRow,
     GapRow,
+    InterruptionRow,
     Report,
     SourceRow,
-    describe,
     ongoing_note,
+    sender_note,
 )
 from gateway.common.util.units import count
 from gateway.manage import history_text
 from gateway.manage.gap_ids import gap_kind
 from gateway.manage.operations.resend import OUTSIDE_LOG
+from gateway.manage.report_events import NAMED_MAX, by_event, cause_text, machines_of, machines_text
 from gateway.web.render import Values
 from gateway.web.views.names import named
 from gateway.web.views.rows import link
@@ -176,7 +180,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     )
     sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
-    doubles = found.get("possible_doubles", [])
+    doubles, interruptions = by_event(found.get("possible_doubles", [])), by_event(found["interruptions"])
     gaps, filled = grouped(found["gaps"]), found.get("filled", [])
     return {
         "verdict": found["verdict"],
@@ -195,7 +199,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "destinations": [
             _destination(
                 row,
-                [gap for gap in gaps if _concerns(gap.rows[0], row, upstream)],
+                [part for gap in gaps if (part := _part_for(gap, row, upstream))],
                 since,
                 until,
                 now_ms - oldest_ms.get(row["name"], now_ms),
@@ -214,19 +218,15 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "source_messages": None if (sent := found.get("source_messages")) is None else count(sent),
         "uncollected": [(row["source"], range_of(row["from"], row["to"])) for row in uncollected[:ROWS_MAX]],
         "more_uncollected": max(0, len(uncollected) - ROWS_MAX),
-        "interruptions": [
-            {
-                "source": interruption["source"],
-                "since": clock_of(interruption["from"]),
-                "why": describe(interruption["cause"]),
-                "until": "now" if interruption["ongoing"] else clock_of(interruption["to"] + 999),
-            }
-            for interruption in reversed(found["interruptions"][-ROWS_MAX:])
-        ],
-        "more_interruptions": max(0, len(found["interruptions"]) - ROWS_MAX),
+        "interruptions": [_interruption(event) for event in reversed(interruptions[-ROWS_MAX:])],
+        "more_interruptions": max(0, len(interruptions) - ROWS_MAX),
         "doubles": [
-            (row["source"], range_of(row["from"], row["to"] + 999), count(row["values"]))
-            for row in reversed(doubles[-ROWS_MAX:])
+            (
+                machines_text(event),
+                range_of(event[0]["from"], max(row["to"] for row in event) + 999),
+                count(sum(row["values"] for row in event)),
+            )
+            for event in reversed(doubles[-ROWS_MAX:])
         ],
         "more_doubles": max(0, len(doubles) - ROWS_MAX),
         "doubles_meaning": DOUBLES_MEANING,
@@ -241,18 +241,20 @@ def _first_field(since: int, recorded_from: int | None) -> str:
 
 
 def grouped(rows: list[GapRow]) -> list[Gap]:
-    """Join the gaps that differ only in their source. The open ones come first, and then the latest."""
-    found: list[Gap] = []
-    latest: dict[tuple[object, ...], int] = {}
-    for row in sorted(rows, key=lambda row: row["from"]):
-        key = row["destination"], row["cause"], row["dead_lettered"], row["messages"] is None, row["open"]
-        if key in latest and row["from"] <= (gap := found[latest[key]]).last:
-            gap.rows.append(row)
-            found[gap.number] = gap._replace(last=max(gap.last, row["to"]))
-        else:
-            latest[key] = len(found)
-            found.append(Gap(len(found), row["from"], row["to"], [row]))
-    return sorted(found, key=lambda gap: (not gap.rows[0]["open"], -gap.first))
+    """Join the gaps of each event. The open ones come first, and then the latest."""
+    found = [
+        Gap(number, min(row["from"] for row in event), max(row["to"] for row in event), event)
+        for number, event in enumerate(by_event(sorted(rows, key=lambda row: row["from"])))
+    ]
+    return sorted(found, key=lambda gap: (not any(row["open"] for row in gap.rows), -gap.first))
+
+
+def _part_for(gap: Gap, row: DestinationRow, upstream: set[str | None]) -> Gap | None:
+    """Return what an event has cost one destination."""
+    own = [part for part in gap.rows if _concerns(part, row, upstream)]
+    if not own:
+        return None
+    return Gap(gap.number, min(part["from"] for part in own), max(part["to"] for part in own), own)
 
 
 def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bool:
@@ -266,7 +268,9 @@ def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bo
 def _destination(
     row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int, arrived: list[Span]
 ) -> Values:
-    spans = [("unknown" if gap.rows[0]["messages"] is None else "missing", gap.first, gap.last) for gap in gaps]
+    spans = [
+        ("missing" if any(part["messages"] for part in gap.rows) else "unknown", gap.first, gap.last) for gap in gaps
+    ]
     waits = False
     for hour in row["hours"]:
         first, last = max(hour["from"], row["from"]), min(hour["from"] + _HOUR_MS - 1, row["to"])
@@ -321,34 +325,56 @@ def bars(spans: Iterable[tuple[str, int, int]], since: int, until: int) -> list[
     return found
 
 
+def _interruption(event: list[InterruptionRow]) -> Values:
+    is_ongoing = any(row["ongoing"] for row in event)
+    return {
+        "source": ANY if machines_of(event) == [ANY] else machines_text(event),
+        "since": clock_of(min(row["from"] for row in event)),
+        "why": cause_text(event),
+        "until": "now" if is_ongoing else clock_of(max(row["to"] for row in event) + 999),
+    }
+
+
 def _gap(gap: Gap) -> Values:
+    rows = gap.rows
+    seen = next((row["acknowledged"] for row in rows if row.get("acknowledged")), None)
+    is_open, is_kept = any(row["open"] for row in rows), rows[0]["dead_lettered"]
+    total, topics = sum(row["messages"] or 0 for row in rows), sorted({row["source"] for row in rows})
+    amount = f"{count(total)} message{' is' if total == 1 else 's are'}" if total else "Messages may be"
+    destinations = sorted({named(row["destination"]) for row in rows if row["destination"]})
+    machines = sorted({name for row in rows for name in row.get("machines", ())})
+    sender = next(filter(None, map(sender_note, rows)), "")
+    return {
+        "number": gap.number,
+        "title": f"{amount} missing" + (f" for {first_few(destinations, NAMED_MAX)}" if destinations else ""),
+        "open": is_open,
+        "seen": f"Acknowledged by {seen['by']} at {clock_of(seen['at'])}: {seen['note']}" if seen else "",
+        "machines": "" if ANY in topics else first_few(machines, NAMED_MAX),
+        "sources": topics[:SOURCES_NAMED],
+        "more_sources": max(0, len(topics) - SOURCES_NAMED),
+        "cause": ", ".join(sorted({row["cause"] for row in rows})),
+        "why": sender or cause_text(rows) + (", and kept on the gateway" if is_kept else ""),
+        "period": range_of(gap.first, gap.last + 999) if gap.first else f"until {clock_of(gap.last + 999)}",
+        "actions": _actions(gap, is_open),
+    }
+
+
+def _actions(gap: Gap, is_open: bool) -> list[tuple[str, str]]:
     row, actions = gap.rows[0], []
-    to, seen = row["destination"] or "", row.get("acknowledged")
+    has_one_destination = len({part["destination"] for part in gap.rows}) == 1
+    to = (row["destination"] or "") if has_one_destination else ""
     times = {"since": f"{gap.first:011d}", "until": f"{gap.last:011d}"}
     if row["dead_lettered"] and to:
         actions.append(("Show the refused messages", link("/dead-letters", id=dead_queue_of(to))))
     elif to and row["cause"] not in OUTSIDE_LOG:  # the gateway has had these messages
         actions.append(("Resend", link("/resend", to=to, **times)))
-    if row["open"]:
-        actions.append(("Acknowledge", link("/report/acknowledge", destination=to, **times, kind=gap_kind(row))))
+    if is_open:
+        kinds = {gap_kind(part) for part in gap.rows if part["open"]}
+        kind = kinds.pop() if len(kinds) == 1 else row["event"]
+        actions.append(("Acknowledge", link("/report/acknowledge", destination=to, **times, kind=kind)))
     margin = max((gap.last - gap.first) // 2, 30_000)
     zoom = {"from": f"{max(gap.first - margin, 0):011d}", "to": f"{gap.last + margin:011d}"}
-    total, names = sum(part["messages"] or 0 for part in gap.rows), sorted({part["source"] for part in gap.rows})
-    amount = (
-        "Messages may be" if row["messages"] is None else f"{count(total)} message{' is' if total == 1 else 's are'}"
-    )
-    return {
-        "number": gap.number,
-        "title": f"{amount} missing" + (f" for {named(to)}" if to else ""),
-        "open": row["open"],
-        "seen": f"Acknowledged by {seen['by']} at {clock_of(seen['at'])}: {seen['note']}" if seen else "",
-        "sources": names[:SOURCES_NAMED],
-        "more_sources": max(0, len(names) - SOURCES_NAMED),
-        "cause": row["cause"],
-        "why": describe(row["cause"]) + (", and kept on the gateway" if row["dead_lettered"] else ""),
-        "period": range_of(gap.first, gap.last + 999) if gap.first else f"until {clock_of(gap.last + 999)}",
-        "actions": [*actions, ("Zoom in", link("/report", **zoom))],
-    }
+    return [*actions, ("Zoom in", link("/report", **zoom))]
 
 
 def _filled(row: FilledRow) -> Values:

@@ -38,7 +38,7 @@ def test_every_view_shows_the_same_health_also_after_a_restart(gateway, forebay)
 
     shows_everywhere("ok")
     publish("line4/press/count")
-    assert codes() == ["nothing_collected"]
+    assert codes() == [], "it is a plain broker so far"
     (suggested,) = run("source list --suggest").splitlines()[1:]
     assert suggested.endswith("source add line4-press --topic 'line4/press/#' --silence 5m")
     run("source add press --topic line4/press/#")

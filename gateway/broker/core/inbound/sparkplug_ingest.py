@@ -100,7 +100,9 @@ def _keep_if_birth(core: Core, source: Source, payload: bytes, classification: i
 def _note_history(core: Core, route: Route, source: Source, classification: i64, dup: bool, now: i64) -> None:
     """Tell the report and the node's observer that a node sends data from its own buffer."""
     if (source.kind == NDATA or source.kind == DDATA) and _is_from_buffer(core, source, classification, dup, now):
-        route.tally.has_history = True
+        # A library's queue at QoS 0 lacks what was sent before the node noticed that its connection had ended.
+        if core.nodes.scan.historical or not route.tally.at_qos0:
+            route.tally.has_history = True
         source.node.count_backlog_message()
 
 

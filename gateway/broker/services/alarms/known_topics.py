@@ -37,7 +37,8 @@ from gateway.common.settings.groups.input import USER_PREFIX
 TOPICS_MAX: Final = 500  # of a source; a few more stand for their parent topics
 ALL_TOPICS_MAX: Final = 10_000  # of the sources that were added
 OTHER_TOPICS_MAX: Final = 5000  # and of all others
-WIDER_MAX: Final = 20
+WIDER_MAX: Final = 20  # filters, for each level that is left out
+LEVELS_MAX: Final = 8  # of such a filter
 OTHERS_MAX: Final = 1000  # sources that were not added; beyond it, only those with an uncollected topic are learnt,
 UNCOLLECTED_MAX: Final = 200  # and after so many of them, the further ones count as one, under the filter "#"
 OTHER_FORGET_MS: Final = 8 * 86_400_000  # after it was last heard, so that the report of a week can name it
@@ -259,7 +260,7 @@ class KnownTopics:
         limit = TOPICS_MAX if has_room else 1
         if len(source.topics) < limit and len(name) <= NAME_CHARS_MAX:
             return name
-        for rank, filter in enumerate((wider(name, -1), wider(name, 1)), 1):
+        for rank, filter in enumerate(_ever_wider(name), 1):
             if filter in source.topics or len(source.topics) < limit + rank * WIDER_MAX:
                 return filter
         return ANY
@@ -412,7 +413,13 @@ def is_device(key: str) -> bool:
 
 def counted_name(topics: Mapping[str, KnownTopic], topic: str) -> str:
     """Return the name under which a plain topic was counted within the limits."""
-    return next((name for name in (topic, wider(topic, -1), wider(topic, 1)) if name in topics), ANY)
+    return next((name for name in (topic, *_ever_wider(topic)) if name in topics), ANY)
+
+
+def _ever_wider(name: str) -> list[str]:
+    """Leave out one level at a time, since the first levels of a topic are often those of many machines."""
+    levels = min(name.removesuffix("/#").count("/"), LEVELS_MAX)
+    return [wider(name, depth) for depth in range(levels, 0, -1)]
 
 
 def _is_worth_a_write(source: KnownSource | None) -> bool:

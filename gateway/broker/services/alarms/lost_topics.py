@@ -22,7 +22,8 @@ def note_unread(topic: KnownTopic, count: int, pause_ms: int) -> None:
         topic.unread = topic.unread_ms = topic.occasions = topic.rhythm_ms = topic.beats = pause_ms = 0
     topic.unread += count
     topic.unread_ms += pause_ms
-    topic.occasions += 1
+    if pause_ms or not topic.occasions:  # a filter stands for many topics of one check
+        topic.occasions += 1
     if pause_ms >= GRACE_MS:
         is_in_rhythm = abs(pause_ms - topic.rhythm_ms) <= OVERLAP_MS + topic.rhythm_ms // 10
         topic.beats = topic.beats + 1 if is_in_rhythm else 1

@@ -41,6 +41,16 @@ class Machine:
     client: KnownClient | None  # None if its topics were learnt without their client
     is_login: bool  # it is the device or input that was added, and no further client with its login
 
+    def side_topics(self) -> list[str]:
+        """Return the topics that nobody needs: they are ignored, or carry no numbers beside its collected ones."""
+        has_collected = any(topic.was_collected for topic in self.topics.values())
+        return [
+            name
+            for name, topic in self.topics.items()
+            if has_collected and not topic.was_collected and not topic.is_lost
+            if topic.is_ignored or not (topic.has_numbers or node_of(name))
+        ]
+
     def name_of(self, topic: str) -> str:
         """A Sparkplug node is a machine of its own, unless it is the only node of a device."""
         node = node_of(topic)
@@ -105,15 +115,39 @@ def _overlapping(lives: list[_Life]) -> Iterator[tuple[_Life, _Life]]:
 
 
 @final
+class _Names:
+    """The names of machines, by their topics and filters."""
+
+    def __init__(self) -> None:
+        self._index = FilterIndex[tuple[str, str]]()
+
+    def add(self, filter: str, name: str) -> None:
+        self._index.add(filter, (filter, name))
+
+    def around(self, source: str) -> set[str]:
+        """Return the machines with the narrowest filter that covers a source."""
+        covering = [(filter, name) for filter, name in self._index.overlapping(source) if covers(filter, source)]
+        longest = max((len(filter) for filter, _name in covering), default=0)
+        return {name for filter, name in covering if len(filter) == longest}
+
+    def of(self, source: str) -> set[str]:
+        """Return the machines with a topic within a source, or else those around it."""
+        within = {name for filter, name in self._index.overlapping(source) if covers(source, filter)}
+        return within or self.around(source)
+
+
+@final
 class Machines:
     """Names the machines behind a topic, a node or a filter. ``rules`` are the declared sources and the inputs."""
 
     def __init__(self, rules: Iterable[SourceRule], known: Mapping[str, KnownSource]) -> None:
-        self._in_use = FilterIndex[str]()  # the names, by topic
-        self._retired = FilterIndex[str]()
+        self._in_use, self._retired, self._declared = _Names(), _Names(), _Names()
         self._topics: dict[str, list[str]] = {}  # by the name of a machine in use
+        self.side_topics: set[str] = set()
+        self._nodes = {topic for source in known.values() for topic in source.topics if node_of(topic)}
         for key, source in known.items():
             for machine in machines_in(key, source) if key != NO_LOGIN else ():
+                self.side_topics.update(machine.side_topics())
                 for topic in machine.topics:
                     name = machine.name_of(topic)
                     if source.retired:
@@ -121,11 +155,12 @@ class Machines:
                     else:
                         self._in_use.add(topic, name)
                         self._topics.setdefault(name, []).append(topic)
-        self._declared = FilterIndex[tuple[str, str]]()  # the filter and the name
         for rule in rules:
-            is_group = len(set(self._in_use.overlapping(rule.filter))) > 1  # as for the options of many machines
+            if rule.node:
+                self._nodes.add(rule.filter)
+            is_group = len(self._in_use.of(rule.filter)) > 1  # as for the options of many machines
             if not is_group:
-                self._declared.add(rule.filter, (rule.filter, _name_of_rule(rule, known)))
+                self._declared.add(rule.filter, _name_of_rule(rule, known))
 
     def names_of(self, source: str) -> list[str]:
         """Return the machines that a source may stand for. There are none for ANY, or if none is known."""
@@ -133,20 +168,20 @@ class Machines:
             return []
         if source.startswith(UNKNOWN_TOPIC):
             return [source.removeprefix(UNKNOWN_TOPIC)]
-        declared = list(self._declared.overlapping(source))
-        if covering := [(filter, name) for filter, name in declared if covers(filter, source)]:
-            _filter, name = max(covering, key=lambda rule: len(rule[0]))  # the narrowest
-            return [name]
-        names = {*self._in_use.overlapping(source), *(name for _filter, name in declared)}
-        names = names or set(self._retired.overlapping(source))
+        names = self._declared.around(source) or self._declared.of(source) | self._in_use.of(source)
+        names = names or self._retired.of(source)
         if not names and node_of(source):
             return [node_of(source)]
         return sorted(names)
 
+    def has_node(self, node: str) -> bool:
+        """Tell whether a client has published as the node with this filter, or a source declares it."""
+        return node in self._nodes
+
     def siblings_of(self, topic: str) -> set[str]:
         """Return a topic together with the others that its client publishes for the same machine."""
         own = self.names_of(topic)
-        of_client = (other for name in set(self._in_use.overlapping(topic)) for other in self._topics[name])
+        of_client = (other for name in self._in_use.of(topic) for other in self._topics[name])
         return {topic, *(other for other in of_client if self.names_of(other) == own)}
 
 

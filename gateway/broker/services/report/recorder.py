@@ -183,9 +183,16 @@ class Recorder:
         source, state = sources.of_node(event.node.key), self._ledger.state
         if event.kind in (DIED, LEFT):
             lost = event.kind == LEFT and not event.is_clean_disconnect
-            state.note_offline(source, CONNECTION if lost else OFFLINE, event.last_heard_utc or event.at)
+            state.note_offline(source, CONNECTION if lost else OFFLINE, self._last_sign_of_life(event))
         elif event.kind in (BORN, FORGOTTEN):
             self.node_back(event.node.key, event.at or self._ledger.utc())
+
+    def _last_sign_of_life(self, event: Event) -> int:
+        """A node that reports by exception may have sent only pings for a long time."""
+        heard = event.last_heard_utc or event.at
+        if event.connection is None:
+            return heard
+        return max(heard, int(event.connection.last_packet_at) + self._port.offset_ms())
 
     def node_back(self, node: str, at: int) -> None:
         """End the interruption of a Sparkplug node, if it has one."""

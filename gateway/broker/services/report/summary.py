@@ -80,11 +80,6 @@ def summarize(stored: Stored, query: Query) -> Report:
             gc.enable()
 
 
-def open_gaps(stored: Stored, query: Query) -> list[GapRow]:
-    """Return the gaps that count against the gateway's health."""
-    return [gap for gap in summarize(stored, query)["gaps"] if gap["open"]]
-
-
 def to_acknowledge(stored: Stored, query: Query, is_seen: Callable[[GapRow], bool] = lambda row: True) -> list[Entry]:
     """Return the open gaps, each with the messages that no acknowledgement has yet. Raises UnknownDestinationError."""
     summary = _Summary(stored, query)

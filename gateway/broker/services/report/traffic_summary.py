@@ -1,7 +1,7 @@
 """Add the counts by source to a report. It runs outside the broker."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import repeat
@@ -109,10 +109,11 @@ def with_sources(
     source: str,
     settings: Settings,
     topics: Sequence[str] = (),
+    side_topics: Container[str] = (),
 ) -> Report:
     """Add the sources. A selected ``source`` is ``unknown`` unless it has sent something, and all to a destination.
 
-    If it is the name of a machine, ``topics`` has its filters.
+    If it is the name of a machine, ``topics`` has its filters. Its ``side_topics`` need no destination.
     """
     decoded = sources_of(settings.decoded_prefix, source.rstrip("/#") + "/#") if settings.decoded_enabled else []
     names = [source, *decoded] if source.startswith(settings.decoded_prefix + "/") else [source]
@@ -158,7 +159,7 @@ def with_sources(
                 senders = [name for name in of_rule[rule.name] if seen[name].messages]
         report["source_messages"] = sum(seen[name].messages for name in senders)
         report["uncollected"] = list(_uncollected(sorted(senders), rows, coverage, report["from"], report["to"]))
-        if not senders or report["uncollected"]:
+        if not senders or any(row["source"] not in side_topics for row in report["uncollected"]):
             report["verdict"] = min(report["verdict"], UNKNOWN, key=VERDICTS.index)
     return report
 

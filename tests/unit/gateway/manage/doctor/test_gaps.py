@@ -6,6 +6,7 @@ from gateway.manage.doctor.gaps import check
 
 GAP = {
     "destination": "output:db",
+    "source": "#",
     "from": 600_000,
     "to": 660_000,
     "cause": "refused",

@@ -9,7 +9,7 @@ from tests.unit.gateway.web.forms.scripted import Site, notes
 
 NOON = 1_769_860_800_000  # 2026-01-31 12:00 UTC
 GAP = {"id": "a", "destination": "db", "source": "line/a", "cause": "evicted", "messages": 3, "open": True}
-GAP |= {"dead_lettered": False, "from": NOON, "to": NOON + 1000}
+GAP |= {"dead_lettered": False, "from": NOON, "to": NOON + 1000, "event": "e1"}
 RESENT = dict.fromkeys(("pending", "own", "commands", "expired", "unnamed", "unlogged", "fills"), 0)
 RESENT |= {"from": NOON, "to": NOON + 9000, "messages": 40, "not_stored": [], "stopped_at": None, "gaps": []}
 

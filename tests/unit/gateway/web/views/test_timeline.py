@@ -1,6 +1,7 @@
 import pytest
 
 from gateway.broker.services.report.traffic import Run, row_of
+from gateway.manage.report_events import assign_events
 from gateway.web.views import times
 from gateway.web.views.timeline import COLUMNS, ROWS_MAX, TICKS_MAX, bars, grouped, period, report, ticks
 
@@ -35,9 +36,10 @@ def shown(row=ROW, gaps=(), oldest=None, counts=(), **more):
         "merged_before": None,
         "totals_exact": True,
         "destinations": [row],
-        "gaps": list(gaps),
+        "gaps": [dict(gap) for gap in gaps],
         "interruptions": [],
     }
+    assign_events(found)
     return report(found | more, 239_999, oldest or {}, counts)
 
 
@@ -191,6 +193,8 @@ def test_joined_gap_covers_all_its_parts_and_open_gaps_come_first():
         GAP,
         GAP | {"from": 9500, "to": 9600, "open": False},
     ]
+    rows = sorted((dict(row) for row in rows), key=lambda row: row["from"])
+    assign_events({"gaps": rows, "interruptions": []})
     assert [(gap.first, gap.last) for gap in grouped(rows)] == [(1000, 9000), (9500, 9600)]
 
 

@@ -27,7 +27,7 @@ def causes(report):
 
 
 def open_gaps(site):
-    return summary.open_gaps(live_rows(site.recorder), summary.Query(0))
+    return [gap for gap in site.report()["gaps"] if gap["open"]]
 
 
 def acknowledge(site, **selection):

@@ -104,6 +104,29 @@ def test_a_node_at_qos_1_has_a_gap_unless_it_keeps_its_data(site, evidence, has_
     assert [source for source, _, _ in gaps(site.report())] == ["g/n"] * has_gap
 
 
+def test_a_queue_at_qos_0_does_not_show_that_nothing_was_lost_at_the_stop(site):
+    node = connect(site.b, "node", expiry=0)
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, site.utc), 0)
+    reboot(site)
+    node = connect(site.b, "node", expiry=0)
+    node.put("spBv1.0/g/NDATA/n", spb_bytes.data(8, 0, site.utc - 30_000), 0)
+    site.wait(2000)
+    assert [source for source, _, _ in gaps(site.report())] == ["g/n"]
+
+
+def test_a_quiet_node_is_interrupted_from_its_last_ping(site):
+    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+    node = connect(site.b, "node", expiry=0)
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, site.utc), 0)
+    site.wait(30_000)
+    node.link.send(b"\xc0\x00")
+    pinged = site.utc
+    site.wait(5000)
+    node.drop()
+    bridge.run(site.b.now)
+    assert [row["from"] for row in site.report()["interruptions"] if row["source"] == "g/n"] == [pinged - 1000]
+
+
 def test_the_gap_spans_further_stops_before_the_source_is_back(site):
     send(site)
     stopped = site.utc

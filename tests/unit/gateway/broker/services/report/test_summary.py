@@ -10,12 +10,16 @@ from gateway.broker.services.report.closures import Closure, Closures, Entry
 from gateway.broker.services.report.query import Declared, Query, Stored
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.broker.services.report.state import RESTART_MS, Destination, Queued, State, pack, state_rows
-from gateway.broker.services.report.summary import open_gaps, restore_gaps, summarize, to_acknowledge, to_fill
+from gateway.broker.services.report.summary import restore_gaps, summarize, to_acknowledge, to_fill
 from gateway.broker.services.report.witness import MARK_KEY
 from gateway.common.base.destinations import STREAM_PREFIX, UPLINK_PREFIX, replay_id
 
 NOW = 1_767_225_600_000
 MAPPING = STREAM_PREFIX + "mapping"
+
+
+def open_gaps(stored, query):
+    return [gap for gap in summarize(stored, query)["gaps"] if gap["open"]]
 
 
 def verdict(topics, **query):
