@@ -67,7 +67,7 @@ window.trendChart = (() => {
     }
   };
 
-  const drawValueAxes = (svg, frame, [first, second]) => {
+  const drawValueAxes = (svg, frame, [first, second, ...others]) => {
     const axes = addShape(svg, "g", { class: "value-axes" });
     if (first?.unit) addText(axes, first.unit, 0, GAP, "start");
     for (const { value, label } of first?.ticks ?? []) {
@@ -76,6 +76,8 @@ window.trendChart = (() => {
     }
     if (second?.unit) addText(axes, second.unit, frame.width, GAP, "end");
     for (const { value, label } of second?.ticks ?? []) addText(axes, label, frame.right + GAP, second.y(value), "start");
+    const unlabelled = others.filter(({ unit }) => unit !== ON_OFF).map(({ unit }) => unit || "no unit");
+    if (unlabelled.length) addText(axes, `own scale, without an axis: ${unlabelled.join(", ")}`, frame.width / 2, GAP, "middle");
   };
 
   const band = (frame, from, to) => ({ x: frame.x(from), width: Math.max(frame.x(to) - frame.x(from), NARROWEST_BAND) });
