@@ -9,13 +9,15 @@ from gateway.manage.destination_states import DestinationState
 from gateway.manage.operations import destinations
 
 
-def state_or_none(cli: Invocation, wanted: DestinationId) -> DestinationState | None:
-    """Return None if the gateway is not running, or is of a release that has no such states."""
+def states(cli: Invocation) -> dict[DestinationId, DestinationState]:
+    """Return none if the gateway is not running, or is of a release that has no such states."""
     with contextlib.suppress(NoBrokerError, RefusedError, UsageError):
-        for state in cli.call(destinations.list_):
-            if DestinationId(state["kind"], state["name"]) == wanted:
-                return state
-    return None
+        return {DestinationId(state["kind"], state["name"]): state for state in cli.call(destinations.list_)}
+    return {}
+
+
+def state_or_none(cli: Invocation, wanted: DestinationId) -> DestinationState | None:
+    return states(cli).get(wanted)
 
 
 def state_rows(state: DestinationState | None) -> list[tuple[str, str]]:

@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
-from gateway.cli.common.destination_state import state_or_none, state_rows
+from gateway.cli.common.destination_state import state_or_none, state_rows, states
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.out_option import OutOptions, with_out
@@ -259,15 +259,17 @@ def remove(cli: Editing, name: str) -> None:
 
 @command(app, "list")
 def list_collectors(cli: Invocation) -> None:
-    """List the programs that were added as destinations."""
+    """List the programs that were added as destinations, with their states."""
     found = cli.call(collectors.list_)
     if cli.printed_json(found):
         return
-    rows = []
+    rows, known_states = [], states(cli)
     for row in found:
         ids = " or ".join(filter(None, (row["client_id"], row.get("failover_client_id"))))
         ids += " or any" if row.get("by_login") else ""
         user = "yes" if row["user"] else "no"
         time = "values" if row.get("values") else row.get("timestamp", "off")
-        rows.append([row["name"], row["product"], ids, ", ".join(row["topics"]), user, time])
-    stdout().print(table(("name", "kind", "client id", "topics", "user", "timestamp"), rows))
+        state = known_states.get(DestinationId(COLLECTOR, row["name"]))
+        state_text = f"{state['state']}; {state['queued']} queued" if state else ""
+        rows.append([row["name"], row["product"], ids, ", ".join(row["topics"]), user, time, state_text])
+    stdout().print(table(("name", "kind", "client id", "topics", "user", "timestamp", "state"), rows))

@@ -229,4 +229,8 @@ def test_telegraf_is_offered_values_only_where_times_would_be_lost(options, type
 
 def test_list_shows_values_and_a_missing_user():
     row = {"name": "h", "product": "other", "client_id": "id", "topics": ["t"], "user": False, "values": True}
-    assert printed(Scripted({"collectors.list": [row]}).run("collector list"))[1:] == ["h|other|id|t|no|values"]
+    state = {"kind": "collector", "name": "h", "state": "offline", "queued": 7}
+    gateway = Scripted(
+        {"collectors.list": [row], "destinations.list": [state, state | {"kind": "output", "queued": 1}]}
+    )
+    assert printed(gateway.run("collector list"))[1:] == ["h|other|id|t|no|values|offline; 7 queued"]
