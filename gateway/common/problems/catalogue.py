@@ -1158,7 +1158,8 @@ SESSION_USER_REMOVED: Final = _surveyed(
     name="session_user_removed",
     level=FAILING,
     message="the queue of {subject} receives no new messages: its user {user} was removed",
-    step="`forebay sessions reassign {arg} USER`, or delete it and its queue: `forebay sessions remove {arg}`",
+    step="`forebay sessions reassign {arg} USER`; or, if nobody needs its queue, `forebay sessions ignore {arg}` and "
+    "then `forebay sessions remove {arg}`",
     begins="a session receives no new messages, because its user was removed",
     ends="when the session is reassigned, removed or ignored",
     link=_destinations("Add its account again, or delete its queue."),
@@ -1425,7 +1426,7 @@ UPLINK_ORPHANED: Final = Problem(
     link=_destinations("Add that broker again under the same name, or remove it with its queue."),
     diagnosis=Diagnosis("{cause}"),
 )
-_PERMISSIONS: Final = "the user's publish and subscribe permissions on the remote broker"
+_PERMISSIONS: Final = "correct the user's publish and subscribe permissions on the remote broker"
 UPLINK_REJECTED: Final = _surveyed(
     name="uplink_rejected",
     about=destinations.UPLINK,
@@ -1455,7 +1456,8 @@ UPLINK_HEARTBEAT: Final = _surveyed(
     name="uplink_heartbeat",
     about=destinations.UPLINK,
     message="the broker {subject} is connected, but the heartbeat does not come back",
-    step=_PERMISSIONS + ", and that broker's own bridge; a heartbeat interval of 0 turns the check off",
+    step=_PERMISSIONS + " (`forebay uplink test {arg}` names the topic), and check that broker's own bridge; "
+    "a heartbeat interval of 0 turns the check off",
     general_step="on the remote broker, let its user publish and subscribe to the heartbeat topic; or set `heartbeat "
     "= 0`",
     begins="an uplink is connected, but its heartbeat does not come back",

@@ -29,8 +29,9 @@ REMEDIES: Final = {
     "first be renewed on the server",
     failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
     failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
-    failures.LACKS_RIGHT: f"{_ASK} let this login connect and write, or for a new token if the bucket was recreated",
-    failures.NO_DATABASE: "create the database, or correct its name",
+    failures.LACKS_RIGHT: f"{_ASK} let this login connect and write; PostgreSQL needs SELECT, INSERT and UPDATE on "
+    "the gateway's tables, a broker needs a rule for the topics, and a recreated InfluxDB bucket needs a new token",
+    failures.NO_DATABASE: "create the database, or correct its name or its retention policy",
     failures.NO_ORGANISATION: f"enter the token's organisation {_IN_FORM}",
     failures.RESTORING: "wait until the restore has ended",
     failures.READ_ONLY: f"{_ASK} make the read-only database writable; if it is a standby, use the primary's address",

@@ -15,6 +15,7 @@ _BY_VERIFY_CODE: Final = {  # OpenSSL's X509_V_ERR_*
     64: failures.WRONG_HOST_NAME,  # an IP address
 }
 _NO_WAY: Final = (errno.ECONNREFUSED, errno.ENETUNREACH, errno.ENETDOWN, errno.EHOSTUNREACH, errno.EHOSTDOWN)
+_ANSWERS_WITHOUT_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # before and since OpenSSL 3.2
 _BY_HTTP_STATUS: Final[dict[int, str]] = {
     HTTPStatus.UNAUTHORIZED: failures.WRONG_LOGIN,
     HTTPStatus.FORBIDDEN: failures.LACKS_RIGHT,
@@ -30,6 +31,8 @@ _BY_HTTP_STATUS: Final[dict[int, str]] = {
 def cause_of_error(error: BaseException | None) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return _BY_VERIFY_CODE.get(error.verify_code, failures.UNTRUSTED)
+    if isinstance(error, ssl.SSLError) and getattr(error, "reason", None) in _ANSWERS_WITHOUT_TLS:
+        return failures.NO_TLS
     if isinstance(error, TimeoutError | socket.gaierror) or (isinstance(error, OSError) and error.errno in _NO_WAY):
         return failures.UNREACHABLE
     return failures.UNKNOWN

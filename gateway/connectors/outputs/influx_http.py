@@ -35,6 +35,7 @@ _BY_SERVERS_WORDS: Final = (  # for causes that share their HTTP status with oth
     (failures.LOGIN_DISABLED, rb"(user|token|authorization) is inactive"),
     (failures.TOO_MANY_CONNECTIONS, rb"request throttled"),
     (failures.NO_ORGANISATION, rb"organization name .{0,200} not found"),
+    (failures.NO_DATABASE, rb"retention policy not found"),
     (failures.AT_LIMIT, rb"cache-max-memory-size"),
     (failures.NO_ANSWER, rb'timeout"'),
 )

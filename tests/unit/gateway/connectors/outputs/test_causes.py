@@ -1,10 +1,13 @@
 """Each failure of a database gets its cause, and each cause a next step of its own."""
 
+import ssl
+
 import psycopg
 import pytest
 
 from gateway.common.problems.remedies import REMEDIES, remedy_for
 from gateway.common.status import failures
+from gateway.common.util.connection_errors import cause_of_error
 from gateway.connectors.outputs.influx_http import Answer
 from gateway.connectors.outputs.pg_failures import cause_of
 
@@ -49,8 +52,17 @@ def test_the_sqlstate_counts_in_any_language():
         (500, b"error writing WAL entry: no space left on device", failures.DISK_FULL),
         (500, b"open wal/_00001.wal: read-only file system", failures.READ_ONLY),
         (503, b"request throttled, queue full", failures.TOO_MANY_CONNECTIONS),
+        (500, b"retention policy not found: autogen", failures.NO_DATABASE),
         (500, b"something new", failures.UNKNOWN),
     ],
 )
 def test_an_answer_of_influxdb(status, body, cause):
     assert Answer(status, body, {}).cause() == cause
+
+
+def test_a_server_that_answers_without_tls():
+    received = ssl.MemoryBIO()
+    received.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    with pytest.raises(ssl.SSLError) as raised:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(received, ssl.MemoryBIO(), server_hostname="db").do_handshake()
+    assert cause_of_error(raised.value) == failures.NO_TLS
