@@ -1,11 +1,13 @@
 """The report's timeline, the collectors' state, the topic browser and the log filter in Chromium."""
 
 import csv
+import io
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import openpyxl
 import pytest
 
 from tests.browser import chromium
@@ -116,6 +118,17 @@ def test_shift_and_its_export_end_just_before_until(page: Any, site: ReportingGa
     with page.expect_request("**/history.csv?*") as export:
         page.get_by_role("button", name="Values as CSV").click()
     assert "until=2020-01-01T14%3A00" in export.value.url
+
+
+def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: ReportingGateway) -> None:
+    page.goto(f"{site.address}/report?last=15m")
+    page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Values for Excel").click()
+    book = openpyxl.load_workbook(io.BytesIO(download.value.path().read_bytes()))
+    headings, *rows = book["Values"].values
+    assert download.value.suggested_filename == "history.xlsx"
+    assert headings[0] == "Time (IST)" and rows
 
 
 def test_selected_source_shows_when_nothing_collected_it(page: Any, site: ReportingGateway) -> None:

@@ -43,7 +43,7 @@ class Page:
         try:
             link.request(method, path, body, given)
             answer = link.getresponse()
-            text = answer.read().decode()
+            text = answer.read().decode(errors="replace")  # a download may be binary
         finally:
             link.close()
         cookie = answer.headers.get("set-cookie")
