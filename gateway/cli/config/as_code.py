@@ -115,9 +115,12 @@ def apply(
     members = fleet.members(cli.config, cli.data_dir)
     contents = {member.name: _read(Path(member.fill(str(file))), member) for member in members}
 
+    effects: dict[str, list[str]] = {}  # on the data of each gateway
+
     def send(member: Member, dry_run: bool, digest: str = "") -> Applied:
         upload = io.BytesIO(contents[member.name])
-        return member.target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest, discard)
+        target = member.target.observed(print_error, lambda change: effects.update({member.name: change["effects"]}))
+        return target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest, discard)
 
     def change(member: Member) -> Applied:
         plan, gateway, before = plans[member.name], member.target, None
@@ -140,7 +143,8 @@ def apply(
     _require_own_client_ids(plans, file)
     changing = [name for name, plan in plans.items() if plan["differences"]]
     for name, plan in plans.items():
-        lines = [*difference_lines(plan["differences"]), *(f"warning: {line}" for line in plan["grants"])]
+        warnings = [*effects.get(name, ()), *plan["grants"]]
+        lines = [*difference_lines(plan["differences"]), *(f"warning: {line}" for line in warnings)]
         for line in ([f"== {name} =="] if len(plans) > 1 else []) + (lines or ["no differences"]):
             typer.echo(shown(line), err=cli.as_json)
     if changing and not yes and not dry_run:

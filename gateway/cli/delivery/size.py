@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import typer
 from rich.progress import Progress, TimeRemainingColumn
 
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import Local, Target, for_target
 from gateway.cli.common.terminal import print_error, stdout, table
@@ -58,9 +58,9 @@ _TAG_BYTES: Final = 100.0  # in the message of a PLC that the gateway reads
 _SPARKPLUG_METRIC_BYTES: Final = 40.0  # with its name
 
 
-@command()
+@edit_command()
 def size_command(
-    cli: Invocation,
+    cli: Editing,
     rate: Annotated[float, typer.Option("--rate", min=0, help="Total messages per second.")] = 0.0,
     payload: Annotated[
         float | None,
@@ -235,7 +235,7 @@ def size_command(
     else:
         stdout().print(table(None, _lines(load, values_per_s, where, sized, notes, warnings)))
     if do_write:
-        _write(gateway, sized, status, cli.as_json)
+        _write(cli, sized, status)
     if not sized.fits:
         raise typer.Exit(1)
 
@@ -249,18 +249,19 @@ def _estimated_tags(payload: float, plc_tags: float, notes: dict[str, str]) -> i
     return tags
 
 
-def _write(gateway: Target, sized: Sized, status: Status | None, as_json: bool) -> None:
+def _write(cli: Editing, sized: Sized, status: Status | None) -> None:
     """Save the recommended settings, and warn if they do not fit or lower the quota."""
+    gateway = cli.gateway
     quota = status["store"]["max_bytes"] if status else 0
     if not status and isinstance(gateway, Local):
         quota = gateway.gateway.settings.store_max_bytes
-    saved = gateway.call(configuration.change, dict(sized.settings))
+    saved = cli.call(configuration.change, dict(sized.settings))
     undo = for_target("to undo it: forebay config rollback")
     if not sized.fits:
         print_error(f"the settings were saved although the load does not fit; {undo}")
     if sized.quota < quota:
         print_error(f"store.max_bytes was lowered from {shown_size(quota)} to {shown_size(sized.quota)}; {undo}")
-    print_outcome(saved, err=as_json)
+    print_outcome(saved, err=cli.as_json)
 
 
 def _has_batching_destination(gateway: Target, notes: dict[str, str]) -> bool:

@@ -10,6 +10,7 @@ import sys
 
 from gateway.common.installation import audit_log
 from gateway.manage.operations import changes, config
+from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.support.process.waiting import wait_for
 from tests.unit.gateway.manage.prepared import prepared
@@ -114,3 +115,17 @@ def test_edit_by_hand_is_audited_at_the_reload_and_a_rollback_takes_back_a_renam
         site.run("config rollback")
         assert names() == ["oven"] and "low-first" in site.file.read_text()
         assert "(undone by 3)" in site.run("changes")
+
+
+def test_undo_of_an_uplinks_rename_takes_its_queue_along(tmp_path):
+    site = Site(tmp_path)
+    with site.broker:
+        site.run("uplink add hq mqtt://127.0.0.1:1 --out a/#")
+        with Wire.connect(site.broker.port, "press") as press:
+            press.publish_done("a/1", b"1", qos=1)
+        assert "hq: uplink renamed to central" in site.run("uplink rename hq central")
+        assert "Change 2 is undone" in site.run("undo")
+        assert [(row["name"], row["queue_messages"]) for row in json.loads(site.run("uplink list --json"))] == [
+            ("hq", 1)
+        ]
+        assert "has 1 queued messages" in site.run("undo")

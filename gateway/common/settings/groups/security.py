@@ -7,6 +7,7 @@ the setting fills and that has its default; a last argument in capitals is TBMQ'
 from pathlib import Path
 
 from gateway.common.base.acl import Rule
+from gateway.common.settings.effects import Effect
 from gateway.common.settings.entry import core_setting, group, setting
 from gateway.common.settings.kinds import Boolean, Choice, Duration, FilePath, Integer
 from gateway.common.settings.realm_kinds import RealmRow, Realms
@@ -22,6 +23,7 @@ class SecuritySettings:
         Choice("auto", "true", "false"),
         "auto",
         'Accept clients without a user name; "auto" = on loopback listeners only.',
+        effect=Effect("Machines without a login can no longer send.", lambda edited: edited.after == "false"),
     )
     password_file: Path | None = setting(
         "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir.", restart=True
@@ -44,6 +46,7 @@ class SecuritySettings:
         [],
         "Publish and subscribe permissions. If any rule is set, everything not allowed is denied "
         "(docs/reference/security.md).",
+        effect=Effect("What these rules no longer allow is refused, and not stored."),
     )
     acl_wide_subscriptions: bool = core_setting(
         "acl_wide_subscriptions",
