@@ -88,11 +88,11 @@ class Gateway:
         self.peer.close()
         assert "Traceback" not in self.broker.log(), self.broker.log()
 
-    def cli(self, command: str) -> str:
+    def cli(self, command: str, codes: tuple[int, ...] = (0,)) -> str:
         line = [sys.executable, "-m", "gateway", *command.split()]
         env = self.broker.environment()
         done = subprocess.run(line, cwd=self.folder, env=env, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stderr
+        assert done.returncode in codes, done.stderr
         return done.stdout
 
     def control(self, **command: object) -> Any:

@@ -196,6 +196,7 @@ def add_two_machines(plant, are_collected):
         return
     assert alarms == [f"no destination collects the source {name} ({topic})" for name, (_, topic) in NEWCOMERS.items()]
     assert [name for event in plant.blamed(since) for name in event] == ["chiller", "dryer"]
+    assert plant.gateway.run("doctor", None).code == plant.gateway.run("doctor --json", None).code == 4
     for name in NEWCOMERS:
         assert (
             plant.gateway.json(f"history export {plant.gateway.folder}/{name}.csv --since 1h --source {name}")["rows"]

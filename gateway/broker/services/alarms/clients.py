@@ -61,6 +61,10 @@ class Clients:
             place = self._place_by_topics(counts, topics)
             if place is not None:
                 self._change_id(place, identity[1], since)
+        elif self._is_another_machine(place, counts, topics):
+            client = self._known[place.key].clients[place.number]
+            client.client_id = client.name
+            return None
         if (client := self.client_at(place)) is None or place is None:
             return None
         self._remember(identity, place)
@@ -107,6 +111,13 @@ class Clients:
             if client is not None and client.login == counts.login and 2 * count > len(topics):
                 return place
         return None
+
+    def _is_another_machine(self, place: Place, counts: TopicCounts, topics: Collection[str]) -> bool:
+        """A client may have begun with a topic that many share. It shows that by a topic of its own."""
+        name = self._known[place.key].clients[place.number].name
+        if name == counts.client_id[:NAME_CHARS_MAX] or not self._port.is_connected(name):
+            return False
+        return any(self.owner_of(topic, counts.login if counts.is_added else None) is None for topic in topics)
 
     def _change_id(self, place: Place, client_id: str, since: int) -> None:
         """A client that joins a connected machine, as for a test, does not rename it."""

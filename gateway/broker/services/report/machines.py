@@ -27,6 +27,7 @@ from gateway.common.settings.groups.input import USER_PREFIX
 from gateway.common.settings.groups.source import SourceRule
 
 OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics or clients can seem to overlap by one
+SIBLINGS_MAX: Final = 100  # answers that are cached
 LASTING_MS: Final = 300_000  # a client that has sent for less may be a person's test
 
 
@@ -143,6 +144,7 @@ class Machines:
     def __init__(self, rules: Iterable[SourceRule], known: Mapping[str, KnownSource]) -> None:
         self._in_use, self._retired, self._declared = _Names(), _Names(), _Names()
         self._topics: dict[str, list[str]] = {}  # by the name of a machine in use
+        self._siblings: dict[str, set[str]] = {}  # the answers of ``siblings_of``
         self.side_topics: set[str] = set()
         self._nodes = {topic for source in known.values() for topic in source.topics if node_of(topic)}
         for key, source in known.items():
@@ -180,9 +182,13 @@ class Machines:
 
     def siblings_of(self, topic: str) -> set[str]:
         """Return a topic together with the others that its client publishes for the same machine."""
-        own = self.names_of(topic)
-        of_client = (other for name in self._in_use.of(topic) for other in self._topics[name])
-        return {topic, *(other for other in of_client if self.names_of(other) == own)}
+        if topic not in self._siblings:
+            if len(self._siblings) >= SIBLINGS_MAX:
+                self._siblings.clear()
+            own = self.names_of(topic)
+            of_client = (other for name in self._in_use.of(topic) for other in self._topics[name])
+            self._siblings[topic] = {topic, *(other for other in of_client if self.names_of(other) == own)}
+        return self._siblings[topic]
 
 
 def _name_of_rule(rule: SourceRule, known: Mapping[str, KnownSource]) -> str:

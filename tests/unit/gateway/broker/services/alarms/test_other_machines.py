@@ -4,6 +4,7 @@ import pytest
 
 from gateway.broker.services.alarms import known_topics
 from gateway.broker.services.alarms.clients import ABSENT_MS
+from gateway.broker.services.report.known_sources import KnownSource, KnownTopic
 from gateway.common.base.identity import MONITOR_PREFIX
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -108,6 +109,27 @@ async def test_sleeping_sensors_that_share_one_topic_stay_apart(plant):
         plant.drain(plant.historian)
         health = plant.step(2 * MINUTE_MS)
     assert {reason["subject"]: reason["level"] for reason in health["reasons"]}["gate"] == "failing"
+
+
+async def test_a_client_that_begins_with_a_shared_topic_is_still_a_machine_of_its_own(plant):
+    TimedClient(plant.b, "oven").publish("line/events", b"started", 0)
+    plant.step()
+    assert send(plant, "line/events", minutes=1) == []
+    assert send(plant, "hall/scale", minutes=7) == ["machine"]
+
+
+async def test_a_message_with_the_login_of_a_device_is_no_machine(plant):
+    plant.b.limits.users.devices = {"scale"}
+    visit(plant, "laptop", "test", login="scale")
+    assert send(plant, minutes=7) == []
+
+
+async def test_an_uncollected_topic_of_an_earlier_release_passes_to_its_client(plant):
+    topic = KnownTopic(plant.utc, plant.utc, is_ignored=True)
+    plant._context.rows["source $machine hall/scale"] = KnownSource(topics={"hall/scale": topic}).pack().encode()
+    plant.restart_alarms()
+    assert send(plant, "hall/scale", minutes=7) == []
+    assert plant.alarms._added.machines().names_of("hall/scale") == ["machine"]
 
 
 async def test_an_interruption_ends_when_its_machine_returns_with_another_id(plant):
