@@ -62,8 +62,8 @@ class Clients:
             if place is not None:
                 self._change_id(place, identity[1], since)
         elif self._is_another_machine(place, counts, topics):
-            client = self._known[place.key].clients[place.number]
-            client.client_id = client.name
+            other = self._known[place.key].clients[place.number]
+            other.client_id = other.name
             return None
         if (client := self.client_at(place)) is None or place is None:
             return None

@@ -81,9 +81,8 @@ def gateway_untrusted(plant):
 
 def gap(messages, destination="historian", log_is_kept=False, cause="evicted"):
     def provoke(plant):
-        plant.gaps = [
-            {"destination": destination, "from": plant.utc, "to": plant.utc, "cause": cause, "messages": messages}
-        ]
+        period = {"from": plant.utc, "to": plant.utc}
+        plant.gaps = [{"destination": destination, "source": "#", "cause": cause, "messages": messages} | period]
         if cause == "misdated":
             plant.gaps[0]["clock_error_ms"] = -5000
         plant.destinations, plant.log_is_kept = [LAPTOP], log_is_kept
