@@ -62,8 +62,7 @@ def changed_since(present: Values, differences: Iterable[Difference]) -> Iterato
 def reverted(present: Values, differences: Sequence[Difference]) -> Values:
     """Return the values with each difference taken back. Consult ``changed_since`` first."""
     tree = _Node([], present)
-    # A position counts in the former order, with all that was removed before it and nothing that was added.
-    for difference in sorted(differences, key=lambda difference: difference.get("position", -1)):
+    for difference in differences:
         path, before = difference["path"], difference["before"]
         if "is_order" in difference:
             tree.node_at(path).reorder(before)
@@ -212,6 +211,7 @@ class _Node:
         self._path = path
         self.value = value
         self._split: dict[str, _Node] | None = None
+        self._positions: dict[str, int] = {}  # of the branches that have returned
 
     def branches_at(self, path: Path) -> "dict[str, _Node] | None":
         try:
@@ -241,9 +241,8 @@ class _Node:
         branches[name] = _Node([*self._path, name], value)
         if value is None:
             del branches[name]
-        elif position is not None and position < len(branches) - 1:
-            for later in list(branches)[position:-1]:
-                branches[later] = branches.pop(later)
+        elif position is not None:
+            self._positions[name] = position
 
     def reorder(self, names: list[str]) -> None:
         """Put these branches into this order, in the places that they have."""
@@ -255,7 +254,10 @@ class _Node:
         """Return the TOML value, or None if nothing is left of it."""
         if self._split is None:
             return self.value
-        parts = {name: value for name, node in self._split.items() if (value := node.assembled()) is not None}
+        order = [name for name in self._split if name not in self._positions]
+        for name, position in sorted(self._positions.items(), key=lambda item: item[1]):
+            order.insert(position, name)
+        parts = {name: value for name in order if (value := self._split[name].assembled()) is not None}
         if not parts or not _is_list_of_named(self._path):
             return parts or None
         tags = tags_at(self._path)

@@ -28,6 +28,7 @@ from gateway.common.util.files import copy_owner, make_folder, rename_durably, s
 from gateway.common.util.text import TextError
 
 HISTORY_MAX: Final = 20
+_MATCHED_LINES_MAX: Final = 500  # that differ; difflib would take a minute for every second one of 20,000 tags
 _DRAFT: Final = "draft"  # in the history folder
 _LONG_PASSWORD: Final = re.compile(r"""(?:password|token)["']?\s*=\s*("{3}|'{3}).*?\1""", re.DOTALL)
 
@@ -68,10 +69,28 @@ def with_values(path: Path, text: str, changes: Mapping[str, object]) -> str:
 
 def changed_lines(before: str, after: str, path: Path) -> list[str]:
     """Return a unified diff with passwords redacted."""
-    lines = difflib.unified_diff(
-        diffable(before), diffable(after), str(path), str(path), "before", "now", n=0, lineterm=""
-    )
+    old, new = diffable(before), diffable(after)
+    if len(set(old) ^ set(new)) > _MATCHED_LINES_MAX:
+        lines = _one_hunk(old, new, path)
+    else:
+        lines = difflib.unified_diff(old, new, str(path), str(path), "before", "now", n=0, lineterm="")
     return [discreet(line) for line in lines]
+
+
+def _one_hunk(old: list[str], new: list[str], path: Path) -> Iterator[str]:
+    """Show all from the first to the last line that differs as replaced."""
+    start = _equal_at_start(old, new)
+    end = _equal_at_start(old[start:][::-1], new[start:][::-1])
+    removed, added = old[start : len(old) - end], new[start : len(new) - end]
+    yield from (f"--- {path}\tbefore", f"+++ {path}\tnow")
+    yield f"@@ -{start + bool(removed)},{len(removed)} +{start + bool(added)},{len(added)} @@"
+    yield from (f"-{line}" for line in removed)
+    yield from (f"+{line}" for line in added)
+
+
+def _equal_at_start(old: list[str], new: list[str]) -> int:
+    pairs = enumerate(zip(old, new, strict=False))
+    return next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
 
 
 def diffable(text: str) -> list[str]:

@@ -157,3 +157,11 @@ def test_history_does_not_follow_a_link(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="link"):
         write(path, "", "2")
     assert path.read_text() == TEXT
+
+
+def test_diff_of_very_many_lines_is_one_hunk(tmp_path):
+    tags = [f"T{number}" for number in range(1200)]
+    before, after = ("\n".join(["first", *lines, "last"]) for lines in (tags, tags[1::2]))
+    _, _, hunk, *lines = changed_lines(before, after, tmp_path)
+    assert hunk == "@@ -2,1199 +2,599 @@"
+    assert lines == [*(f"-{tag}" for tag in tags[:-1]), *(f"+{tag}" for tag in tags[1:-1:2])]
