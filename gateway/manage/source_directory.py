@@ -232,9 +232,18 @@ class _Directory:
     def _declared_as(
         self, machine: Machine, names: Machines, declared: Mapping[str | None, SourceSummary]
     ) -> SourceSummary | None:
-        """Return the declared source that has all of a machine's topics."""
-        own = {name for topic in machine.topics for name in names.names_of(topic)}
-        return declared.get(own.pop()) if len(own) == 1 else None
+        """Return the declared source that has all of a machine's topics, or some of them and the machine's name."""
+        own = {topic: names.names_of(topic) for topic in machine.topics}
+        distinct = {name for found in own.values() for name in found}
+        source = declared.get(distinct.pop()) if len(distinct) == 1 else None
+        if source is None:
+            return None
+        beyond = [topic for topic in own if not any(owner is source for owner in self._owners(topic))]
+        if len(beyond) == len(own):  # a client chooses its own id, which alone proves nothing
+            return None
+        for topic in beyond:
+            self._claim(source, topic)
+        return source
 
     def _new_machine(self, machine: Machine) -> SourceSummary:
         source = self._new(machine.name, CLIENT)

@@ -204,6 +204,22 @@ def test_history_keeps_a_declared_source_that_has_no_login(virtual_gateway):
 
 
 @only_new
+def test_declared_source_without_a_login_is_followed_to_a_mistyped_topic_and_back(virtual_gateway):
+    gateway = virtual_gateway
+    add_historian(gateway)
+    gateway.run("source add stray --topic line4/oven --silence never")
+    oven = gateway.wire("stray")
+    send(oven, range(3), "line4/oven")
+    send(oven, range(65), "lnie4/oven")
+    assert [source["state"] for source in gateway.json("source list")["all"] if source["name"] == "stray"] == [
+        "not collected"
+    ]
+    send(oven, range(9), "line4/oven")
+    (gap,) = reasons(gateway, "source_uncollected", "topic_uncollected", "gap")
+    assert gap["text"].startswith("65 messages are missing for historian")
+
+
+@only_new
 def test_flooding_device_comes_first_and_its_topics_are_limited(virtual_gateway, monkeypatch):
     monkeypatch.setattr(known_topics, "TOPICS_MAX", 10)
     gateway = virtual_gateway

@@ -191,10 +191,12 @@ class AddedSources:
 
     def _as_tallied(self, collected: dict[str, KnownTopic]) -> dict[str, KnownTopic]:
         """Give topics that were not counted the times of the report's tallies. Leave out those without a rhythm."""
-        found, tallies, offset_ms = {}, self._recorder.traffic.live.tallies, self._recorder.offset_ms()
+        found, traffic, offset_ms = {}, self._recorder.traffic.live, self._recorder.offset_ms()
         for name, topic in collected.items():
-            tally = tallies.get(name)
-            if tally is not None and tally.last > tally.began:
+            tally = traffic.tallies.get(name)
+            if traffic.is_expected(name):  # a declared source's client is always counted
+                found[name] = topic
+            elif tally is not None and tally.last > tally.began:
                 last = max(topic.last, tally.last + offset_ms)
                 found[name] = replace(topic, last=last, pause=max(tally.longest_pause, 1))
         return found

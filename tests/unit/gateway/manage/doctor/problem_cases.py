@@ -188,7 +188,7 @@ def device_uncollected(plant):
 
 
 def topic_uncollected(plant):
-    historian, hub = plant.subscriber(), TimedClient(plant.b, "hub")
+    historian, hub = plant.subscriber(), TimedClient(plant.b, "scale")
 
     def send():
         for topic in ("line/oven", "hall/scale"):
@@ -198,7 +198,7 @@ def topic_uncollected(plant):
     plant.traffic = send
     for _ in range(5):
         plant.step(100_000)
-    return lambda: plant.alarms.command("source_ignore", {"user": "", "name": "hub"})
+    return lambda: plant.alarms.command("source_ignore", {"user": "", "name": "scale"})
 
 
 def never_readable(plant):

@@ -15,7 +15,14 @@ def silent(name):
 
 
 def gap(messages, destination="historian"):
-    return {"destination": destination, "to": 86_460_000, "from": 86_400_000, "cause": "evicted", "messages": messages}
+    return {
+        "source": "#",
+        "destination": destination,
+        "to": 86_460_000,
+        "from": 86_400_000,
+        "cause": "evicted",
+        "messages": messages,
+    }
 
 
 def test_warnings_and_the_alarms_of_closed_losses_leave_it_ok():
