@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from gateway.broker.features.conversion.rules_in_force import Place, place_of
 from gateway.broker.history import reader
 from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import socket_of
@@ -26,6 +27,7 @@ class EarlierMessage(NamedTuple):
     topic: str
     payload: bytes
     arrived: int  # UTC ms
+    place: Place | None = None  # of a stored message
 
 
 def from_log(gateway: Gateway, is_wanted: Callable[[str], bool]) -> Iterator[EarlierMessage]:
@@ -38,7 +40,9 @@ def from_log(gateway: Gateway, is_wanted: Callable[[str], bool]) -> Iterator[Ear
         queued = newest(gateway.data_dir / DATABASE, SEARCHED_MAX, SEARCHED_BYTES_MAX)
         found += [(waiting.message, waiting.arrived) for waiting in queued]
     by_offset = {
-        message.offset: EarlierMessage(message.topic.decode(errors="replace"), message.payload, arrived)
+        message.offset: EarlierMessage(
+            message.topic.decode(errors="replace"), message.payload, arrived, place_of(message, arrived)
+        )
         for message, arrived in found
     }
     by_topic: dict[str, list[EarlierMessage]] = {}

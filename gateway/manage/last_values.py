@@ -4,7 +4,9 @@ import json
 import math
 from typing import Any, Final, final
 
+from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.common.base.commands import is_from_host
+from gateway.common.base.series_ends import tags_of_ends
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, SourceOptions
 from gateway.common.status.values import LiveValue
 from gateway.connectors.collect.value_table import Entry, ValueTable
@@ -18,18 +20,24 @@ POINTS_MAX: Final = 60  # of a trend
 DIGITS: Final = 4  # significant ones, of a rounded value
 _DATA: Final = (MessageType.NDATA, MessageType.DDATA)
 _DEATHS: Final = (MessageType.NDEATH, MessageType.DDEATH)
+_NOW: Final = Place(BY_TIME, BY_TIME, 0)  # stands for today's rules
 _CONTROLS: Final = ("bdSeq", "Node Control/", "Device Control/")
 
 
 @final
 class LastValues:
-    """Follows the first ``VALUES_MAX`` tags that it sees. ``has_more`` tells whether there are others."""
+    """Follows the first ``VALUES_MAX`` tags that it sees. ``has_more`` tells whether there are others.
 
-    def __init__(self, sources: SourceOptions = NO_SOURCES) -> None:
+    With ``earlier_rules``, stored messages are read by the rules of their time, and ended series are left out.
+    """
+
+    def __init__(self, sources: SourceOptions = NO_SOURCES, earlier_rules: RulesOf | None = None) -> None:
         self.has_more = False
-        self._table = ValueTable(DEFAULTS, sources)
+        self._today, self._earlier_rules = sources, earlier_rules
+        self._table = ValueTable(DEFAULTS, rules_of=self._rules_of)
         self._sources: dict[str, dict[str, LiveValue]] = {}
         self._count = 0
+        self._current: set[tuple[str, str]] = set()  # the tags that today's rules have given to some message
         self._changed: dict[tuple[str, str], LiveValue] = {}
         self._earlier_points: dict[tuple[str, str], dict[int, float]] = {}  # of tags that have a live value already
 
@@ -37,13 +45,18 @@ class LastValues:
         """Read a message. A ``stored`` one is retained, or a birth from before the subscription."""
         for value in self._read(name, payload, now, stored):
             self._put(value, replaces=not stored)
+            if value["name"] in self._sources[value["source"]]:
+                self._current.add((value["source"], value["name"]))
 
-    def take_earlier(self, name: str, payload: bytes, arrived: int) -> None:
+    def take_earlier(self, name: str, payload: bytes, arrived: int, place: Place | None = None) -> None:
         """Read a message from before the subscription, after the stored ones. It replaces only older stored values."""
         topic = node_topic(name)
         if topic is not None and topic.type not in _DATA:
             return
-        for value in self._read(name, payload, arrived, False):
+        if place is not None and place.ends:
+            self._forget_ended(place.ends)
+            return
+        for value in self._read(name, payload, arrived, False, place or _NOW):
             known = self._sources[value["source"]].get(value["name"])
             if known is None and topic is not None:  # the present birth does not define it
                 continue
@@ -54,12 +67,31 @@ class LastValues:
             is_newer = known is None or (known["time"] or 0) <= (value["time"] or 0)
             self._put(value | {"stored": True}, replaces=is_newer)
 
-    def _read(self, name: str, payload: bytes, now: int, stored: bool) -> list[LiveValue]:
+    def _forget_ended(self, ends: bytes) -> None:
+        """A series has begun again if today's rules give it to a live or retained message, or to a birth."""
+        if self._earlier_rules is None:
+            return
+        tags = tags_of_ends(ends)
+        source = _source_of(tags.topic)
+        own = self._sources.get(source, {})
+        for name in {rule.name for rule in tags.rules.values()} & own.keys():
+            if (source, name) not in self._current:
+                del own[name]
+                self._changed.pop((source, name), None)
+                self._count -= 1
+
+    def _rules_of(self, topic: str, place: Place) -> Rules:
+        if place is _NOW or self._earlier_rules is None:
+            return Rules(self._today.for_topic(topic), self._today.tags_for(topic))
+        return self._earlier_rules(topic, place)
+
+    def _read(self, name: str, payload: bytes, now: int, stored: bool, place: Place = _NOW) -> list[LiveValue]:
         name = name.removeprefix(CERTIFICATES)
         if is_from_host(name) or not payload:
             return []
         topic = node_topic(name)
-        source = self._series_of(name)
+        tags = self._rules_of(name, place).tags
+        source = _source_of(name if tags is None else tags.topic)
         if topic is not None and topic.type in _DEATHS:
             self._mark_stale(source)
             return []
@@ -70,19 +102,12 @@ class LastValues:
         if len(payload) > PAYLOAD_BYTES_MAX:
             rows: list[dict[str, Any]] = [{"note": "too large to show", "value": ""}]
         else:
-            rows = self._table.values(Entry(name, payload, now, now, "synchronised"))
+            rows = self._table.values(Entry(name, payload, now, now, "synchronised", place=place))
         return [
             _value(source, row, now, stored, topic is not None)
             for row in rows
             if "value" in row and not row.get("historical") and not row.get("name", "").startswith(_CONTROLS)
         ]
-
-    def _series_of(self, name: str) -> str:
-        """Return the topic or GROUP/NODE[/DEVICE] under which a topic's values are stored."""
-        tags = self._table.sources.tags_for(name)
-        stored = name if tags is None else tags.topic
-        topic = node_topic(stored)
-        return stored if topic is None else "/".join(filter(None, (topic.id.group, topic.id.node, topic.device)))
 
     def changes(self) -> list[LiveValue]:
         """Return the values that have arrived since the last call."""
@@ -111,6 +136,12 @@ class LastValues:
         for source, own in self._sources.items():
             for value in list(own.values()) if source == dead or source.startswith(dead + "/") else ():
                 own[value["name"]] = self._changed[source, value["name"]] = value | {"quality": "stale", "points": []}
+
+
+def _source_of(stored_topic: str) -> str:
+    """Return the topic itself, or GROUP/NODE[/DEVICE] for Sparkplug."""
+    topic = node_topic(stored_topic)
+    return stored_topic if topic is None else "/".join(filter(None, (topic.id.group, topic.id.node, topic.device)))
 
 
 def _value(source: str, row: dict[str, Any], now: int, stored: bool, is_sparkplug: bool) -> LiveValue:

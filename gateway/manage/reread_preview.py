@@ -11,10 +11,10 @@ from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.revisions.timeline import BEGINNING
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.net import history_flush
+from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Difference
 from gateway.manage.gateway import Gateway
-from gateway.manage.stored_values import StoredValues
 from gateway.values.model import Scalar
 
 PERIODS_MAX: Final = 20  # the newest

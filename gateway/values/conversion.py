@@ -105,7 +105,10 @@ class Conversion:
 
     def _write_by_plan(self, reading: SteppedReading) -> bool:
         writer = None if self._points is None or not self.arrived else self._points.writer_for_plan()
-        if writer is None or not reading.write_lines(writer):
+        if writer is None:
+            return False
+        tagging = self._tagging
+        if not (reading.write_lines(writer) if tagging is None else reading.write_tagged(writer, tagging)):
             return False
         self.output = writer.finish()
         self.count = writer.count

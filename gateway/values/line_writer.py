@@ -25,6 +25,7 @@ class Frame:
         self.start = start  # the measurement and the tags
         self.before = before
         self.after = after
+        self.tagged: object = None  # what a source's tags last made of it; see ``tags.py``
 
 
 @final

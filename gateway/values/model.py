@@ -6,7 +6,7 @@ from zlib import crc32
 from mypy_extensions import mypyc_attr
 
 from gateway.values.doubts import Doubt
-from gateway.values.line_writer import LineWriter
+from gateway.values.line_writer import Frame, LineWriter
 
 Scalar: TypeAlias = bool | int | float | str | None
 
@@ -117,6 +117,21 @@ class Result:
         return [doubt.note() for doubt in self.doubts.values()]
 
 
+class FrameTagging:
+    """Applies a source's tags to the frames of a plan."""
+
+    def knows(self, frame: Frame) -> bool:
+        raise NotImplementedError
+
+    def learn(self, frame: Frame, example: Value, has_number: bool, as_fields: bool) -> None:
+        """``example`` is like the values of the frame. Without ``has_number``, the frame has that whole value."""
+        raise NotImplementedError
+
+    def write(self, writer: LineWriter, frame: Frame, number: str, utc_ms: int) -> bool:
+        """Write the value of a known frame. Return False if the message must be read as values."""
+        raise NotImplementedError
+
+
 class SteppedReading:
     """Reads one message in steps: call ``advance`` until it returns True, and take ``result``."""
 
@@ -129,6 +144,10 @@ class SteppedReading:
 
     def write_lines(self, writer: LineWriter) -> bool:
         """Write all points by a plan, without making values. After False, discard the writer and use ``advance``."""
+        return False
+
+    def write_tagged(self, writer: LineWriter, tagging: FrameTagging) -> bool:
+        """Like ``write_lines``, for a source that has tags."""
         return False
 
 

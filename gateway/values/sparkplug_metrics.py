@@ -19,6 +19,7 @@ from gateway.values.model import (
     NAME_CHARS_MAX,
     STEP_WORK,
     VALUES_MAX,
+    FrameTagging,
     Result,
     SteppedReading,
     UnreadableError,
@@ -110,14 +111,18 @@ class Definition:
             self.topic = layout.topic_of(self.name)
             self.series = series_of(self.topic, self.name)
 
+    def example(self) -> Value:
+        example = Value(self.name, False if self.datatype == _BOOLEAN else 0.0, 0, GOOD, self.unit)
+        example.topic = self.topic
+        example.series = self.series
+        return example
+
     def frame(self, layout: Layout, as_fields: bool) -> Frame:
         """Return the frame for a good number or boolean of the birth's type and unit. Call ``name_series`` first."""
         frame = self._field_frame if as_fields else self._value_frame
         if frame is not None:
             return frame
-        example = Value(self.name, False if self.datatype == _BOOLEAN else 0.0, 0, GOOD, self.unit)
-        example.series = self.series
-        frame = number_frame(example, layout.base, as_fields)
+        frame = number_frame(self.example(), layout.base, as_fields)
         if as_fields:
             self._field_frame = frame
         else:
@@ -208,6 +213,10 @@ class _Sample:
             return self.definition.frame(layout, as_fields)
         return whole_frame(value, layout.base, as_fields)
 
+    def example(self) -> Value:
+        value = self._value
+        return self.definition.example() if value is None else value
+
     def content(self, layout: Layout) -> bytes:
         """Return its ``Value.content``."""
         value = self._value
@@ -289,6 +298,19 @@ class UsualReader(SteppedReading):
             return False
         for sample in samples:
             writer.add_text(sample.frame(self._definitions.layout, writer.as_fields), sample.number, sample.time)
+        writer.needs_clock = self._uses_arrival and len(samples) > 0
+        return True
+
+    def write_tagged(self, writer: LineWriter, tagging: FrameTagging) -> bool:
+        samples = self._planned_samples()
+        if samples is None:
+            return False
+        for sample in samples:
+            frame = sample.frame(self._definitions.layout, writer.as_fields)
+            if not tagging.knows(frame):
+                tagging.learn(frame, sample.example(), sample.number != "", writer.as_fields)
+            if not tagging.write(writer, frame, sample.number, sample.time):
+                return False
         writer.needs_clock = self._uses_arrival and len(samples) > 0
         return True
 

@@ -16,13 +16,23 @@ from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import Health
-from gateway.common.status.sources import CLIENT, DEVICE, EXPECTED, INPUT, NODE, TOPICS, SourceDetails, SourceSummary
+from gateway.common.status.sources import (
+    CLIENT,
+    DEVICE,
+    EXPECTED,
+    INPUT,
+    NODE,
+    TOPICS,
+    SourceDetails,
+    SourceSummary,
+    StoppedField,
+)
 from gateway.common.util.log import Log
 from gateway.common.util.times import utc_ms
 from gateway.common.util.units import count
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import Profile
-from gateway.manage.doctor import doubts, sample_review
+from gateway.manage.doctor import doubts, sample_review, stopped_fields
 from gateway.manage.doctor.finding import Finding, ranked
 from gateway.manage.first_steps import declares_destination
 from gateway.manage.gateway import Caller, Gateway
@@ -195,7 +205,7 @@ class PageState:
                 self._health_until = max(_reused_until(began), began + self._plant_wide_interval_s())
 
     async def doubts(self) -> list[Finding]:
-        """Return the reader's doubts about live sources. Only the doctor's page pays for finding them."""
+        """Return the reader's doubts about live sources, and their stopped fields. Only doctor's page needs them."""
         began = time.monotonic()
         if began >= self._doubts_until:
             try:
@@ -203,9 +213,16 @@ class PageState:
             except RefusedError:  # by a broker of an earlier release
                 samples = []
             found = await asyncio.to_thread(sample_review.doubts_in, samples, await self.saved.last_valid())
-            self._doubts = list(doubts.check(found))
+            self._doubts = [*doubts.check(found), *stopped_fields.check(await self._stopped_fields())]
             self._doubts_until = _reused_until(began)
         return self._doubts
+
+    async def _stopped_fields(self) -> list[StoppedField]:
+        from gateway.manage.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
+
+        saved = await self.saved.last_valid()
+        gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
+        return await asyncio.to_thread(all_stopped_fields, gateway)
 
     async def ask(self, question: Call[Result]) -> Result:
         """Send a request to the broker, and cache the result for a time proportional to the request's cost."""

@@ -220,10 +220,11 @@ def plant_rows(chosen: argparse.Namespace) -> int:
 
 def gateway_rows(chosen: argparse.Namespace) -> int:
     """Run the workloads with PLCs and databases."""
-    from tests.bench import many_plcs, outputs, running_line  # they import the gateway, which other rows do without
+    from tests.bench import many_plcs, outputs, running_line, tag_tables  # they import the gateway, unlike the others
 
     rounds = ["--rounds", str(chosen.rounds or 3)]
     statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
+    statuses.append(tag_tables.main(rounds))
     return max(statuses) if chosen.check else 0
 
 

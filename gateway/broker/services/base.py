@@ -73,6 +73,8 @@ class Context:
     # the same, but only once, for what the node's births lack; each is given with the offset of its message
     request_definitions: Callable[[str, Mapping[str, int]], None] = lambda node, undefined: None
     send_current_values: Callable[[str], None] = lambda queue: None  # to a destination that has lost its rows
+    # of a retired machine's topic filters, without the filters that it shares with another
+    end_series: Callable[[list[str], list[str]], None] = lambda topics, shared: None
     retired_topics: Callable[[], RetiredTopics] = lambda: RetiredTopics([])
     broker_status: Callable[[], Status] = field(init=False)  # without the totals over all sessions
     expects_rollback: Callable[[], bool] = lambda: False  # an earlier release may yet open the store

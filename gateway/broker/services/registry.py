@@ -122,6 +122,13 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         in_status=False,
     ),
     Registration(
+        "series ends",
+        "gateway.broker.services.series.service:SeriesEnds",
+        lambda settings: True,
+        rows=("series ",),
+        in_status=False,
+    ),
+    Registration(
         "ties",
         "gateway.broker.services.tie_snapshots:TieSnapshots",
         lambda settings: settings.output or settings.uplink or any(rule.exact_times for rule in settings.collector),

@@ -102,6 +102,11 @@ class Supervisor(Service, Generic[R, C]):
         self._task = self._task or asyncio.create_task(self._supervise())
         self._changed.set()
 
+    def has_applied(self) -> bool:
+        """Tell whether the processes of changed and removed rows have ended."""
+        rows = {row.name: row for row in self.rows()}
+        return all(child.row is rows.get(name) and not child.is_stale for name, child in self.children.items())
+
     def replace(self, child: C) -> None:
         """Stop a child and call ``start`` again, although its row has not changed."""
         child.is_stale = True

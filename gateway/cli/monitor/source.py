@@ -12,6 +12,7 @@ from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import confirm, shown, stdout, table, time_of
 from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
+from gateway.cli.monitor.source_replace import replace
 from gateway.cli.monitor.source_tables import detail_rows, refusal_table, source_table
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
@@ -151,6 +152,9 @@ def show(cli: Invocation, name: NameArgument) -> None:
 def rename(cli: Editing, name: NameArgument, to: Annotated[str, typer.Argument(help="Its new name.")]) -> None:
     """Rename a source. Its login, its topics and its series in the databases stay."""
     cli.say(shown(f"{name}: renamed to {to}"), **cli.call(source_changes.rename, name, to))
+
+
+app.command()(replace)
 
 
 @edit_command(app)

@@ -10,6 +10,7 @@ from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table, time_of
 from gateway.common.status.sources import RefusalRow, SourceDetails, SourceSummary
 from gateway.common.util.units import rate
+from gateway.manage.doctor.stopped_fields import what_stopped
 from gateway.manage.report_events import by_event, cause_text
 
 LINES_MAX: Final = 10  # of one kind; --json has all
@@ -54,6 +55,8 @@ def detail_rows(source: SourceDetails) -> Iterator[tuple[str, str]]:
     yield "topics", topics_text(source["topics"], LINES_MAX) or "none yet"
     if source["uncollected"]:
         yield "not collected", topics_text(source["uncollected"], LINES_MAX)
+    for field in source.get("stopped_fields", [])[:LINES_MAX]:
+        yield "stopped", what_stopped(field)
     yield "destinations", ", ".join(source["destinations"]) or "none"
     if source["certificate_expires"]:
         yield "certificate", f"valid until {_time(source['certificate_expires'])}"

@@ -1,10 +1,11 @@
 """The user properties with which a message keeps its meaning in a copy, and at a second gateway.
 
-Four of them are stored with the message:
+Five of them are stored with the message:
 - ``forebay-carried-original``: its place in the first gateway's log, from which the keys of its rows are made.
 - ``forebay-carried-ties``: the ties of its values (values/ties/carried.py).
 - ``forebay-carried-definitions``: the part of a birth that names its Sparkplug metrics. No stored birth then applies.
 - ``forebay-carried-reading``: on a copy, which reading options apply in place of those at its original's offset.
+- ``forebay-carried-ends``: the series that a message of the gateway itself ends (series_ends.py).
 
 Two exist only between gateways:
 - ``forebay-carried-sparkplug``: how the sender has classified it, and the digest of its birth.
@@ -30,6 +31,7 @@ DEFINITIONS_KEY: Final = b"forebay-carried-definitions"
 _ORIGINAL_KEY: Final = b"forebay-carried-original"
 _TIES_KEY: Final = b"forebay-carried-ties"
 _READING_KEY: Final = b"forebay-carried-reading"
+_ENDS_KEY: Final = b"forebay-carried-ends"
 AS_NEW: Final = b"new"  # those that held when the copy was made
 BY_ARRIVAL: Final = b"arrival"  # those that held at its arrival time
 _SPARKPLUG_KEY: Final = b"forebay-carried-sparkplug"
@@ -100,6 +102,17 @@ def encode_reading(reading: bytes) -> bytes:
 
 def reading_in(props: bytes) -> bytes:
     start, end = find_value(props, _READING_KEY)
+    return props[start:end]
+
+
+def encode_ends(packed: bytes) -> bytes:
+    return encode_pair(_ENDS_KEY, packed)
+
+
+def ends_in(props: bytes) -> bytes:
+    if len(props) == 0:
+        return b""
+    start, end = find_value(props, _ENDS_KEY)
     return props[start:end]
 
 

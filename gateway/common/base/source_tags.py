@@ -14,8 +14,9 @@ SPARKPLUG: Final = "spBv1.0/"
 CACHED_TOPICS_MAX: Final = 10_000
 CACHED_CHARS_MAX: Final = 256  # of one topic
 _EXACT_MAX: Final = 0x20_0000_0000_0000  # a float has every whole number up to it
+_POWERS_OF_TEN: Final = [int("1" + "0" * zeros) for zeros in range(18)]
 _WILDCARDS: Final = ("+", "#")
-_NO_ADDRESSES: Final[frozenset[str]] = frozenset()
+NO_ADDRESSES: Final[frozenset[str]] = frozenset()
 
 
 @final
@@ -33,7 +34,7 @@ class TagRule:
         self.is_scaled: bool = scale != 1 or offset != 0
         self._scale = scale
         self._offset = offset
-        # The same line as a fraction, which needs no Decimal for a whole number.
+        # The same line as a fraction, which needs no Decimal for a number of few digits.
         scale_numerator, scale_denominator = scale.as_integer_ratio()
         offset_numerator, offset_denominator = offset.as_integer_ratio()
         self._factor: int = scale_numerator * offset_denominator
@@ -42,11 +43,18 @@ class TagRule:
 
     def scaled(self, raw: int | float) -> float | None:
         """Calculate in decimals, so that 12.3 times 0.1 is 1.23. Return None if the result is no finite number."""
-        if isinstance(raw, int):
-            numerator = raw * self._factor + self._summand
-            if abs(numerator) <= _EXACT_MAX and self._divisor <= _EXACT_MAX:
-                return numerator / self._divisor
-        result = float(Decimal(repr(raw)) * self._scale + self._offset)
+        return self.scaled_text(repr(raw))
+
+    def scaled_text(self, number: str) -> float | None:
+        """Like ``scaled``, for a finite number as ``repr`` spells it."""
+        if len(number) < len(_POWERS_OF_TEN) and "e" not in number:
+            point = number.find(".")
+            power = 1 if point < 0 else _POWERS_OF_TEN[len(number) - point - 1]
+            numerator = int(number.replace(".", "")) * self._factor + self._summand * power
+            divisor = self._divisor * power
+            if abs(numerator) <= _EXACT_MAX and divisor <= _EXACT_MAX:
+                return numerator / divisor
+        result = float(Decimal(number) * self._scale + self._offset)
         return result if isfinite(result) else None
 
 
@@ -58,6 +66,22 @@ class TopicTags:
         self.topic = topic
         self.is_moved = is_moved  # that is not the topic of its messages
         self.rules = rules
+        self._renamed: dict[str, int] | None = None  # for ``renamed_to``; made when it is needed
+
+    def can_give(self, name: str, address: str) -> bool:
+        """Tell whether any value can be stored under a name, which this address has had."""
+        own = self.rules.get(name)
+        keeps_name = name == address if own is None else own.is_stored and own.name == name
+        return keeps_name or self.renamed_to(name) > 0
+
+    def renamed_to(self, name: str) -> int:
+        """Count the other addresses whose values get a name."""
+        if self._renamed is None:
+            self._renamed = {}
+            for rule in self.rules.values():
+                if rule.is_stored and rule.name != rule.address:
+                    self._renamed[rule.name] = self._renamed.get(rule.name, 0) + 1
+        return self._renamed.get(name, 0)
 
     def outranked(self, addresses: list[str]) -> frozenset[str]:
         """Return the addresses of one message that stay untouched, because another of its values has their name.
@@ -65,7 +89,7 @@ class TopicTags:
         A value that keeps its name has the first claim to it. Otherwise the first value in the message has.
         """
         owners: dict[str, str] = {}  # the addresses of the renamed values, by name
-        found = _NO_ADDRESSES
+        found = NO_ADDRESSES
         for address in addresses:
             rule = self.rules.get(address)
             if rule is not None and rule.is_stored and rule.name != address:
@@ -111,6 +135,12 @@ class TagSet:
                 self._by_topic[topic] = found
         return found
 
+    def for_series(self, stored: str) -> TopicTags | None:
+        """Return the rules for a stored topic, if it lies within the source's ``series``."""
+        if not self.series or not is_of_source(series_filter(self.filter, self.series), stored):
+            return None
+        return TopicTags(stored, False, self._rules_for(stored, stored))
+
     def _rules_for(self, topic: str, stored: str) -> dict[str, TagRule]:
         """Of several rows for one address, that with the narrowest topic wins."""
         selected = [own for own in self._narrowed if _is_selected(own, topic) or _is_selected(own, stored)]
@@ -148,6 +178,14 @@ def head_of(filter: str) -> str:
     while levels and levels[-1] in _WILDCARDS:
         levels.pop()
     return "/".join(levels)
+
+
+def series_filter(filter: str, series: str) -> str:
+    """Return a filter for the topics under which a source with this series stores its values."""
+    if filter.startswith(SPARKPLUG):
+        group, _, node = series.partition("/")
+        return f"{SPARKPLUG}{group}/+/{node}/#"
+    return series + "/#"
 
 
 def is_of_source(filter: str, topic: str) -> bool:

@@ -129,6 +129,7 @@ class DoctorFacts(TypedDict, total=False):
     ties_guessed_topic: str
     # Added outside the broker
     doubts: object
+    stopped_fields: object
     publishers_locked: bool | None
     # The rows that lack a better default
     unpaced_uplinks: dict[str, bool]

@@ -73,7 +73,19 @@ class SourceSummary(TypedDict):
     refusals: list[RefusalRow]  # of the last 24 hours, the latest first
 
 
+class StoppedField(TypedDict):
+    """A field that was in every message of a topic, and is in none of the last."""
+
+    topic: str
+    name: str  # as it is stored
+    address: str  # as the device has called it
+    last_seen: int  # the last sampled message that had it
+    new_fields: list[str]  # that have appeared since, one of which may be its new name
+    source: NotRequired[str]
+
+
 class SourceDetails(SourceSummary):
+    stopped_fields: list[StoppedField]
     destinations: list[str]  # labels, such as "database history"
     delivers_to: list[NamedDestination]  # the same destinations, for programs
     gaps: list[GapRow]  # of the last seven days

@@ -19,7 +19,7 @@ from gateway.common.status.inputs import Progress
 from gateway.common.status.report import INPUT_GAP
 from gateway.common.system.clock import boottime_ms
 from gateway.connectors.inputs.model import Sample
-from gateway.mqtt.packets import V5, Connect
+from gateway.mqtt.packets import V5, Connect, Disconnect
 from gateway.values.model import BAD
 from gateway.values.reader import CLOCK_UNSET
 
@@ -44,6 +44,7 @@ class BrokerLink:
         self._bytes_max, self._keep_alive_s = BYTES_MAX, _KEEP_ALIVE_S
         self._mqtt: SmallClient
         self._control: ControlStream
+        self._is_connected = False
         self._opened = contextlib.ExitStack()
 
     async def open(self, path: Path) -> None:
@@ -58,8 +59,14 @@ class BrokerLink:
             raise BrokerLostError(str(error)) from None
         if answer.properties is None:
             raise BrokerLostError("the broker refused the connection")
+        self._is_connected = True
         self._bytes_max = min(BYTES_MAX, answer.properties.maximum_packet_size - _HEADER_BYTES)
         self._keep_alive_s = min(max(answer.properties.server_keep_alive, 0) or _KEEP_ALIVE_S, _KEEP_ALIVE_S)
+
+    def say_goodbye(self) -> None:
+        """Tell the broker that the end of the connection is intended, so that the report has no lost connection."""
+        if self._is_connected:
+            self._mqtt.send(Disconnect())
 
     def close(self) -> None:
         self._opened.close()

@@ -145,6 +145,8 @@ class Runner:
             with contextlib.suppress(asyncio.CancelledError):
                 await work
         finally:
+            if self._stopped.is_set():
+                self._link.say_goodbye()
             self._link.close()
             await self._device.disconnect(self._is_removed)
 

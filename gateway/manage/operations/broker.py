@@ -4,6 +4,7 @@ import contextlib
 import time
 from typing import Annotated, Any, Final
 
+from gateway.broker.net import history_flush
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError
@@ -32,11 +33,15 @@ def status(gateway: Gateway) -> Status:
 def facts(gateway: Gateway) -> Any:
     """Return the raw status data from which `forebay doctor` derives its findings."""
     from gateway.manage.doctor.sample_review import doubts_in
+    from gateway.manage.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
 
     facts = gateway.ask(commands.doctor)
     with contextlib.suppress(RefusedError):  # by a broker of an earlier release
         if samples := gateway.ask(commands.value_samples):
             facts["doubts"] = doubts_in(samples, gateway.settings)
+    history_flush.flush(gateway.ask)
+    if stopped := all_stopped_fields(gateway):
+        facts["stopped_fields"] = stopped
     with contextlib.suppress(privileged.PrivilegedError):  # only a flashed gateway has publishers
         facts["publishers_locked"] = privileged.update_status().get("publishers_locked")
     return facts

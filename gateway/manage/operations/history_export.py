@@ -22,6 +22,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.acl import Permissions
+from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.topics import check_filter, matches
 from gateway.common.base.value_options import DEFAULTS
@@ -81,7 +82,7 @@ def export(
         table = ValueTable(DEFAULTS, exact_times=True, rules_of=rules_of)
         lines: Iterator[bytes] = chain(csv_lines(messages, table), _csv_notes(reading, selection))
     else:
-        lines = (json_line(found) for found, _ in messages)
+        lines = (json_line(found) for found, _ in messages if not ends_in(found.message.props))
         if gateway.caller.address:
             lines = chain(lines, _json_notes(reading))
     chunks = in_chunks(lines)

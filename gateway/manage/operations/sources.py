@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from typing import Any, Final, TypedDict
 
 from gateway.broker.core.model.outcomes import HOUR_MS
-from gateway.broker.services.report.coverage import Coverage, as_declared
+from gateway.broker.services.report.coverage import Coverage, as_declared, index_of
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
 from gateway.broker.services.report.traffic_summary import Seen, members, seen_in, topic_group
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
+from gateway.common.base.source_tags import series_filter
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -26,7 +27,7 @@ from gateway.common.settings.groups.source import (
 )
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
-from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary
+from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary, StoppedField
 from gateway.common.system.clock import read_clocks
 from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
@@ -115,21 +116,38 @@ def show(gateway: Gateway, name: str) -> SourceDetails:
 
 
 def details_of(gateway: Gateway, source: SourceSummary) -> SourceDetails:
-    details: SourceDetails = {**source, "destinations": [], "delivers_to": [], "gaps": [], "interruptions": []}
+    details: SourceDetails = {
+        **source,
+        "destinations": [],
+        "delivers_to": [],
+        "gaps": [],
+        "interruptions": [],
+        "stopped_fields": [],
+    }
     if source["topics"]:
         with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
             found = report.report.function(gateway, source=source["name"])
             settings = report.current_settings(gateway)
-            queues = list(_queues(gateway, settings, source["topics"]))
+            queues = list(queues_taking(gateway, settings, source["topics"]))
             details["destinations"] = [label_of(queue, settings) for queue in queues]
             details["delivers_to"] = [
                 {"kind": kind, "name": name} for kind, name in map(settings.destination_of, queues)
             ]
             details["gaps"], details["interruptions"] = found["gaps"], found["interruptions"]
+    if source["topics"] and not source["input"]:
+        details["stopped_fields"] = _stopped_fields_of(gateway, source)
     return details
 
 
-def _queues(gateway: Gateway, settings: Settings, topics: list[str]) -> Iterator[str]:
+def _stopped_fields_of(gateway: Gateway, source: SourceSummary) -> list[StoppedField]:
+    from gateway.manage.stopped_fields import stopped_fields  # it loads the Sparkplug decoder
+
+    rule = SOURCES.find(gateway.settings, source["declaration"] or "")
+    own = index_of([*source["topics"], *([series_filter(rule.filter, rule.series)] if rule and rule.series else [])])
+    return [field | {"source": source["name"]} for field in stopped_fields(gateway, own.overlaps)]
+
+
+def queues_taking(gateway: Gateway, settings: Settings, topics: list[str]) -> Iterator[str]:
     """Name the queues that now take one of the topics, also through a mapping or the decoded topics."""
     for destination in stored_destinations(report.read_stored(gateway).rows).values():
         if not destination.end and destination.kind != SERVICE:
@@ -232,6 +250,11 @@ def subject_of(source: SourceSummary) -> dict[str, str]:
     if node_of(filter):
         return {"node": node_of(filter)}
     return {} if filter.startswith(("#", "spBv1.0/")) else {"topic": filter}
+
+
+def declared_name(source: SourceSummary) -> str:
+    """Return the name under which a source without a declaration gets one."""
+    return name_for(source["name"], ())
 
 
 def _declaration(gateway: Gateway, name: str) -> SourceRule | None:

@@ -1,11 +1,15 @@
 """The values of one tag from the history, as a chart's points or as a table. The export's role and ACL apply."""
 
 import dataclasses
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.services.report.summary import summarize
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.acl import covers
+from gateway.common.base.source_tags import series_filter
+from gateway.common.base.topics import matches
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.report import GATEWAY_DOWN, SILENCE
 from gateway.common.status.sources import DEVICE, SourceSummary
@@ -14,6 +18,7 @@ from gateway.manage.operation import Download, operation
 from gateway.manage.operations import report
 from gateway.manage.operations.history_export import parse_period, topic_selection
 from gateway.manage.operations.queues import in_chunks
+from gateway.manage.row_editor import SOURCES
 from gateway.manage.source_directory import ONLINE, SENDING, find_source
 from gateway.manage.source_lookup import read_overview
 
@@ -43,10 +48,27 @@ def table(gateway: Gateway, source: str, tag: str, since: str, until: str = "", 
 def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, until: str) -> "Query":
     from gateway.manage.trend.query import Query  # it loads the Sparkplug decoder
 
-    topics = topic_selection(gateway, "#", "" if series else source)
+    topics = topic_selection(gateway, "#") if series else _topics_with_series(gateway, source)
     first, last = parse_period(since, until)
     absences = _absences(gateway, series or source, first, last) if tag else []
     return Query(gateway, topics, series, tag, first, last, _downtimes(gateway, first, last), absences)
+
+
+def _topics_with_series(gateway: Gateway, name: str) -> Callable[[str], bool]:
+    """Select a source's topics, and those of the devices that it has replaced."""
+    is_own = topic_selection(gateway, "#", name)
+    source = find_source(read_overview(gateway)["sources"], name)
+    rule = SOURCES.find(gateway.settings, (source and source["declaration"]) or "")
+    if rule is None or not rule.series:
+        return is_own
+    is_readable, series = topic_selection(gateway, "#"), series_filter(rule.filter, rule.series)
+    revisions = stored_revisions(gateway.data_dir, gateway.settings, lambda warning: None)  # the query warns
+
+    def is_wanted(topic: str) -> bool:
+        is_of_series = any(matches(series, stored) for stored in revisions.stored_topics(topic))
+        return is_own(topic) or (is_of_series and is_readable(topic))
+
+    return is_wanted
 
 
 def _absences(gateway: Gateway, name: str, first: int, last: int) -> list[tuple[int, int]]:

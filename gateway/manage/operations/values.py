@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Annotated, Final
 
+from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
 from gateway.broker.services.report.coverage import index_of
 from gateway.broker.services.report.sources import common
@@ -61,7 +62,8 @@ def unwatch(gateway: Gateway, id: str) -> None:
 def _following(gateway: Gateway, filter: str, is_of_source: Callable[[str], bool]) -> Iterator[_Read]:
     from gateway.manage.last_values import VALUES_MAX, LastValues  # protobuf takes several megabytes
 
-    values = LastValues(gateway.settings.source_options)
+    revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
+    values = LastValues(gateway.settings.source_options, revisions.as_stored())
     is_first = True
 
     def read_for(seconds: float) -> LiveValues:

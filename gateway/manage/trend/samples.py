@@ -5,8 +5,8 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import TopicTags
-from gateway.manage.stored_values import StoredValues
 from gateway.values.model import BAD, Scalar, Value
 from gateway.values.sparkplug_metrics import Definitions
 from gateway.values.tags import tagged_values

@@ -13,7 +13,7 @@ from gateway.common.base.value_options import Options
 from gateway.values.field_points import number_frame, whole_frame
 from gateway.values.forms import prepare_points
 from gateway.values.line_writer import Frame, LineWriter
-from gateway.values.model import STEP_WORK, Scalar, SteppedReading, Value
+from gateway.values.model import STEP_WORK, FrameTagging, Scalar, SteppedReading, Value
 from gateway.values.ties.readings import SEPARATOR, SeriesSet, TimedReading
 from gateway.values.times import Clock
 
@@ -173,6 +173,17 @@ class Match(SteppedReading):
             if time_hole == NO_HOLE:
                 writer.needs_clock = True
             writer.add_text(slot.frame(self._plan.topic, writer.as_fields), self._number_of(slot), time)
+        return True
+
+    def write_tagged(self, writer: LineWriter, tagging: FrameTagging) -> bool:
+        for slot in self._plan.slots:
+            frame = slot.frame(self._plan.topic, writer.as_fields)
+            if not tagging.knows(frame):
+                tagging.learn(frame, slot.value("", 0), slot.hole != NO_HOLE, writer.as_fields)
+            if slot.time_hole == NO_HOLE:
+                writer.needs_clock = True
+            if not tagging.write(writer, frame, self._number_of(slot), self._time_in(slot.time_hole)):
+                return False
         return True
 
     def only_reading(self) -> TimedReading | None:

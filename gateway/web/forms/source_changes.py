@@ -1,11 +1,15 @@
-"""The forms that rename and retire a source, and that remove abandoned sessions."""
+"""The forms that rename, replace and retire a source, and that remove abandoned sessions."""
 
 from typing import Final
 
-from gateway.manage.operations import sessions, source_changes, sources
-from gateway.web.forms.fields import NUMBER, SWITCH, Field
-from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link
+from gateway.broker.services.report.sources import node_of
+from gateway.manage.operations import inputs, replacement, sessions, source_changes, sources
+from gateway.web.forms.fields import CHOICE, NUMBER, SWITCH, Field, FieldError
+from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link, row_named
 from gateway.web.render import Values
+
+_KINDS: Final = (("topic", "An MQTT device"), ("node", "A Sparkplug node"), ("address", "A PLC"))
+_BY_MQTT: Final = "kind=topic|node"
 
 
 async def _source(job: Job) -> Content:
@@ -14,6 +18,26 @@ async def _source(job: Job) -> Content:
 
 async def _renamed(_: Job, renamed: dict[str, str]) -> Content:
     return Content(links=[link("Show the source", "/source", name=renamed["name"])])
+
+
+async def _present_device(job: Job) -> Content:
+    """The form asks for whatever tells this kind of machine apart."""
+    source = await job.run(sources.show, name=job.name)
+    values = {"former": job.query.get("former") or None, "new": job.query.get("new") or None}
+    if source["input"]:
+        address = row_named(await job.run(inputs.list_), source["input"], "input")["address"]
+        return Content([Note(f"Its present address is {address}.")], values=values | {"kind": "address"})
+    subject = sources.subject_of(source)
+    kind = "node" if any(map(node_of, source["topics"])) else "topic"
+    notes = [Note(f"Its present {kind} is {subject[kind]}.")] if kind in subject else []
+    return Content(notes, values=values | {"kind": kind})
+
+
+def _replacement(job: Job) -> Values:
+    kind, former, new = job.given["kind"], job.given["former"], job.given["new"]
+    if bool(former) != bool(new):
+        raise FieldError("new" if former else "former", "expected both names of the field")
+    return {"name": job.name, kind: job.given[kind] or "", "fields": {former: new} if former else None}
 
 
 async def _loses(job: Job) -> Content:
@@ -59,6 +83,26 @@ FORMS: Final = (
         fields=(Field("to", "New name", hint="Letters, digits and . _ -", required=True),),
         button="Rename the source",
         done="Source {name} is renamed.",
+        result=_renamed,
+    ),
+    Form(
+        path="/sources/replace",
+        title="Replace the device of {name}",
+        lead="The new device's values continue the same series, with the same names, units and scales.",
+        back="/sources",
+        operation=replacement.replace,
+        load=_present_device,
+        fields=(
+            Field("kind", "The new device is", CHOICE, preset="topic", options=_KINDS),
+            Field("topic", "Its topic filter", hint="Such as meters/SN2002/#. Empty if it stays.", when="kind=topic"),
+            Field("node", "Its Sparkplug node", hint="GROUP/NODE. Empty if it stays.", when="kind=node"),
+            Field("address", "Its address", hint="Such as modbus://10.0.0.6", when="kind=address"),
+            Field("former", "Former name of a renamed field", hint="Such as ai1", when=_BY_MQTT, aka=("fields",)),
+            Field("new", "New name of that field", hint="Such as analog1", when=_BY_MQTT),
+        ),
+        arguments=_replacement,
+        button="Continue the series",
+        done="The new device continues the series of {name}.",
         result=_renamed,
     ),
     Form(

@@ -19,8 +19,10 @@ from gateway.common.status.sources import (
     RefusalRow,
     SourceDetails,
     SourceSummary,
+    StoppedField,
 )
 from gateway.common.util.units import count, span
+from gateway.manage.doctor.stopped_fields import what_stopped
 from gateway.manage.operations.sources import subject_of
 from gateway.manage.report_events import by_event, cause_text
 from gateway.manage.source_directory import LISTED_MS, ONLINE, QUIET_MS, SENDING
@@ -110,6 +112,12 @@ def refusal_entry(refusal: RefusalRow, now: int) -> Entry:
     )
 
 
+def _stopped_entry(source: SourceSummary, field: StoppedField) -> Values:
+    successor = field["new_fields"][0] if len(field["new_fields"]) == 1 else ""
+    href = link("/sources/replace", name=source["name"], former=field["address"], new=successor)
+    return {"text": what_stopped(field), "href": href}
+
+
 def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_admin: bool = False) -> Values:
     """``details`` may be older than ``source``."""
     facts = [
@@ -141,6 +149,7 @@ def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_a
         "topics": [
             {"filter": topic, "node": node_of(topic), "is_uncollected": topic in uncollected} for topic in topics
         ],
+        "stopped": [_stopped_entry(source, field) for field in details.get("stopped_fields", [])[:SHOWN_MAX]],
         "clients": [_client_entry(client) for client in source["clients"][:SHOWN_MAX] if not source["input"]],
         "gaps": gaps[:SHOWN_MAX],
         "refusals": [refusal_entry(refusal, now) for refusal in source["refusals"][:SHOWN_MAX]],

@@ -10,7 +10,7 @@ import time
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway
-from gateway.manage.operations import trend
+from gateway.manage.operations import trend, values
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.aged.virtual_outputs import virtual_outputs
@@ -104,6 +104,13 @@ class Plant(contextlib.ExitStack):
         table.lose_all()
         time.sleep(40)
         return before, table.stored
+
+    def live(self):
+        """Return the quality and the value that a new watch shows for each source and name."""
+        id = self.call(values.watch)["id"]
+        found = self.call(values.read, id, 0.1)["values"]
+        self.call(values.unwatch, id)
+        return {(row["source"], row["name"]): (row["quality"], row["value"]) for row in found}
 
     def exported(self):
         text = self.run("history export --since 1d --topic plant/# --format csv").out

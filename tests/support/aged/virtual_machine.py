@@ -20,6 +20,7 @@ from gateway.broker.services.alarms import channels, survey
 from gateway.broker.services.alarms import service as alarm_service
 from gateway.broker.services.backlog import service as backlog_service
 from gateway.broker.services.resend import history_source, rescue
+from gateway.broker.services.series import service as series_service
 from gateway.broker.services.uplink import connect, saved_state
 from gateway.broker.store.sqlite import Store
 from gateway.common.system import clock, process
@@ -60,6 +61,7 @@ class VirtualMachine(contextlib.ExitStack):
             (keeper, "in_thread", _at_once),
             (history_source, "in_thread", _at_once),
             (rescue, "in_thread", _at_once),
+            (series_service, "in_thread", _at_once),
             (tie_snapshots, "in_thread", _at_once),
             (connect, "in_thread", _at_once),
             (saved_state, "in_thread", _at_once),

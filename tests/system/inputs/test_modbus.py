@@ -47,6 +47,21 @@ def test_each_table_type_and_word_order_reaches_the_historian_and_only_reads_are
     assert plant.json("doctor")["counts"]["warning"] == 0
 
 
+def test_an_edit_ends_the_removed_tags_and_is_no_lost_connection(plant, modbus):
+    plant.run(f"input add plc {modbus.address} --tag stays=40002 --tag goes=40003,unit=bar")
+    plant.until(plant.received, "values arrive")
+    plant.run("input set plc --remove-tag goes --tag comes=40002")
+    plant.until(lambda: latest(plant) == {"stays": 65000, "goes": "bad", "comes": 65000}, "the series ends")
+    *earlier, end = [value for value in plant.received() if value["name"] == "goes"]
+    assert all(value["quality"] and value["timestamp"] < end["timestamp"] for value in earlier)
+    assert (end["value"], end["unit"]) == (None, "bar")
+    assert [row for row in plant.json("report")["interruptions"] if row["cause"] == "connection"] == []
+
+    plant.run("source retire plc --yes")
+    plant.until(lambda: set(latest(plant).values()) == {"bad"}, "all series end")
+    assert len([value for value in plant.received() if not value["quality"]]) == 3
+
+
 def test_a_silent_unit_and_an_unreachable_one_cost_only_their_own_tags(plant, modbus):
     tags = "--tag a=40050 --tag b=40050,unit_id=2 --tag c=40050,unit_id=3"
     out = plant.run(f"input add plc {modbus.address} --timeout 2 {tags}").out

@@ -24,7 +24,7 @@ from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, place_of
 from gateway.broker.features.conversion.sparkplug_values import MetricReading, layout_of, read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
-from gateway.common.base.carried_decisions import original_in, ties_in
+from gateway.common.base.carried_decisions import ends_in, original_in, ties_in
 from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
 from gateway.common.base.value_options import Options
 from gateway.values.checksum_ties import Origin
@@ -117,7 +117,7 @@ def converted(
     conversion = _take_or_begin(core, connection, message, receiver_options, arrived, synchronised)
     while not _advance(core, connection, conversion, STEP_WORK, now):
         pass
-    if not names_metrics(connection, message) and not message.original().is_resent:
+    if not names_metrics(connection, message) and not message.original().is_resent and not ends_in(message.props):
         topic = message.topic.decode()
         conversion_of(core).value_samples.offer(
             topic, message.payload, arrived, synchronised, receiver_options, now, conversion.error, message.offset
@@ -219,10 +219,12 @@ def _take_or_begin(
     else:
         is_named = False
         reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
-    tagging = None if tags is None else Tagging(tags)
+    tagging: Tagging | None = None
+    if tags is not None:
+        layout = layout_of(core, tags.topic) if is_named else None
+        tagging = Tagging(tags, layout, None if permissions is None else permissions.unreadable)
     if points is not None and tagging is not None:
-        layout = layout_of(core, tagging.tags.topic) if is_named else None
-        points = TaggedPoints(points, tagging, layout, connection.stamping.stamp.as_fields)
+        points = TaggedPoints(points, tagging, connection.stamping.stamp.as_fields)
     elif points is not None and connection.stamping.stamp.as_fields:
         points = FieldPoints(points, reading.layout.base if isinstance(reading, MetricReading) else topic)
     conversion = Conversion(
@@ -251,7 +253,7 @@ def _earlier_rules(core: Core, connection: Connection, message: Message, topic: 
     place = place_of(message, arrived)
     session = connection.session
     if session is not None and reader_of(session) is not None and not message.is_copy:
-        place = Place(BY_TIME, BY_TIME, arrived)  # its offset may be that of NATS or Kafka
+        place = Place(BY_TIME, BY_TIME, arrived, place.ends)  # its offset may be that of NATS or Kafka
     return look_up(connection.stamping.stamp.receiver, topic, place)
 
 

@@ -11,9 +11,10 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.history_record import has_original
 from gateway.broker.core.model.message import Message
-from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, original_in, reading_in
+from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, ends_in, original_in, reading_in
+from gateway.common.base.series_ends import tags_of_ends
 from gateway.common.base.source_tags import TopicTags
-from gateway.common.base.value_options import Options
+from gateway.common.base.value_options import DEFAULTS, Options
 
 BY_TIME: Final = 0  # in place of an offset
 
@@ -29,6 +30,7 @@ class Place(NamedTuple):
     for_options: int
     for_tags: int
     arrived: int
+    ends: bytes = b""  # the mark of a message that ends series, which has its own rules
 
 
 RulesOf: TypeAlias = Callable[[str, Place], Rules]  # it takes a topic
@@ -43,6 +45,9 @@ def place_of(message: Message, arrived: int) -> Place:
     elif has_original(message):  # such as a retained message, whose offset is not kept
         offset = BY_TIME
     if message.props:
+        ends = ends_in(message.props)
+        if ends:
+            return Place(offset, offset, arrived, ends)
         reading = reading_in(message.props)
         if reading == AS_NEW:
             return Place(message.offset, BY_TIME, arrived)
@@ -51,6 +56,10 @@ def place_of(message: Message, arrived: int) -> Place:
         if original_in(message.props) is not None:  # each resend of its first gateway gets another offset here
             return Place(offset, BY_TIME, arrived)
     return Place(offset, offset, arrived)
+
+
+def rules_of_ends(ends: bytes) -> Rules:
+    return Rules(DEFAULTS, tags_of_ends(ends))
 
 
 @final
@@ -64,7 +73,9 @@ class Past:
         self.look_up: Callable[[str, str, Place], Rules | None] | None = None
 
     def may_include(self, message: Message, arrived: int) -> bool:
-        """Tell cheaply whether a message may be from before the last change."""
+        """Tell cheaply whether a message may have other rules than today's."""
         if self.end_offset == 0:
             return False
-        return 0 < message.offset < self.end_offset or arrived < self.end_utc or message.provenance is not None
+        if 0 < message.offset < self.end_offset or arrived < self.end_utc or message.provenance is not None:
+            return True
+        return len(ends_in(message.props)) > 0

@@ -34,7 +34,7 @@ from gateway.common.base.ingest_properties import UNKNOWN, UNSEEN, UNSURE, is_la
 from gateway.common.base.topics import overlap
 from gateway.common.base.value_options import Options
 from gateway.values.line_writer import LineWriter
-from gateway.values.model import STEP_WORK, Result, SteppedReading, Value
+from gateway.values.model import STEP_WORK, FrameTagging, Result, SteppedReading, Value
 from gateway.values.shared_readings import BYTES_PER_WORK
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
 from gateway.values.ties.readings import TimedReading
@@ -164,6 +164,12 @@ class MetricReading(SteppedReading):
     def write_lines(self, writer: LineWriter) -> bool:
         usual = self.usual
         return usual is not None and not _denials(self._session, self.layout.base) and usual.write_lines(writer)
+
+    def write_tagged(self, writer: LineWriter, tagging: FrameTagging) -> bool:
+        usual = self.usual
+        if usual is None or _denials(self._session, self.layout.base):
+            return False
+        return usual.write_tagged(writer, tagging)
 
     def only_reading(self, source: str) -> TimedReading | None:
         """Return what the rule of ties needs, as ``UsualReader.only_reading`` does. No ACL applies to it."""

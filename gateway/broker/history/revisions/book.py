@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from typing import NamedTuple, final
 
-from gateway.broker.features.conversion.rules_in_force import Place, Rules
+from gateway.broker.features.conversion.rules_in_force import Place, Rules, rules_of_ends
 from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import UNSET, Timeline, unpack_timeline
 from gateway.common.base.source_tags import CACHED_CHARS_MAX, CACHED_TOPICS_MAX, breadth_of, is_of_source
@@ -47,6 +47,8 @@ class Book:
 
     def rules(self, topic: str, place: Place, texts: Texts) -> Rules:
         """As in ``SourceOptions``, the destination's own options win, and then those of the narrowest filter."""
+        if place.ends:
+            return rules_of_ends(place.ends)
         filters = self.filters_of(topic)
         of_sources = DEFAULTS
         for filter in filters.with_options:

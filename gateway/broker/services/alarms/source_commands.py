@@ -90,6 +90,7 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
         port.forget_retained(topic, now)
     removals["nodes"] = [node for node in nodes if port.forget_node(node, now)]
     added.retire(login, name, [*given, *learnt])
+    context.end_series(list(dict.fromkeys(own)), _texts(request, "shared"))
     if context.recorder is not None:
         index = index_of(topic for topic in own if not shared.overlaps(topic))
         context.recorder.source_retired({session.client_id for session in sessions}, index.overlaps)

@@ -49,6 +49,7 @@ from gateway.common.system.child_process import ChildProcess
 from gateway.common.system.clock import boottime_ms
 
 ISOLATED_MAX: Final = 8  # if more inputs seem to disturb, the machine is overloaded, and more processes would not help
+EDIT_MS: Final = 30_000  # within which an edited input must poll again, or it counts as interrupted
 
 _STARTING: Final[Progress] = {
     "state": STARTING,
@@ -69,6 +70,7 @@ class _Input(Child[InputRow]):
         self.has_worked = False  # it has been connected to its PLC, perhaps in an earlier process
         self.has_new_destination = False  # which lacks the values that do not change
         self.is_isolated = False  # until its settings change
+        self.edit_ends_at = 0  # monotonic ms until which its start continues a connection that an edit has closed
         self.gaps = 0
         self.clock_unset_until = 0  # as in its Job
         self.reported_at = now  # the report has its shortfalls up to here; monotonic ms
@@ -151,6 +153,8 @@ class Inputs(Supervisor[InputRow, _Input]):
         new.has_worked = bool(since)
         if old is not None:
             new.working, new.has_worked, new.gaps = old.working, old.has_worked, old.gaps
+            if old.row != row:
+                new.edit_ends_at = now + EDIT_MS if old.progress["state"] == CONNECTED else old.edit_ends_at
         if problem := missing_library(row):
             self.mark_down(new, problem)
         else:
@@ -187,6 +191,8 @@ class Inputs(Supervisor[InputRow, _Input]):
             child.working, child.has_worked = now, True
         elif progress["error"] and progress["error"] != before["error"]:
             log.noise(f"input {child.row.name}", f"input {child.row.name}: {progress['error']}", "warning")
+        if progress["state"] != STARTING:
+            child.edit_ends_at = 0
         if before["state"] == CONNECTED:  # it has still reported that while it waited in vain
             child.working = min(child.working, now - progress.get("waited_ms", 0))
         child.progress = progress
@@ -217,8 +223,9 @@ class Inputs(Supervisor[InputRow, _Input]):
             resumes = child.has_worked and child.row.address.protocol.keeps_history
             if resumes:
                 resuming.append(topic)
+            is_edited = self.context.turn.now() < child.edit_ends_at
             applies = {
-                CONNECTION: state in INPUT_DOWN or (state == STARTING and child.has_worked),
+                CONNECTION: state in INPUT_DOWN or (state == STARTING and child.has_worked and not is_edited),
                 INPUT_OFFLINE: state != CONNECTED and resumes,
                 FAILING_TAGS: state == CONNECTED and child.progress["failed_tags"] > 0,
             }

@@ -32,7 +32,7 @@ from gateway.broker.services.resend.rereading import Rereading
 from gateway.broker.services.resend.retained_source import RetainedLog
 from gateway.broker.services.resend.waiting import PATIENCE_MS, StoppedError, Waits
 from gateway.broker.services.resend.window import Window
-from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, reading_in
+from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, ends_in, reading_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import describe
 from gateway.common.base.topics import matches
@@ -310,6 +310,8 @@ class Job:
         for queue in self._queues_for(stored, name):
             target, addressed_id = self._target(queue, name, stored.arrived), self._addressed_id(queue, stored)
             if target is None or (message.is_copy and not addressed_id):  # such a message is for one queue alone
+                continue
+            if ends_in(message.props) and not port.takes_values(target, name):
                 continue
             if is_command(message.topic):
                 state["commands"] += 1

@@ -25,6 +25,7 @@ from gateway.broker.services.resend.copies import Copier
 from gateway.broker.services.resend.history_source import messages_of
 from gateway.broker.services.resend.intake import NewTopics
 from gateway.broker.services.resend.waiting import StoppedError, Waits
+from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.destinations import uplink_name
 from gateway.common.base.ingest_properties import is_late
 from sparkplug._cache.interpreter import BIRTHS, DATA
@@ -176,7 +177,7 @@ class _Trail:
 
     def follow(self, topic: Topic, stored: StoredMessage, interpreter: Interpreter, bytes_max: int) -> None:
         message = stored.message
-        if self._is_broken or message.is_copy or message.offset < self.first_offset:
+        if self._is_broken or message.is_copy or message.offset < self.first_offset or ends_in(message.props):
             return
         if topic.type not in (*BIRTHS, *DATA, MessageType.DDEATH) or not self._scan.read(message.payload, names=False):
             return

@@ -1,5 +1,6 @@
 """Read a message of the history as a destination of values does."""
 
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final, final
 
@@ -11,10 +12,10 @@ from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.base.value_options import Options
-from gateway.values.model import Result
+from gateway.values.model import Result, Value
 from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
-from gateway.values.tags import tagged_values
+from gateway.values.tags import Tagging, tagged_values
 from gateway.values.times import Clock
 from sparkplug.topic import node_topic
 
@@ -49,6 +50,18 @@ class StoredValues:
             return Result()
         result.values = tagged_values(rules.tags, result.values)
         return result
+
+    def pairs(self, stored: StoredMessage, topic: str, rules: Rules) -> Iterator[tuple[Value, Value]]:
+        """Yield each stored value as it was read, and with its tag."""
+        values = self.of(stored, topic, Rules(rules.options, None)).values
+        if rules.tags is None:
+            yield from ((value, value) for value in values)
+            return
+        tagging = Tagging(rules.tags)
+        tagging.begin([value.name for value in values])
+        for value in values:
+            if (tagged := tagging.tagged(value)) is not None:
+                yield value, tagged
 
     def _read_sparkplug(
         self, message: Unnamed, kind: str, arrived: int, is_synchronised: bool, options: Options, only_name: str

@@ -1,0 +1,81 @@
+"""The core's interface for ending series: what is known of their last values, and the messages that end them."""
+
+from typing import Final, final
+
+from gateway.broker.core.log.group_commit import pack_targets
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.message import SYNCHRONISED, UNSYNCHRONISED, Message
+from gateway.broker.core.model.session import Route
+from gateway.broker.core.routing import fanout
+from gateway.broker.core.routing.history_intake import note_unqueued
+from gateway.broker.core.routing.route_cache import route_of
+from gateway.broker.features.conversion.receivers import takes_values
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.common.base.source_tags import SPARKPLUG, is_of_source
+
+CURRENT_MAX: Final = 5000  # messages of one filter
+
+
+@final
+class SeriesPort:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+
+    def current_messages(self, filter: str) -> list[Message]:
+        """Return what the broker has of a source without the history: samples, retained messages and births."""
+        core = self._core
+        found = [message for topic, message in core.retained.match(filter) if not topic.startswith(SPARKPLUG)]
+        for topic, first in conversion_of(core).value_samples.by_topic.items():
+            if is_of_source(filter, topic):
+                sample = first if first.latest is None else first.latest
+                found.append(_kept(topic, sample.payload, sample.offset, sample.arrived, sample.synchronised))
+        for source in core.nodes.sources.values():
+            if source.births and is_of_source(filter, source.topic):
+                birth = source.births[-1]
+                found.append(_kept(source.topic, birth.payload, birth.offset, birth.ingested_utc, False))
+        return found[:CURRENT_MAX]
+
+    def publish_to_all(self, topic: str, payload: bytes, now: int) -> None:
+        """Publish in the place of an input."""
+        core = self._core
+        route = route_of(core, topic)
+        message = self._own_message(route, payload, b"", now)
+        core.converter.decide(None, route, message, False, now)
+        fanout.deliver_own(core, route, message, None, now)
+        self._keep(message)
+
+    def publish_to_values(self, topic: str, payload: bytes, props: bytes, now: int) -> None:
+        """Queue a message only for the destinations that take this topic as values."""
+        core = self._core
+        whole = route_of(core, topic)
+        route = Route(whole.topic, topic, whole.generation)
+        route.durable_targets = [target for target in whole.durable_targets if takes_values(target, topic)]
+        route.packed_targets = pack_targets(route.durable_targets)
+        message = self._own_message(route, payload, props, now)
+        if route.durable_targets and fanout.has_room(core, route, message, None):
+            fanout.deliver_durable(core, route, message, None, False, now)
+        self._keep(message)
+
+    def _own_message(self, route: Route, payload: bytes, props: bytes, now: int) -> Message:
+        message = Message(route.topic, payload, 1, False, props)
+        message.cannot_refuse = True
+        self._core.arrivals.date(message, now)
+        return message
+
+    def _keep(self, message: Message) -> None:
+        """Trends and live values need the message even if no destination takes it."""
+        if message.offset == 0 and self._core.log.history.on:
+            note_unqueued(self._core, message)
+
+    def save(self, key: str, data: bytes | None, now: int) -> None:
+        """Store or delete a row of the state table, in the same commit as the messages so far."""
+        self._core.open_commit.put_state_row(key, data, 0 if data is None else len(data))
+        self._core.commit_lazily(now)
+
+
+def _kept(topic: str, payload: bytes, offset: int, arrived: int, is_synchronised: bool) -> Message:
+    message = Message(topic.encode(), payload, 1, False)
+    message.offset = offset
+    message.arrived_utc = arrived
+    message.clock_state = SYNCHRONISED if is_synchronised else UNSYNCHRONISED
+    return message

@@ -1,0 +1,109 @@
+"""Find the series of some topics, and their last rows, in the end of the history. It blocks, so use a thread."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Final, NamedTuple, final
+
+from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
+from gateway.broker.history.reader import Reading, Selection
+from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.services.series.stored_values import StoredValues
+from gateway.common.base.source_tags import SPARKPLUG
+from gateway.values.model import BAD
+
+SERIES_MAX: Final = 50_000
+MESSAGES_MAX: Final = 50_000  # that are searched
+KNOWN_AFTER: Final = 300  # messages in a row without a new series, after which a topic is searched no further
+REACH_MS: Final = 7 * 86_400_000  # before the newest message that is found
+_FIRST_WINDOW_MS: Final = 10_000
+_WINDOW_FACTOR: Final = 8
+
+
+class Series(NamedTuple):
+    """As it is stored. The births and the data of a Sparkplug device both have the topic of its data."""
+
+    topic: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class LastRow:
+    topic: str  # of its message; for Sparkplug that of the data
+    address: str
+    unit: str
+    datatype: str  # of a Sparkplug metric; "" for a plain value, or an element of an array
+    time: int  # UTC ms
+    arrived: int
+    has_ended: bool  # it is null, and bad
+
+
+@final
+class LastRows:
+    def __init__(self, rules_of: RulesOf) -> None:
+        self.found: dict[Series, LastRow] = {}
+        self.lead_ms: dict[str, int] = {}  # by topic: the most by which a value's time was ahead of its arrival
+        self.rules_of = rules_of
+        self._values = StoredValues()
+        self._fruitless: dict[str, int] = {}  # by topic: the messages since its last new series
+        self._births: set[tuple[str, int]] = set()  # the topics and offsets of those that were read
+
+    def search(self, data_dir: Path, is_wanted: Callable[[str], bool], now_utc: int) -> None:
+        """Read ever longer periods, from the newest on. Raises OSError."""
+        until, window_ms, earliest, left = now_utc + REACH_MS, _FIRST_WINDOW_MS, 0, MESSAGES_MAX
+
+        def is_unknown(topic: str) -> bool:
+            return is_wanted(topic) and self._fruitless.get(topic, 0) < KNOWN_AFTER
+
+        while until >= earliest and left > 0:
+            since = max(now_utc - window_ms, earliest)
+            for stored in islice(Reading(data_dir, Selection(since, until, is_unknown)), left):
+                self.take(stored)
+                earliest, left = earliest or max(stored.arrived - REACH_MS, 0), left - 1
+            until, window_ms = since - 1, window_ms * _WINDOW_FACTOR
+
+    def take_all(self, messages: Iterable[StoredMessage]) -> None:
+        for stored in messages:
+            self.take(stored)
+
+    def take(self, stored: StoredMessage) -> None:
+        """A steady Sparkplug metric is only in its birth, which may be older than the search reaches."""
+        for known in stored.births:
+            if (known.topic, known.birth.offset) not in self._births and len(self._births) < SERIES_MAX:
+                self._births.add((known.topic, known.birth.offset))
+                self._take(birth_as_stored(known, stored.births))
+        self._take(stored)
+
+    def _take(self, stored: StoredMessage) -> None:
+        topic, count = stored.message.topic.decode(errors="replace"), len(self.found)
+        rules = self.rules_of(topic, place_of(stored.message, stored.arrived))
+        own_topic, stored_topic = data_topic(topic), data_topic(topic if rules.tags is None else rules.tags.topic)
+        for read, tagged in self._values.pairs(stored, topic, rules):
+            series, time = Series(stored_topic, tagged.name), tagged.time or stored.arrived
+            known = self.found.get(series)
+            if (known is None and len(self.found) < SERIES_MAX) or (known is not None and time >= known.time):
+                has_ended = tagged.value is None and tagged.quality == BAD
+                self.found[series] = LastRow(
+                    own_topic, read.name, tagged.unit, tagged.declared_type, time, stored.arrived, has_ended
+                )
+            if series in self.found:
+                lead_ms = time - stored.arrived
+                self.lead_ms[own_topic] = max(self.lead_ms.get(own_topic, lead_ms), lead_ms)
+        self._fruitless[topic] = 0 if len(self.found) > count else self._fruitless.get(topic, 0) + 1
+
+
+def data_topic(topic: str) -> str:
+    """Return the topic of the data that follows a Sparkplug birth. Any other topic stays as it is."""
+    levels = topic.split("/")
+    if topic.startswith(SPARKPLUG) and len(levels) > 3:
+        levels[2] = levels[2].replace("BIRTH", "DATA")
+    return "/".join(levels)
+
+
+def birth_as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
+    message = Message(known.topic.encode(), known.birth.payload, 1, False)
+    message.offset, message.ingested_utc = known.birth.offset, known.birth.ingested_utc
+    return StoredMessage(message, known.birth.ingested_utc, "", births, [], [])

@@ -1,0 +1,25 @@
+"""The mark of a message with which the gateway ends series, and which only destinations of values get.
+
+Such a message has the topic of its source, and a null value of bad quality for each address. So subscriptions and the
+ACL apply to it as to the source's own messages. Its mark has the stored topic and names, so no revision changes its
+rows.
+"""
+
+import json
+from decimal import Decimal
+
+from gateway.common.base.source_tags import TagRule, TopicTags
+
+
+def pack_ends(stored_topic: str, names: dict[str, str]) -> bytes:
+    """``names`` has the stored name of each address."""
+    return json.dumps([stored_topic, names], separators=(",", ":")).encode()
+
+
+def tags_of_ends(packed: bytes) -> TopicTags:
+    stored_topic, names = json.loads(packed)
+    rules = {
+        str(address): TagRule(str(name), str(address), "", Decimal(1), Decimal(0), "", True)
+        for address, name in names.items()
+    }
+    return TopicTags(str(stored_topic), True, rules)
