@@ -160,10 +160,11 @@ def queues_taking(gateway: Gateway, settings: Settings, topics: list[str]) -> It
 def ignore(gateway: Gateway, name: str) -> list[str]:
     """Accept that the topics of a source are not needed where they are missing now, and return them."""
     source = require_source(read_overview(gateway)["sources"], name)
-    if source["kind"] == EXPECTED:
-        raise UsageError(f"{name}: this source is expected; remove it instead")
     if source["login"]:
         return gateway.ask(commands.source_ignore, user=source["login"])
+    is_declared = source["kind"] == EXPECTED
+    if is_declared and len(source["topics"]) <= 1:  # its client sends nothing beside the declared topics
+        raise UsageError(f"{name}: this source is expected; remove it instead")
     return gateway.ask(commands.source_ignore, user="", name=source["name"])
 
 

@@ -217,6 +217,12 @@ def test_declared_source_without_a_login_is_followed_to_a_mistyped_topic_and_bac
     send(oven, range(9), "line4/oven")
     (gap,) = reasons(gateway, "source_uncollected", "topic_uncollected", "gap")
     assert gap["text"].startswith("65 messages are missing for historian")
+    for number in range(65):
+        for topic in ("line4/oven", "extra/oven"):
+            oven.publish_done(topic, b"%d" % number)
+        time.sleep(5)
+    assert [reason["subject"] for reason in reasons(gateway, "topic_uncollected")] == ["stray"]
+    assert gateway.json("source ignore stray")["ignored"] == ["lnie4/oven", "extra/oven"]
 
 
 @only_new
