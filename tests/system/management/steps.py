@@ -202,8 +202,9 @@ TRIALS = (
     Trial("resend --from-folder", codes=(2,), words={"FOLDER": "old-card"}),  # none is mounted
     Trial("resend", "queued", codes=(0, 1)),  # the history begins later
     Trial("sessions list", "historian"),
-    Trial("sessions ignore", ends="gap_undeclared", before=_lose_message_of_laptop),
+    Trial("sessions ignore -- -laptop", ends="gap_undeclared", before=_lose_message_of_laptop),
     Trial("sessions reassign", ends="session_user_removed", before=_orphan_session, words={"USER": "admin"}),
+    Trial("sessions ignore", "-old one"),
     Trial("sessions remove", "-old one"),
     Trial("report --acknowledge YOUR_COMMENT --gap rejected", ends="gap_uncertain", before=_refuse_topic),
     Trial("report --acknowledge", prints="gap"),  # of kinds that this gateway does not have
@@ -231,7 +232,7 @@ TRIALS = (
     Trial("output set history --no-auto-resend", sets="auto_resend"),
     Trial("acl allow", "secret/#"),
     Trial("acl list", "secret/#"),
-    Trial("doctor", "historian", codes=(0, 1)),
+    Trial("doctor", "historian", codes=(0, 1, 4)),  # the earlier trials leave the health failing
     Trial("config set mqtt.upgrade_qos", sets="upgrade_qos = true"),
     Trial("config set mqtt.max_inflight", sets="max_inflight = 1000"),
     Trial("config set KEY=VALUE", sets="buffer_percent", words={"KEY=VALUE": "alarms.buffer_percent=70"}),

@@ -71,6 +71,7 @@ UNCOUNTED: Final = {
     "broker.services.report.state.ERRORS_MAX": 2,
     "broker.services.resend.service.RESULTS_MAX": 3,
     "broker.store.committer._SPAN_ROWS": 16,
+    "common.changes.records.RECORDS_MAX": 5,
     "common.installation.audit_log.DELETED_MAX": 3,
     "values.plans.cache.SWEEP_MESSAGES": 200,
     "values.samples.SAMPLE_BYTES_MAX": 2048,
