@@ -5,7 +5,7 @@ or a crash with all that it has cut off, a lost connection, or the gaps of one c
 """
 
 import hashlib
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Final, TypeVar
@@ -19,6 +19,7 @@ from gateway.common.status.report import (
     CRASH,
     GATEWAY_DOWN,
     OFFLINE,
+    PAUSED,
     REJECTED,
     SEQ_GAP,
     DoublesRow,
@@ -27,6 +28,7 @@ from gateway.common.status.report import (
     Report,
     describe,
     names_in,
+    titles_in,
 )
 
 Row = GapRow | InterruptionRow | DoublesRow
@@ -45,7 +47,9 @@ class _Event:
     last: int
 
 
-def name_machines(rows: Iterable[Row], machines: Machines) -> None:
+def name_machines(rows: Iterable[Row], machines: Machines, labels: Mapping[str, str]) -> None:
+    """``labels`` are by the names of the machines."""
+
     @cache
     def names_of(source: str) -> list[str]:
         """A report shows a node as GROUP/NODE, which could be a topic too."""
@@ -54,6 +58,8 @@ def name_machines(rows: Iterable[Row], machines: Machines) -> None:
 
     for row in rows:
         row["machines"] = names_of(row["source"])
+        if own := {name: labels[name] for name in row["machines"] if name in labels}:
+            row["labels"] = own
 
 
 def assign_events(found: Report) -> None:
@@ -73,14 +79,30 @@ def assign_events(found: Report) -> None:
         for name in names_in(gap) if gap["cause"] == REJECTED else ():
             rejections.setdefault(name, []).append(event)
     for row in found["interruptions"]:
+        if row.get("planned"):
+            continue
         # One connection can carry several machines, and one machine has a row for each topic.
         keys = [(row["cause"], row["from"], row["to"]), (row["cause"], *names_in(row))]
         is_over = not row["ongoing"] or row["source"] == ANY
         cause = (_restart_of(row, row["cause"], restarts) or _rejection_of(row, rejections)) if is_over else None
         row["event"] = (cause or _join(latest, row, keys)).id
+    _assign_pauses([row for row in found["interruptions"] if row.get("planned")])
     for doubles in found.get("possible_doubles", ()):
         restart = next((one for one in restarts if one.first <= doubles["from"] <= one.last + RETURN_MS), None)
         doubles["event"] = (restart or _join(latest, doubles, [tuple(names_in(doubles))])).id
+
+
+def _assign_pauses(planned: list[InterruptionRow]) -> None:
+    """A pause is one event, together with all that it explains."""
+    pauses = [row for row in planned if row["cause"] == PAUSED]
+    latest: dict[Hashable, _Event] = {}
+    for row in pauses:
+        row["event"] = _join(latest, row, [(PAUSED, *names_in(row))]).id
+    for row in planned:
+        if row["cause"] != PAUSED:
+            around = [pause for pause in pauses if pause["from"] <= row["from"] and row["to"] <= pause["to"]]
+            own = [pause for pause in around if names_in(pause) in ([ANY], names_in(row))] or around
+            row["event"] = own[0]["event"] if own else _new_event(PAUSED, row).id
 
 
 def _new_event(key: Hashable, row: Row) -> _Event:
@@ -125,12 +147,12 @@ def by_event(rows: Iterable[R]) -> list[list[R]]:
 def cause_text(event: Sequence[GapRow | InterruptionRow]) -> str:
     """Describe what has begun an event."""
     causes = [row["cause"] for row in event]
-    return describe(next((cause for cause in (CRASH, GATEWAY_DOWN) if cause in causes), causes[0]))
+    return describe(next((cause for cause in (CRASH, GATEWAY_DOWN, PAUSED) if cause in causes), causes[0]))
 
 
 def machines_of(rows: Sequence[Row]) -> list[str]:
-    """Return the machines that an event concerns, or [ANY] if that may be all."""
-    names = {name for row in rows for name in names_in(row)}
+    """Return the labels or names of the machines that an event concerns, or [ANY] if that may be all."""
+    names = {name for row in rows for name in titles_in(row)}
     return [ANY] if ANY in names else sorted(names)
 
 

@@ -16,7 +16,7 @@ from gateway.common.errors import ForbiddenError, NoAnswerError, NoBrokerError, 
 from gateway.common.installation import facts, settings_gate
 from gateway.common.messages import message
 from gateway.common.settings.file import changed_lines, check, read, stamp, write
-from gateway.common.settings.groups import syslog
+from gateway.common.settings.groups import pause, syslog
 from gateway.common.settings.groups.alarms import SMTP_KEYS
 from gateway.common.settings.kinds import KEYS, Address, Addresses, listed
 from gateway.common.settings.lock import settings_lock
@@ -38,7 +38,17 @@ _DELETIONS_SHOWN: Final = 5
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm", "console.login")  # they decide who is a user or an admin
 _HAS_SECRET: Final = re.compile(r"^\s*(password|proxy_password|token)\s*=", re.MULTILINE)
 # A mapping and an output copy values past their ACL. A syslog server gets the audit log, a mail server a password.
-ADMIN_SETTINGS: Final = (*_USER_SETTINGS, "mapping", "input", "output", "source", *syslog.KEYS, *SMTP_KEYS)
+ADMIN_SETTINGS: Final = (
+    *_USER_SETTINGS,
+    "mapping",
+    "input",
+    "output",
+    "source",
+    pause.UNTIL,
+    pause.STOP_POLLING,
+    *syslog.KEYS,
+    *SMTP_KEYS,
+)
 
 
 class Reloaded(TypedDict, total=False):

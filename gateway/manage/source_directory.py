@@ -1,8 +1,8 @@
 """Join logins, clients, topics, Sparkplug nodes, inputs and declarations into sources: one for each machine.
 
-A device or an input has the topics on which its login has published. A declaration belongs to the login of the same
-name, or to the only one that sends nothing else. ``report/machines.py`` names the other machines. Topics whose client
-is not known are grouped by their node or parent.
+A device or an input has the topics on which its login has published. A declaration belongs to the machine that it is
+linked to, to the login of the same name, or to the only one that sends nothing else.
+``report/machines.py`` names the other machines. Topics whose client is not known are grouped by their node or parent.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,8 +20,9 @@ from gateway.common.base import acl
 from gateway.common.problems import catalogue, states
 from gateway.common.problems.problem import Found
 from gateway.common.problems.remedies import remedy_for_client
-from gateway.common.problems.states import OFFLINE, REFUSED
+from gateway.common.problems.states import OFFLINE, PAUSED, REFUSED
 from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.machines import DeclaredMachine, Pause
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import OK, VERDICTS
 from gateway.common.status.inputs import CONNECTED
@@ -35,6 +36,7 @@ from gateway.common.status.sources import (
     NODE,
     TOPICS,
     ClientRow,
+    PauseRow,
     RefusalRow,
     SourceFacts,
     SourceOverview,
@@ -80,8 +82,20 @@ def overview_of(
     directory.add_machines(now)
     directory.add_clients(facts["clients"])
     directory.add_traffic(seen, now)
+    directory.add_links_by_name()
+    directory.add_labels_and_pauses(now)
     directory.add_states(now)
-    return {"sources": sorted(directory.sources, key=by_traffic), "refusals": facts["refusals"]}
+    pause = _pause_row(settings.machines.plant_pause, None, now)
+    return {"sources": sorted(directory.sources, key=by_traffic), "refusals": facts["refusals"], "pause": pause}
+
+
+def _pause_row(of_plant: Pause, own: Pause | None, now: int) -> PauseRow | None:
+    """Return the pause in force that ends last."""
+    pauses = [pause for pause in (of_plant, own) if pause is not None and now < pause.until]
+    if not pauses:
+        return None
+    last, stops_polling = max(pauses), any(pause.stops_polling for pause in pauses)
+    return {"until": last.until, "stops_polling": stops_polling, "is_for_all": last is not own}
 
 
 def without_accounts(overview: SourceOverview) -> SourceOverview:
@@ -97,7 +111,7 @@ def without_accounts(overview: SourceOverview) -> SourceOverview:
     ]
     logins = {source["login"] for source in sources}
     refusals = [row if row["user"] in logins else row | {"user": ""} for row in overview["refusals"]]
-    return {"sources": [source | {"refusals": _masked(source)} for source in sources], "refusals": refusals}
+    return overview | {"sources": [source | {"refusals": _masked(source)} for source in sources], "refusals": refusals}
 
 
 def _masked(source: SourceSummary) -> list[RefusalRow]:
@@ -105,17 +119,18 @@ def _masked(source: SourceSummary) -> list[RefusalRow]:
 
 
 def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | None:
-    """Look a source up by its name, or else by that of its login, input or declaration, or else by a client id.
+    """Look a source up by its name, or else by that of its login, input or declaration, or by its label or a client id.
 
     A machine that was not added is also found by the filter of its topics, which earlier releases took for its name.
     """
     added_first = sorted(sources, key=lambda source: source["kind"] not in ADDED)
     by_name = (source for source in added_first if source["name"] == name)
     by_part = (source for source in added_first if name in (source["login"], source["input"], source["declaration"]))
+    by_label = (source for source in added_first if name and source.get("label") == name)
     by_client = (source for source in added_first if any(row["client_id"] == name for row in source["clients"]))
     clients = (source for source in added_first if source["kind"] == CLIENT)
     by_filter = (source for source in clients if set(map(topic_group, source["topics"])) == {name})
-    return next(chain(by_name, by_part, by_client, by_filter), None)
+    return next(chain(by_name, by_part, by_label, by_client, by_filter), None)
 
 
 def by_traffic(source: SourceSummary) -> tuple[float, int, str]:
@@ -141,13 +156,23 @@ class _Directory:
             source["input"] = row.name
             self._claim(source, row.topic)
         by_name = self._by_login | {source["name"]: source for source in self.sources}
-        for rule in sorted(settings.source, key=lambda rule: rule.name not in by_name):
-            self._add_declaration(rule, by_name.get(rule.name) or self._only_sender(rule))
+        self._declared = settings.machines
+        linked = [(machine.source, self._linked_to(machine, by_name)) for machine in self._declared]
+        for rule, owner in sorted(linked, key=lambda pair: (not pair[0].has_link, pair[1] is None)):
+            if rule.has_topics or not rule.seen_as:
+                self._add_declaration(rule, owner or (None if rule.has_link else self._only_sender(rule)))
+
+    def _linked_to(self, machine: DeclaredMachine, by_name: Mapping[str, SourceSummary]) -> SourceSummary | None:
+        if machine.input is not None or machine.source.has_link:
+            return self._by_login.get(machine.login)
+        return by_name.get(machine.source.name)
 
     def _new(self, name: str, kind: str) -> SourceSummary:
         self.sources.append(
             {
                 "name": name,
+                "label": "",
+                "pause": None,
                 "kind": kind,
                 "state": "",
                 "level": OK,
@@ -205,7 +230,8 @@ class _Directory:
         if source is None or source["declaration"]:
             source = self._new(rule.name, EXPECTED)
         source["declaration"] = rule.name
-        self._claim(source, rule.filter)
+        if rule.has_topics:
+            self._claim(source, rule.filter)
 
     def _other(self, filter: str) -> SourceSummary:
         if filter not in self._others:
@@ -300,6 +326,20 @@ class _Directory:
                 source["messages"] += traffic.messages
                 source["last_seen"] = max(source["last_seen"] or 0, traffic.last) or None
 
+    def add_links_by_name(self) -> None:
+        """Give machines that were not added their rows. Such a machine stays listed, however long it is off."""
+        others = {source["name"]: source for source in self.sources if source["kind"] not in ADDED}
+        for rule in self._settings.source:
+            if rule.seen_as and not rule.has_topics:
+                source = others.get(rule.seen_as) or self._new(rule.seen_as, CLIENT)
+                source["declaration"] = rule.name
+
+    def add_labels_and_pauses(self, now: int) -> None:
+        for source in self.sources:
+            machine = self._declared.of_source(source["declaration"] or "")
+            source["label"] = machine.source.label if machine else ""
+            source["pause"] = _pause_row(self._declared.plant_pause, machine.pause if machine else None, now)
+
     def add_states(self, now: int) -> None:
         uncollected = set(self._facts["uncollected"])
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
@@ -317,6 +357,8 @@ class _Directory:
                 source["refusals"] = self._refusals_of(source)
             quiet_ms = silences.get(source["declaration"] or "") or QUIET_MS
             source["state"] = self._activity(source, now - quiet_ms)
+            if source["pause"] and source["state"] != SENDING:
+                source["state"] = PAUSED
             own = [found for subject in _subjects(source) for found in problems.get(subject, ())]
             own += [found for found in of_topics.get(source["name"], ()) if found not in own]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])

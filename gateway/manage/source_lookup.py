@@ -72,6 +72,13 @@ def read_machines(gateway: Gateway) -> Machines:
     return Machines(_settings(gateway).expected_sources, stored_sources(read_facts(gateway)["known"]))
 
 
+def read_titles(gateway: Gateway) -> dict[str, str]:
+    """Return what to show for a login or a declared source: its label, or else the name that a rename has given it."""
+    known = stored_sources(read_facts(gateway)["known"]) if _settings(gateway).input else {}
+    renamed = {login: source.name for login, source in known.items() if source.name and not source.retired}
+    return renamed | _settings(gateway).machines.labels()
+
+
 def _settings(gateway: Gateway) -> Settings:
     try:
         return gateway.settings

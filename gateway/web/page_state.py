@@ -15,6 +15,7 @@ from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, 
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
 from gateway.common.settings.table import Settings
+from gateway.common.status.broker import Status
 from gateway.common.status.health import Health
 from gateway.common.status.sources import (
     CLIENT,
@@ -39,6 +40,7 @@ from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import health as operations
 from gateway.manage.operations.health import Examination
 from gateway.manage.operations.sources import details_of
+from gateway.manage.resend_offer import Offer, offer_for
 from gateway.manage.source_directory import REFUSED_MS, find_source
 from gateway.web.access import Access
 from gateway.web.callers import Callers
@@ -259,6 +261,20 @@ class PageState:
             self._answers[key] = _reused_until(began), details
         return cast(SourceDetails, self._answers[key][1])
 
+    async def resend_offer(self, shown: destinations.Shown, status: Status) -> Offer | None:
+        """Return what the history has and a declared destination was never sent. It is reused for a while."""
+        history, queues = status["store"].get("history"), shown.row.queues
+        if not history or history["since"] is None or not queues or not shown.row.key:
+            return None
+        key, began = f"offer for {queues[0].client_id}", time.monotonic()
+        if began >= self._answers.get(key, (0.0, None))[0]:
+            saved = await self.saved.last_valid()
+            gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
+            name, queue = shown.destination.name, queues[0].client_id
+            offer = await asyncio.to_thread(offer_for, gateway, name, queue, history["since"])
+            self._answers[key] = _reused_until(began), offer
+        return cast(Offer | None, self._answers[key][1])
+
     async def values_of(self, key: str) -> NodeValues:
         """The live values of a node."""
         values = self._values.pop(key, None) or NodeValues(key)
@@ -306,6 +322,7 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         "tank": overview.tank(report, receivers, (await plant.queues()).sessions),
         "sources": overview.side(senders, history, "in"),
         "destinations": overview.side(receivers, history, "delivered"),
+        "pause": sources.pause_text((await plant.overview(wanted.is_admin)).get("pause")),
         "plots": [plot for plot in plots[: overview.PLOTS] if plot.peak],
         "guide": overview.guide(
             has_source, has_sent, bool(receivers), has_delivered, notifies, state.outage.progress, now
@@ -328,6 +345,7 @@ async def _sources(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         **lists,
         **wanted._asdict(),
         "refusals": [entry for entry in entries if wanted.subject.casefold() in " ".join(entry).casefold()],
+        "pause": sources.pause_text((await state.plant.overview(wanted.is_admin)).get("pause")),
         "is_refusing": bool(refusals) and now - refusals[0]["last"] < REFUSED_MS,
     }
 
@@ -372,7 +390,9 @@ async def _destination(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     reasons = judged.reasons if judged else []
     for shown in (await state.plant.destinations(now, reasons)).shown:
         if (shown.destination.kind, shown.destination.name) == (kind, name):
-            return "destination", destination_page.page(shown, now, reasons, wanted.is_admin, utc_ms())
+            offer = destination_page.offer_of(await state.resend_offer(shown, now))
+            values = destination_page.page(shown, now, reasons, wanted.is_admin, utc_ms())
+            return "destination", values | {"offer": offer}
     raise RefusedError(f"{name} is not a known destination")
 
 

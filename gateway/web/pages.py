@@ -191,7 +191,9 @@ class PageHandlers:
             return self.message(visitor, "Source", "/sources", f'There is no source named "{name}".', 404)
         values = {"name": source["name"], "token": self._state.access.form_token(visitor)}
         below = self._state.pages.fragment("source_tags", values)
-        return await self._view(visitor, source["name"], "/sources", "source", source["name"], below=below)
+        return await self._view(
+            visitor, source["label"] or source["name"], "/sources", "source", source["name"], below=below
+        )
 
     async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
         return await self._listing(request, visitor, "Destinations", "destinations")

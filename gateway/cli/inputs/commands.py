@@ -113,8 +113,13 @@ def list_inputs(cli: Invocation) -> None:
     if not found:
         typer.echo(for_target("There is no PLC; forebay input add adds one."))
         return
-    lines = [[row["name"], row["address"], row["topic"], row["tags"], _state(row)] for row in found]
+    lines = [[_name(row), row["address"], row["topic"], row["tags"], _state(row)] for row in found]
     stdout().print(table(("name", "address", "topic", "tags", "state"), lines, right=("tags",)))
+
+
+def _name(row: inputs.Input) -> str:
+    title = row.get("title", row["name"])
+    return title if title == row["name"] else f"{title} ({row['name']})"
 
 
 def _state(row: inputs.Input) -> str:

@@ -275,7 +275,7 @@ def _declared_last(rows: list[SourceRow]) -> list[SourceRow]:
 
 
 def _source(row: SourceRow) -> list[object]:
-    name = f"{row['declared']} ({row['source']})" if row["declared"] else row["source"]
+    name = f"{row.get('title', row['declared'])} ({row['source']})" if row["declared"] else row["source"]
     messages = f"about {row['messages']}" if row["estimated"] and row["messages"] else row["messages"]
     last_seen = "never" if row["last_seen"] is None else _time(row["last_seen"])
     return [name, messages, last_seen, "" if row["collected"] else "not collected"]
@@ -313,6 +313,8 @@ def _interruption(event: list[InterruptionRow]) -> list[object]:
     is_ongoing = any(row["ongoing"] for row in event)
     causes = {row["cause"] for row in event}
     cause = GATEWAY_DOWN if GATEWAY_DOWN in causes else ", ".join(sorted(causes))
+    if event[0].get("planned"):
+        cause = "paused (planned)"
     return [machines_text(event), first, "now" if is_ongoing else last, cause]
 
 

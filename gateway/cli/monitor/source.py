@@ -12,8 +12,10 @@ from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import confirm, shown, stdout, table, time_of
 from gateway.cli.common.value_options import ValueChanges, options_table, with_value_options
+from gateway.cli.monitor.source_copy import copy
+from gateway.cli.monitor.source_pause import pause, resume
 from gateway.cli.monitor.source_replace import replace
-from gateway.cli.monitor.source_tables import detail_rows, refusal_table, source_table
+from gateway.cli.monitor.source_tables import detail_rows, pause_text, refusal_table, source_table
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
 from gateway.common.settings.groups.values import Given
@@ -21,7 +23,7 @@ from gateway.common.status.sources import SourceOverview
 from gateway.manage.operations import nodes, source_changes, sources
 from gateway.manage.source_directory import find_source
 
-app = typer.Typer(help="List, watch, rename and retire the machines that send data.", no_args_is_help=True)
+app = typer.Typer(help="List, watch, rename, copy, pause and retire the machines that send data.", no_args_is_help=True)
 
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]
 
@@ -81,6 +83,8 @@ def list_sources(
         stdout().print(source_table(everything["sources"], {row["name"]: _silence(row) for row in found["sources"]}))
     else:
         typer.echo(for_target("No source is known; forebay device add and forebay input add create one."))
+    if paused := everything.get("pause"):
+        typer.echo(f"All machines are {pause_text(paused)}.")
     if answers := _node_answers(cli, everything):
         stdout().print("", table(("Sparkplug node", "loss", "next"), answers))
     if everything["refusals"]:
@@ -155,6 +159,9 @@ def rename(cli: Editing, name: NameArgument, to: Annotated[str, typer.Argument(h
 
 
 app.command()(replace)
+app.command()(copy)
+app.command()(pause)
+app.command()(resume)
 
 
 @edit_command(app)

@@ -8,7 +8,8 @@ from rich.console import RenderableType
 from gateway.broker.services.report.sources import topics_text
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table, time_of
-from gateway.common.status.sources import RefusalRow, SourceDetails, SourceSummary
+from gateway.common.problems.states import PAUSED
+from gateway.common.status.sources import PauseRow, RefusalRow, SourceDetails, SourceSummary
 from gateway.common.util.units import rate
 from gateway.manage.doctor.stopped_fields import what_stopped
 from gateway.manage.report_events import by_event, cause_text
@@ -20,10 +21,10 @@ def source_table(sources: Iterable[SourceSummary], silences: Mapping[str | None,
     headings = ("name", "topic or node", "silence", "state", "per s", "in 24 h", "last seen")
     rows = [
         (
-            source["name"],
+            f"{source['label']} ({source['name']})" if source.get("label") else source["name"],
             topics_text(source["topics"], 1),
             silences.get(source["declaration"], "-"),
-            source["state"],
+            _state(source),
             "-" if source["rate"] is None else rate(source["rate"]),
             source["messages"],
             _time(source["last_seen"]),
@@ -31,6 +32,17 @@ def source_table(sources: Iterable[SourceSummary], silences: Mapping[str | None,
         for source in sources
     ]
     return table(headings, rows, right=("per s", "in 24 h"))
+
+
+def _state(source: SourceSummary) -> str:
+    pause = source.get("pause")
+    if pause is None or pause["is_for_all"]:
+        return source["state"]
+    return pause_text(pause) if source["state"] == PAUSED else f"{source['state']}, {pause_text(pause)}"
+
+
+def pause_text(pause: PauseRow) -> str:
+    return f"paused until {_time(pause['until'])}" + (", without polling" if pause["stops_polling"] else "")
 
 
 def refusal_table(refusals: list[RefusalRow]) -> RenderableType:
@@ -42,7 +54,11 @@ def refusal_table(refusals: list[RefusalRow]) -> RenderableType:
 
 def detail_rows(source: SourceDetails) -> Iterator[tuple[str, str]]:
     yield "source", f"{source['name']} ({source['kind']})"
+    if source.get("label"):
+        yield "label", source["label"]
     yield "state", source["state"]
+    if pause := source.get("pause"):
+        yield "pause", pause_text(pause) + (", with all machines" if pause["is_for_all"] else "")
     if cause := source.get("cause"):
         yield "cause", cause
         yield "next step", for_target(source["next_step"] or "")

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.common.base.value_options import listed_qualities
 from gateway.common.installation import slots
 from gateway.common.messages import message
-from gateway.common.settings.groups import syslog
+from gateway.common.settings.groups import pause, syslog
 from gateway.common.settings.groups.alarms import NOTIFICATION_KEYS
 from gateway.common.settings.groups.input import EARLIER_INPUTS_MAX, new_values
 from gateway.common.settings.row_kinds import Rows
@@ -39,6 +39,8 @@ NEW_KEYS: Final = frozenset(
         "application_log.history",
         "console.login",
         "uplink.max_inflight=auto",
+        pause.UNTIL,
+        pause.STOP_POLLING,
         *syslog.KEYS,
         *NOTIFICATION_KEYS,
         # 0.5.0 takes a list for one quality, and so would make every value bad

@@ -344,13 +344,13 @@ SOURCE_SILENT: Final = Problem(
     name="source_silent",
     message="the source {subject} has sent nothing for more than {silence}, since {since}",
     step="check the device and its connection; if it is gone: `forebay source retire {arg}`",
-    ends="at its next message, or with its working hours",
+    ends="at its next message, with its working hours, or with a pause",
     begins="an [expected source](monitoring.md#expected-sources) has sent nothing for longer than its `silence`",
     recovery="the source {subject} is no longer silent, or no longer expected",
     link=Link(
         "Show the source",
         "/source?name={subject}",
-        "Check the machine and its connection. If it is gone, retire the source.",
+        "Check the machine and its connection. If it is gone, remove the source. If it is off on purpose, pause it.",
     ),
 )
 INPUT_SILENT: Final = Problem(
@@ -1640,7 +1640,7 @@ _client_certificate: Final = functools.partial(
     step="install a new one there, from its CA or from `forebay cert renew {arg}`; if the machine is gone: "
     "`forebay source retire {arg}`, or remove its user",
     ends="when it connects with a new one, or the certificate is revoked",
-    link=Link("Show the source", "/source?name={subject}", "Install a new certificate there, or retire the source."),
+    link=Link("Show the source", "/source?name={subject}", "Install a new certificate there, or remove the source."),
 )
 CLIENT_CERTIFICATE_EXPIRING: Final = _client_certificate(
     name="client_certificate_expiring",

@@ -44,6 +44,7 @@ from gateway.common.settings.groups.mapping import MappingSettings
 from gateway.common.settings.groups.mqtt import MqttSettings
 from gateway.common.settings.groups.outbound import OutboundSettings
 from gateway.common.settings.groups.output import OutputSettings
+from gateway.common.settings.groups.pause import PauseSettings
 from gateway.common.settings.groups.replay import NODE_TOPICS, ReplaySettings
 from gateway.common.settings.groups.security import SecuritySettings
 from gateway.common.settings.groups.source import SourceRule, SourceSettings
@@ -52,6 +53,7 @@ from gateway.common.settings.groups.syslog import SyslogSettings
 from gateway.common.settings.groups.timestamps import TimestampSettings
 from gateway.common.settings.groups.uplink import UplinkSettings, inbound_only
 from gateway.common.settings.kinds import Addresses, AmbiguousError, EntryError, quoted
+from gateway.common.settings.machines import DeclaredMachines, Pause
 from gateway.common.settings.realm_kinds import UNIX_SOCKET, stray_listener
 from gateway.common.settings.sources import SettingsError as SettingsError
 from gateway.common.settings.sources import Sources as Sources
@@ -89,6 +91,7 @@ class Settings(
     DecodedSettings,
     MappingSettings,
     SourceSettings,
+    PauseSettings,
     InputSettings,
     OutputSettings,
     UplinkSettings,
@@ -120,9 +123,14 @@ class Settings(
         return self.data_dir / "control.sock"
 
     @property
+    def machines(self) -> DeclaredMachines:
+        """The declared sources, each with its input. They are joined at each use."""
+        return DeclaredMachines(self.source, self.input, Pause(self.pause_until, self.pause_stop_polling))
+
+    @property
     def expected_sources(self) -> list[SourceRule]:
-        """The declared sources and the inputs."""
-        return [*self.source, *(row.source for row in self.input)]
+        """The declared sources that have topics, and the inputs."""
+        return self.machines.expected()
 
     @property
     def all_collectors(self) -> list[CollectorRule]:

@@ -6,6 +6,7 @@ STARTING: Final = "starting"
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 BLOCKED: Final = "blocked"  # the broker does not take its messages
+NOT_POLLED: Final = "paused"  # a pause has stopped its polling
 INPUT_DOWN: Final = (DISCONNECTED, BLOCKED)
 UNCERTAIN_VALUES: Final = "uncertain_values"  # the shortfall of a stopped machine behind an OPC UA server
 CPU_STOPPED: Final = "cpu_stopped"  # a cause of a shortfall

@@ -46,6 +46,7 @@ GATEWAY_DOWN: Final = "gateway_down"
 CONNECTION: Final = "connection"
 OFFLINE: Final = "offline"
 SILENCE: Final = "silence"
+PAUSED: Final = "paused"
 NO_DESTINATION: Final = "no_destination"
 INPUT_GAP: Final = "input_gap"
 INPUT_OFFLINE: Final = "input_offline"
@@ -77,6 +78,7 @@ _DESCRIPTIONS: Final = {
     CONNECTION: "the source's connection was lost",
     OFFLINE: "the node went offline",
     SILENCE: "the source sent nothing for longer than it may",
+    PAUSED: "a planned pause",
     NO_DESTINATION: "no destination collected the source",
     INPUT_GAP: "the OPC UA server has not kept all values that the gateway missed",
     INPUT_OFFLINE: "the source is offline, and the gateway has yet to learn which values the OPC UA server has kept",
@@ -125,6 +127,7 @@ class DestinationRow(Totals):
 class SourceRow(TypedDict):
     source: str  # a topic, a filter or GROUP/NODE
     declared: str | None  # the name of its [[source]]
+    title: NotRequired[str]  # its label, or the name that a rename has given it
     messages: int
     estimated: bool  # the period begins or ends within a run of its messages
     last_seen: int | None
@@ -152,6 +155,7 @@ GapRow = TypedDict(
         "acknowledged": Acknowledgement | None,
         "id": NotRequired[str],
         "machines": NotRequired[list[str]],  # the names of those behind its source; none if it concerns all
+        "labels": NotRequired[dict[str, str]],  # of those machines that have one, by name
         "event": NotRequired[str],  # the same for all gaps and interruptions that one event has caused
         "client_id": NotRequired[str],  # the sender of a refused message,
         "detail": NotRequired[str],  # and why it was refused
@@ -172,13 +176,16 @@ InterruptionRow = TypedDict(
         "to": int,
         "cause": str,
         "ongoing": bool,
+        "planned": NotRequired[bool],  # it is a pause, or lies within one
         "machines": NotRequired[list[str]],  # as for a gap
+        "labels": NotRequired[dict[str, str]],
         "event": NotRequired[str],
     },
 )
 DoublesRow = TypedDict(
     "DoublesRow",
     {
+        "labels": NotRequired[dict[str, str]],  # as for a gap
         "source": str,
         "from": int,
         "to": int,
@@ -227,9 +234,16 @@ def names_in(row: GapRow | InterruptionRow | DoublesRow) -> list[str]:
     return row.get("machines") or [row["source"]]
 
 
+def titles_in(row: GapRow | InterruptionRow | DoublesRow) -> list[str]:
+    """Like ``names_in``, but a label takes the place of a name."""
+    labels = row.get("labels", {})
+    return [labels.get(name, name) for name in names_in(row)]
+
+
 def ongoing_note(found: Report) -> str:
     """Return the caveat that belongs beside the verdict while sources are interrupted, or ""."""
-    count = len({name for row in found["interruptions"] if row["ongoing"] for name in names_in(row)})
+    ongoing = [row for row in found["interruptions"] if row["ongoing"] and not row.get("planned")]
+    count = len({name for row in ongoing for name in names_in(row)})
     if not count:
         return ""
     sources = "1 source is" if count == 1 else f"{count} sources are"

@@ -51,8 +51,16 @@ class SourceFacts(TypedDict):
     inputs: NotRequired[dict[str, str]]  # the state of each input's connection
 
 
+class PauseRow(TypedDict):
+    until: int
+    stops_polling: bool
+    is_for_all: bool  # it is the pause of all machines
+
+
 class SourceSummary(TypedDict):
     name: str
+    label: str  # what people call it, or ""
+    pause: PauseRow | None  # the one in force
     kind: str
     state: str
     level: str  # ok, attention or failing
@@ -94,6 +102,7 @@ class SourceDetails(SourceSummary):
 
 class SourceOverview(TypedDict):
     sources: list[SourceSummary]  # the busiest first
+    pause: NotRequired[PauseRow | None]  # of all machines
     refusals: list[RefusalRow]
 
 

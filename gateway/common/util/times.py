@@ -63,6 +63,13 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
         raise ValueError(f"{text}: expected {EXPECTED}") from None
 
 
+def parse_future_time(text: str, now_ms: int) -> int:
+    """Like ``parse_time``, but a duration counts on from ``now_ms``."""
+    if found := _AGO.fullmatch(text):
+        return now_ms + round(float(found[1]) * _UNITS_MS[found[2]])
+    return parse_time(text, now_ms)
+
+
 def zone_named(name: str) -> tzinfo:
     """Read a zone such as Europe/Berlin or UTC+01:00. Raises ValueError."""
     import zoneinfo  # the broker never needs it

@@ -4,7 +4,7 @@ import base64
 import contextlib
 import hashlib
 from collections.abc import Iterable
-from typing import Any, Final, TypedDict
+from typing import Any, Final, NotRequired, TypedDict
 
 import tomlkit
 
@@ -20,10 +20,11 @@ from gateway.common.status.inputs import InputStatus, Probe
 from gateway.common.util.masking import MASK
 from gateway.manage import input_probe
 from gateway.manage.gateway import Gateway
+from gateway.manage.machine_rows import says_nothing
 from gateway.manage.masked import complaint, with_input_password
 from gateway.manage.operation import operation
-from gateway.manage.row_editor import INPUTS, Edit
-from gateway.manage.source_lookup import look_up, renamed_to
+from gateway.manage.row_editor import INPUTS, SOURCES, Edit
+from gateway.manage.source_lookup import look_up, read_titles, renamed_to
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags, list_tags
 
@@ -32,6 +33,7 @@ BYTES_MAX: Final = 8 << 20  # of a request with tags
 
 class Input(TypedDict):
     name: str
+    title: NotRequired[str]  # its label, or the name that a rename has given it
     address: str
     topic: str
     tags: int
@@ -77,9 +79,13 @@ def list_(gateway: Gateway) -> list[Input]:
     found: dict[str, InputStatus] = {}
     with contextlib.suppress(NoBrokerError):
         found = input_probe.states(gateway)
+    titles: dict[str, str] = {}
+    with contextlib.suppress(RefusedError):  # the store cannot be read
+        titles = read_titles(gateway)
     return [
         {
             "name": row.name,
+            "title": titles.get(row.user_name, row.name),
             "address": str(row.address),
             "topic": row.topic,
             "tags": len(row.tags),
@@ -94,6 +100,7 @@ def show(gateway: Gateway, name: str) -> ShownInput:
     """Return an input's state and settings. Its `settings.tags` is CSV text."""
     row = _named(gateway, name)
     listed = next(listed for listed in list_.function(gateway) if listed["name"] == row.name)
+    row = next(joined for joined in gateway.settings.machines.inputs() if joined.name == row.name)
     return {**listed, "settings": table_of(Inputs().show_row(row))}
 
 
@@ -117,6 +124,7 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
     edit, old = Edit(gateway), _named(gateway, name)
     row = _usable(gateway, edit.merged(INPUTS, old.name, changes))
     _refuse_doubts(row, old)
+    _keep_source_in_step(gateway, edit, old, row, has_hours="working_hours" in changes)
     return _save(gateway, row, edit.change(INPUTS, old.name, _for_file(changes, row) | {"name": old.name}))
 
 
@@ -124,7 +132,25 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
 def remove(gateway: Gateway, name: str) -> ChangedInput:
     """Stop reading a PLC. What the input has published stays queued."""
     row = _named(gateway, name)
-    return _save(gateway, row, Edit(gateway).remove(INPUTS, row.name))
+    edit, machine = Edit(gateway).remove(INPUTS, row.name), gateway.settings.machines.of_input(row.name)
+    if machine is not None and not machine.source.has_topics:  # it describes nothing but this input
+        edit.remove(SOURCES, machine.source.name)
+    return _save(gateway, row, edit)
+
+
+def _keep_source_in_step(gateway: Gateway, edit: Edit, old: InputRow, new: InputRow, has_hours: bool) -> None:
+    """The input's source follows it to a new topic, and gives up working hours that would override new ones."""
+    if (machine := gateway.settings.machines.of_input(old.name)) is None:
+        return
+    keys: dict[str, str | None] = {}
+    if new.topic != old.topic == machine.source.topic:
+        keys["topic"] = new.topic
+    if has_hours and machine.source.hours is not None:
+        keys["working_hours"] = None
+    if keys and says_nothing(edit.merged(SOURCES, machine.source.name, keys)):
+        edit.remove(SOURCES, machine.source.name)
+    elif keys:
+        edit.change(SOURCES, machine.source.name, keys)
 
 
 @operation("POST", "/inputs/test", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)

@@ -50,8 +50,10 @@ def replace(
         raise UsageError(f"{name}: only a PLC has an address; give the new device's topic filter or node")
 
     declared = SOURCES.find(gateway.settings, source["declaration"] or "")
-    old = declared or _as_declared(source, _filter_of(topic, node))
+    old = declared if declared and declared.has_topics else _as_declared(source, _filter_of(topic, node))
     keys: dict[str, Any] = {}
+    if declared and not declared.has_topics:  # it has only a label or a pause so far
+        keys = {"silence": "never", "topic": old.topic or None, "node": old.node or None}
     if (topic or node) and (topic, node) != (old.topic, old.node):
         keys |= _moved(old, topic, node)
     if fields:
@@ -62,7 +64,7 @@ def replace(
     if new.filter != old.filter:
         _check_move(gateway, source, old, new)
     edit = Edit(gateway)
-    (edit.change(SOURCES, old.name, keys) if declared else edit.add(SOURCES, row)).save()
+    (edit.change(SOURCES, declared.name, keys) if declared else edit.add(SOURCES, row)).save()
     return {"name": source["name"], "series": new.series or head_of(new.filter)}
 
 

@@ -38,7 +38,7 @@ from gateway.manage.gap_ids import gap_id
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
 from gateway.manage.report_events import Row, assign_events, name_machines
-from gateway.manage.source_lookup import read_machines, topics_of, traffic_rows
+from gateway.manage.source_lookup import read_machines, read_titles, topics_of, traffic_rows
 
 DEFAULT_PERIOD: Final = "7d"
 NOTE_CHARS_MAX: Final = 500
@@ -75,13 +75,18 @@ def report(
     found["labels"] = {row["name"]: label_of(row["name"], settings) for row in found["destinations"]}
     side_topics = read_machines(gateway).side_topics if query.topics else ()
     counts = traffic_rows(gateway)
-    return with_sources(found, counts, stored.rows, query.last, query.source, settings, query.topics, side_topics)
+    found = with_sources(found, counts, stored.rows, query.last, query.source, settings, query.topics, side_topics)
+    titles = read_titles(gateway) if settings.source or settings.input else {}
+    for row in found["sources"]:
+        if title := titles.get(row["declared"] or ""):
+            row["title"] = title
+    return found
 
 
 def _add_events(gateway: Gateway, found: Report) -> None:
     rows: list[Row] = [*found["gaps"], *found["interruptions"], *found.get("possible_doubles", ())]
     if rows:
-        name_machines(rows, read_machines(gateway))
+        name_machines(rows, read_machines(gateway), current_settings(gateway).machines.labels())
         assign_events(found)
 
 
@@ -205,7 +210,9 @@ def query_of(
         topics=tuple(topics),
         clip=since == DEFAULT_PERIOD,
         fixed_start=first > 0 and not is_relative(since),
-        working_hours=tuple((row.topic, own) for row in settings.input if (own := row.source.hours) is not None),
+        working_hours=tuple(
+            (row.topic, own) for row in settings.machines.inputs() if (own := row.source.hours) is not None
+        ),
     )
 
 

@@ -17,6 +17,7 @@ from gateway.common.status.sources import ADDED, DEVICE, NODE, TOPICS, Removals,
 from gateway.common.util.times import utc_ms
 from gateway.manage import recording
 from gateway.manage.gateway import Gateway
+from gateway.manage.machine_rows import with_keys
 from gateway.manage.operation import operation
 from gateway.manage.operations import certificates, sources, users
 from gateway.manage.operations.report import await_commit
@@ -36,23 +37,33 @@ class Retired(Removals):
 
 
 @operation("POST", "/sources/rename", ADMIN, edits=True)
-def rename(gateway: Gateway, name: str, to: str) -> dict[str, str]:
-    """Give a source another name. Its login, topics and series stay. One that was not added becomes declared."""
+def rename(gateway: Gateway, name: str, to: str, label: str | None = None) -> dict[str, str]:
+    """Give a source another name. Its login, topics and series stay. One that was not added becomes declared.
+
+    `label` is what people call it; the empty text removes the label.
+    """
     source = require_source(read_overview(gateway)["sources"], name)
+    keys: dict[str, str | None] = {} if label in (None, source["label"]) else {"label": label or None}
+    if label is not None and to == source["name"]:
+        with_keys(Edit(gateway), gateway, source, keys).save()
+        return {"name": to, "former": to}
     try:
         FIELDS["name"].kind.parse(to)
     except ValueError:
         raise UsageError(invalid("to", to, FIELDS["name"].kind.allowed)) from None
     plan_name(gateway, source, to)
-    if source["declaration"]:
-        Edit(gateway).change(SOURCES, source["declaration"], {"name": to}).save()
+    rule = SOURCES.find(gateway.settings, source["declaration"] or "")
+    if rule is not None or (keys and source["login"]):
+        if rule is not None and rule.seen_as and not rule.has_topics:
+            keys |= {"silence": "never", "seen_as": None, **sources.subject_of(source)}
+        with_keys(Edit(gateway), gateway, source, keys | {"name": to}).save()
         if source["login"]:
             rename_login(gateway, source["login"], to)
     elif source["login"]:
         with recording.outside(gateway).recorded():
             rename_login(gateway, source["login"], to)
     else:
-        sources.add.function(gateway, to, silence="never", **sources.subject_of(source))
+        sources.add.function(gateway, to, silence="never", **keys, **sources.subject_of(source))
     return {"name": to, "former": source["name"]}
 
 

@@ -15,10 +15,13 @@ from gateway.common.base.destinations import SERVICE
 from gateway.common.base.source_tags import series_filter
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.installation import settings_gate
 from gateway.common.messages import message
 from gateway.common.problems.catalogue import SOURCE_SILENT, SOURCE_UNCOLLECTED
+from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.groups.source import (
     FIELDS,
+    LINKS,
     SILENCE,
     SourceRule,
     SourceRules,
@@ -29,18 +32,23 @@ from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary, StoppedField
 from gateway.common.system.clock import read_clocks
+from gateway.common.util.times import utc_ms
 from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.key_arguments import key_arguments
+from gateway.manage.machine_rows import link_of, says_nothing, with_keys
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
-from gateway.manage.row_editor import SOURCES, Edit
+from gateway.manage.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.source_lookup import look_up, read_overview, require_source, traffic_rows
 
 SUGGESTIONS_MAX: Final = 200
 PAUSE_FACTOR: Final = 3  # a suggested silence is at least so many times the longest pause
 _SILENCES_S: Final = (300, 900, 3600, 4 * 3600, 12 * 3600, 24 * 3600, 72 * 3600)
-_KEYS: Final = {name: key for name, key in FIELDS.items() if name not in ("name", "values")}
+_KEYS: Final = {
+    name: key for name, key in FIELDS.items() if name not in ("name", "values", "paused_until", "stop_polling")
+}
+_NEED_NO_TOPIC: Final = frozenset({"label", "working_hours", *LINKS})
 _VALUES: Final = inspect.Parameter(
     "values", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=dict[str, object] | None
 )
@@ -203,16 +211,31 @@ def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
     if not keys.get("topic") and not keys.get("node") and (source := look_up(gateway, name)):
         keys |= subject_of(source)
     row = _checked({"name": name} | keys | {"values": keys.get("values") or None})
-    saved = Edit(gateway).add(SOURCES, row).save()
+    edit, present = Edit(gateway), SOURCES.find(gateway.settings, name)
+    if present is not None and not present.has_topics:  # it has only a label or a pause so far
+        edit.change(SOURCES, name, row)
+    else:
+        edit.add(SOURCES, row)
+    if "working_hours" in row:
+        _drop_hours_of_input(edit, next((one for one in gateway.settings.input if one.topic == row.get("topic")), None))
+    saved = edit.save()
     return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 @operation("POST", "/sources/set", ADMIN, keys=[*key_arguments(_KEYS, changes=True), _VALUES], edits=True)
 def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
     """Change what is given of a source. An empty `topic` or `node` is removed. `values` replaces all its options."""
-    if _declaration(gateway, name) is None and (source := look_up(gateway, name)) and source["login"]:
+    source = look_up(gateway, name)
+    if _declaration(gateway, name) is None and source is not None:
         chosen = {key: value for key, value in arguments.items() if value}
-        return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
+        if chosen.keys() == {"label"}:
+            saved = with_keys(Edit(gateway), gateway, source, chosen).save()
+            return {"name": source["name"], "file": saved["file"], "running": saved["running"]}
+        if source["input"] and chosen.keys() == {"working_hours"}:
+            saved = Edit(gateway).change(INPUTS, source["input"], chosen).save()
+            return {"name": source["name"], "file": saved["file"], "running": saved["running"]}
+        if source["login"]:
+            return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
     rule = _named(gateway, name)
     name = rule.name
     values = arguments.pop("values", None)
@@ -222,9 +245,35 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
         keys["values"] = values or None
     if values is not None or rule.values is not None:  # the default of silence depends on them
         keys["silence"] = given.get("silence") or SILENCE.show(rule.silence).strip('"')
+    if source is not None and source["declaration"] == name:
+        keys = _completion(rule, source, keys) | keys
+        if not rule.has_topics and given.get("silence"):
+            keys["silence"] = given["silence"]
     _checked(_table(rule) | keys)
-    saved = Edit(gateway).change(SOURCES, name, keys).save()
+    edit, machine = Edit(gateway), gateway.settings.machines.of_source(name)
+    if says_nothing(edit.merged(SOURCES, name, keys)):
+        edit.remove(SOURCES, name)
+    else:
+        edit.change(SOURCES, name, keys)
+    if "working_hours" in keys and machine is not None:
+        _drop_hours_of_input(edit, machine.input)
+    saved = edit.save()
     return {"name": name, "file": saved["file"], "running": saved["running"]}
+
+
+def _completion(rule: SourceRule, source: SourceSummary, keys: dict[str, Any]) -> dict[str, str]:
+    """Return what a row lacks for these keys: its machine's topics, or the link that the gateway has only guessed."""
+    if not rule.has_topics:
+        needs_topic = not keys.keys() <= _NEED_NO_TOPIC and not (keys.get("topic") or keys.get("node"))
+        return {"silence": "never"} | (subject_of(source) if needs_topic else {})
+    is_linked = rule.has_link or rule.name in (source["login"], source["input"]) or not keys.keys().isdisjoint(LINKS)
+    return link_of(source) if source["login"] and not is_linked and settings_gate.is_open() else {}
+
+
+def _drop_hours_of_input(edit: Edit, row: InputRow | None) -> None:
+    """A machine has its working hours in one place."""
+    if row is not None and row.source.hours is not None:
+        edit.change(INPUTS, row.name, {"working_hours": None})
 
 
 @operation("POST", "/sources/fix", ADMIN, edits=True)
@@ -239,9 +288,19 @@ def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
 
 @operation("DELETE", "/sources", ADMIN, edits=True)
 def remove(gateway: Gateway, name: str) -> ChangedSource:
-    """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""
-    name = _named(gateway, name).name
-    saved = Edit(gateway).remove(SOURCES, name).save()
+    """Stop expecting a source. Its alarms end, and the report keeps its interruptions.
+
+    Its tags, series, label and pause stay.
+    """
+    rule, edit = _named(gateway, name), Edit(gateway)
+    name, keys = rule.name, {"silence": "never", "working_hours": None, "values": None}
+    if rule.tags or rule.series:
+        edit.change(SOURCES, name, keys)
+    elif rule.has_link and (rule.label or rule.paused_until > utc_ms()):
+        edit.change(SOURCES, name, keys | {"topic": None, "node": None})
+    else:
+        edit.remove(SOURCES, name)
+    saved = edit.save()
     return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
@@ -286,7 +345,8 @@ def _table(rule: SourceRule) -> dict[str, Any]:
 
 def _checked(given: dict[str, Any]) -> dict[str, Any]:
     """Return a source's row, without the keys that are empty or have their defaults. Raises UsageError."""
-    if bool(given.get("topic")) == bool(given.get("node")):
+    subjects = sum(bool(given.get(key)) for key in ("topic", "node"))
+    if subjects > 1 or not (subjects or any(map(given.get, LINKS))):
         raise UsageError(
             message(
                 "exclusive_options",
@@ -295,6 +355,8 @@ def _checked(given: dict[str, Any]) -> dict[str, Any]:
             )
         )
     row = {key: value for key, value in given.items() if value not in (None, FIELDS[key].default)}
-    row["silence"] = given.get("silence") or default_silence(row.get("values"))  # the file states it, for its readers
+    row["silence"] = given.get("silence") or default_silence(
+        row.get("values"), subjects > 0
+    )  # the file states it, for its readers
     SOURCES.parsed(row)
     return row

@@ -13,7 +13,8 @@ _BY_MQTT: Final = "kind=topic|node"
 
 
 async def _source(job: Job) -> Content:
-    return Content(values={"to": (await job.run(sources.show, name=job.name))["name"]})
+    source = await job.run(sources.show, name=job.name)
+    return Content(values={"to": source["name"], "label": source["label"]})
 
 
 async def _renamed(_: Job, renamed: dict[str, str]) -> Content:
@@ -41,8 +42,13 @@ def _replacement(job: Job) -> Values:
 
 
 async def _loses(job: Job) -> Content:
-    parts = source_changes.retired_parts(await job.run(source_changes.retire, name=job.name, dry_run=True))
-    return Content([Note(f"This deletes its {'; '.join(parts)}.", bad=True)] if parts else [])
+    planned = await job.run(source_changes.retire, name=job.name, dry_run=True)
+    parts = source_changes.retired_parts(planned)
+    notes = [Note(f"This deletes its {'; '.join(parts)}.", bad=True)] if parts else []
+    if planned["input"]:
+        row = await job.run(inputs.show, name=planned["input"])
+        notes.append(Note(f"{row['address']} is then no longer read, and its {row['tags']} tags are deleted.", True))
+    return Content(notes)
 
 
 async def _uncollected(job: Job) -> Content:
@@ -80,7 +86,11 @@ FORMS: Final = (
         back="/sources",
         operation=source_changes.rename,
         load=_source,
-        fields=(Field("to", "New name", hint="Letters, digits and . _ -", required=True),),
+        fields=(
+            Field("label", "Label", hint="What people call it, such as Härteofen 1. Pages and alarms show the label."),
+            Field("to", "New name", hint="For commands and links: letters, digits and . _ -", required=True),
+        ),
+        arguments=lambda job: {"name": job.name, "to": job.given["to"], "label": job.given["label"] or ""},
         button="Rename the source",
         done="Source {name} is renamed.",
         result=_renamed,
@@ -107,14 +117,14 @@ FORMS: Final = (
     ),
     Form(
         path="/sources/retire",
-        title="Retire the source {name}?",
+        title="Remove the source {name}?",
         lead="For a machine that is gone. Its values stay in the queues, the history and the databases.",
         back="/sources",
         operation=source_changes.retire,
         load=_loses,
         destroys=True,
-        button="Retire the source",
-        done="Source {name} is retired.",
+        button="Remove the source",
+        done="Source {name} is removed.",
     ),
     Form(
         path="/sources/ignore",

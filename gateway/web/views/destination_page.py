@@ -15,11 +15,13 @@ from gateway.common.util.units import span
 from gateway.manage.buffer_text import room_for_outage
 from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.destination_states import WORKING, Destination, DestinationState
+from gateway.manage.resend_offer import Offer
 from gateway.web.render import Values
 from gateway.web.views import advice, replays
 from gateway.web.views.destinations import Shown
 from gateway.web.views.rows import link
 from gateway.web.views.sources import ago
+from gateway.web.views.times import range_of
 
 _STORAGE_FAULTS: Final = (catalogue.STORE_FULL.name, catalogue.READ_ONLY.name, catalogue.STORE_FAILS.name)
 _ONLY_DELAYS: Final = (states.PAUSED, states.OFFLINE, states.REFUSED, "failing", "stalled", "not fetching")
@@ -61,6 +63,13 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
         "sparkplug": host and replays.card(host),
         "buttons": [button for button in buttons if button.href not in offered],
     }
+
+
+def offer_of(offer: Offer | None) -> Values | None:
+    if offer is None:
+        return None
+    href = link("/resend", to=offer.queue, since=offer.since, until=offer.until)
+    return {"period": range_of(offer.since, offer.until), "href": href}
 
 
 def _uplink_facts(uplink: UplinkStatus) -> list[tuple[str, str]]:

@@ -72,11 +72,12 @@ def guide(
     """Return the first steps and their ticks, or None once the gateway is commissioned."""
     if test.passed and now - test.passed > PASSED_SHOWN_MS:
         return None
-    done = [has_source or has_values, has_values, has_delivered, notifies, bool(test.passed)]
+    done = [has_destination, has_source or has_values, has_delivered, notifies, bool(test.passed)]
     return {
         "done": done,
         "next": done.index(False) if False in done else -1,
         "is_open": not all(done[:3]),
+        "has_values": has_values,
         "has_destination": has_destination,
         "test": test,
         "tested": named(test.queue),

@@ -32,6 +32,7 @@ class Row(NamedTuple):
     is_sending: bool = False  # set for a source whose state is not about its own activity
     queued: int = 0  # the messages that ``figure`` names
     queues: tuple[Queue, ...] = ()  # of a destination
+    label: str = ""  # of a source; it is shown in place of its name
 
 
 def worst_first(rows: Iterable[Row]) -> list[Row]:
@@ -40,7 +41,7 @@ def worst_first(rows: Iterable[Row]) -> list[Row]:
 
 def matching(rows: Iterable[Row], text: str) -> list[Row]:
     wanted = text.casefold()
-    return worst_first(row for row in rows if wanted in f"{row.name} {row.detail} {row.state}".casefold())
+    return worst_first(row for row in rows if wanted in f"{row.name} {row.label} {row.detail} {row.state}".casefold())
 
 
 def per_second(value: float | None) -> str:

@@ -16,6 +16,7 @@ from gateway.common.status.sources import (
     NODE,
     TOPICS,
     ClientRow,
+    PauseRow,
     RefusalRow,
     SourceDetails,
     SourceSummary,
@@ -30,7 +31,7 @@ from gateway.web.render import Values
 from gateway.web.views import advice
 from gateway.web.views.names import named
 from gateway.web.views.rows import GOOD, WARN, Row, link, per_second
-from gateway.web.views.times import local, range_of
+from gateway.web.views.times import local, minute_of, range_of
 
 SHOWN_MAX: Final = 8  # entries of each list on a source's page
 _KINDS: Final = {DEVICE: "MQTT device", INPUT: "PLC", CLIENT: "MQTT client"}
@@ -52,6 +53,7 @@ def row_of(source: SourceSummary, now: int) -> Row:
         details.append(f"{client_id}from {connected[0]['host']}")
     if len(connected) > 1:
         details.append(f"and {len(connected) - 1} more clients")
+    pause = source["pause"]
     return Row(
         source["name"] or "(no name)",
         _KINDS.get(source["kind"], "Sparkplug node" if is_node else "MQTT"),
@@ -64,7 +66,22 @@ def row_of(source: SourceSummary, now: int) -> Row:
         error=advice.first_sentence(source["reasons"]),
         key=_key(source) or "",
         is_sending=source["state"] == UNCOLLECTED and age is not None and age <= QUIET_MS,
+        label=source["label"],
+        facts=(("paused", f"until {minute_of(pause['until'])}"),) if pause and not pause["is_for_all"] else (),
     )
+
+
+def title_of(source: SourceSummary) -> str:
+    return f"{source['label']} ({source['name']})" if source["label"] else source["name"]
+
+
+def pause_text(pause: PauseRow | None) -> str:
+    if pause is None:
+        return ""
+    text = (
+        f"{'All machines are' if pause['is_for_all'] else 'This machine is'} paused until {minute_of(pause['until'])}"
+    )
+    return text + (", and polling is stopped" if pause["stops_polling"] else "")
 
 
 def is_current(source: SourceSummary, now: int) -> bool:
@@ -79,7 +96,7 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
     row = row._replace(detail=str(declared.address))
     if status is None:
         return row._replace(state="not running", level=WARN)
-    facts = [("topic", status["topic"]), ("tags", count(status["tags"]))]
+    facts = [*row.facts, ("topic", status["topic"]), ("tags", count(status["tags"]))]
     facts += [
         ("deadband", deadband_text(declared)),
         ("topics of tags", declared.tag_topics and f"{declared.tag_topics}/TAG"),
@@ -121,6 +138,7 @@ def _stopped_entry(source: SourceSummary, field: StoppedField) -> Values:
 def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_admin: bool = False) -> Values:
     """``details`` may be older than ``source``."""
     facts = [
+        ("name", source["name"] if source["label"] else ""),
         ("rate", row.rate),
         ("last message", row.figure or "none yet"),
         ("messages in 24 hours", count(source["messages"])),
@@ -144,6 +162,7 @@ def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_a
     return {
         "source": source,
         "row": row,
+        "pause": pause_text(source["pause"]),
         "reasons": [one | {"href": ""} if one["href"].startswith("/source?") else one for one in reasons],
         "facts": [(label, value) for label, value in facts if value],
         "topics": [

@@ -27,6 +27,7 @@ from gateway.common.status.report import (
     SourceRow,
     ongoing_note,
     sender_note,
+    titles_in,
 )
 from gateway.common.util.units import count
 from gateway.manage import history_text
@@ -342,7 +343,7 @@ def _gap(gap: Gap) -> Values:
     total, topics = sum(row["messages"] or 0 for row in rows), sorted({row["source"] for row in rows})
     amount = f"{count(total)} message{' is' if total == 1 else 's are'}" if total else "Messages may be"
     destinations = sorted({named(row["destination"]) for row in rows if row["destination"]})
-    machines = sorted({name for row in rows for name in row.get("machines", ())})
+    machines = sorted({name for row in rows if row.get("machines") for name in titles_in(row)})
     sender = next(filter(None, map(sender_note, rows)), "")
     return {
         "number": gap.number,
@@ -391,6 +392,7 @@ def _source(row: SourceRow) -> Values:
     return {
         "source": row["source"],
         "declared": row["declared"],
+        "title": row.get("title", row["declared"]),
         "collected": row["collected"],
         "messages": ("about " if row["estimated"] and row["messages"] else "") + count(row["messages"]),
         "last_seen": "never" if row["last_seen"] is None else clock_of(row["last_seen"]),

@@ -48,6 +48,10 @@ def clock_of(ms: int) -> str:
         return str(ms)
 
 
+def minute_of(ms: int) -> str:
+    return f"{local(ms):%Y-%m-%d %H:%M} {zone_at(ms)}"
+
+
 def range_of(first: int, last: int) -> str:
     """Format a period, naming a common day and zone once."""
     begin, end = clock_of(first), clock_of(last)

@@ -30,7 +30,7 @@ class Today:
         self.tags: dict[str, str] = {}
         self._by_series: dict[str, str] = {}  # the filters of the sources that have one
         options: dict[str, Options] = {}
-        for row in settings.source:  # several may have one filter
+        for row in (row for row in settings.source if row.has_topics):  # several may have one filter
             self.names.setdefault(row.filter, row.name)
             options[row.filter] = combined(options.get(row.filter, DEFAULTS), row.values or DEFAULTS)
             self.tags[row.filter] = self.tags.get(row.filter) or texts.add_tags(row.series, row.tags)

@@ -17,12 +17,14 @@ from gateway.broker.core.model.publishers import Presented
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.alarms import lost_topics, moves
 from gateway.broker.services.alarms.known_topics import STEP, KnownTopics, counted_name, is_device
+from gateway.broker.services.alarms.pauses import Pauses
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.base import Context
 from gateway.broker.services.report.known_sources import NO_LOGIN, KnownSource, KnownTopic, Move, is_not_added
-from gateway.broker.services.report.machines import Machine, Machines, machines_in
+from gateway.broker.services.report.machines import OVERLAP_MS, Machine, Machines, machines_in
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.sources import node_of, topics_text
+from gateway.common.base.acl import covers
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
@@ -103,9 +105,24 @@ class AddedSources:
             self._machines, self._named_version = Machines(self._rules, self.known), self._topics.version
         return self._machines
 
+    def last_of_successor(self, login: str, filter: str) -> int:
+        """Return when a login last sent on a topic that has taken the place of a filter, or 0.
+
+        A replaced device keeps its login, but often has another serial number in its topics.
+        """
+        if login not in self.known or self.known[login].retired:
+            return 0
+        machines = [machine for machine in machines_in(login, self.known[login]) if machine.is_login]
+        topics = {name: topic for machine in machines for name, topic in machine.topics.items()}
+        former = [topic.last for name, topic in topics.items() if covers(filter, name)]
+        if not former:
+            return 0
+        later = [topic for name, topic in topics.items() if not covers(filter, name)]
+        return max((topic.last for topic in later if topic.first >= max(former) - OVERLAP_MS), default=0)
+
     # Judging
 
-    def judge(self) -> Iterator[None]:
+    def judge(self, pauses: Pauses) -> Iterator[None]:
         """Work out what ``check`` returns. Traffic may pass at each yield."""
         self._note_destinations()
         yield from self._topics.sweep()
@@ -118,7 +135,8 @@ class AddedSources:
                 continue
             if source.moves or any(topic.missed for topic in source.topics.values()):
                 for machine in machines_in(key, source):
-                    self._judge_machine(source, machine)
+                    until = pauses.until(machine.name, next(iter(machine.topics), ""))
+                    self._judge_machine(source, machine, is_paused=self._context.utc() < until)
             work += 1 + len(source.topics)
             if work >= STEP:
                 work = 0
@@ -140,20 +158,21 @@ class AddedSources:
             if number % (STEP // SAMPLE_WORK) == 0:
                 yield
 
-    def _judge_machine(self, source: KnownSource, machine: Machine) -> None:
-        for name, topic in self._lost_topics(source, machine).items():
+    def _judge_machine(self, source: KnownSource, machine: Machine, is_paused: bool) -> None:
+        """The values of a paused machine stop while its status may go on. That is no move to another topic."""
+        for name, topic in self._lost_topics(source, machine, is_paused).items():
             self.lost_since[name] = topic.missed_since
             if is_device(machine.key):
                 is_further_node = topic.is_beside and node_of(name)
                 self._lost.setdefault(is_further_node or machine.name, {})[name] = topic
         if not source.moves:
             return
-        if self._moves.judge(source, machine, self._context.utc()):
+        if not is_paused and self._moves.judge(source, machine, self._context.utc()):
             self._topics.save_within(machine.key, 0)
         if moved := {name: own for name, own in moves.confirmed(source).items() if name in machine.topics}:
             self._of_moves.append(self._problem_of_moves(machine.name, moved))
 
-    def _lost_topics(self, source: KnownSource, machine: Machine) -> dict[str, KnownTopic]:
+    def _lost_topics(self, source: KnownSource, machine: Machine, is_paused: bool) -> dict[str, KnownTopic]:
         """Return the topics whose data is being lost, and record the gaps of those for which that has ended."""
         key = machine.key
         missed = {name: topic for name, topic in machine.topics.items() if topic.missed}
@@ -161,6 +180,8 @@ class AddedSources:
             return {}
         collected = {name: topic for name, topic in machine.topics.items() if self.takers.takes(name)}
         scene = self._scene(source, machine, missed, collected)
+        if is_paused:
+            scene = scene._replace(compared={})
         for name, topic in missed.items():
             before = (topic.is_lost, topic.is_beside, topic.is_alone, topic.missed)
             if key == NO_LOGIN and not self._recorder.traffic.live.is_expected(name):  # no longer declared

@@ -1,6 +1,6 @@
 """Find the problems that the gateway's status shows. These checks run on the event loop every few seconds."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -35,6 +35,7 @@ class Observed(NamedTuple):
     backlogs: Collection[str] = ()  # the declared collectors for which messages wait
     found: Sequence[Found] = ()  # by the checks that keep their own state
     accepted_life_years: int = 0  # of the storage
+    is_paused: Callable[[Found], bool] = lambda found: False  # a pause of its machine silences the problem
 
 
 def find(seen: Observed, settings: AlarmSettings, active: Active) -> Iterator[Found]:

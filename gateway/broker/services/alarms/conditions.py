@@ -29,7 +29,7 @@ class Conditions:
     def __init__(self, active: dict[Key, Found], dropped: dict[str, int] | None, now: int) -> None:
         self.active = active
         self.drops = drops.DropWatch(dropped)
-        self.source_names: dict[str, str] = {}  # of the renamed ones, by login
+        self.source_names: dict[str, str] = {}  # the labels and new names; see ``source_names``
         self._due: dict[Key, list[Found]] = {}  # at the last update: the problems whose delay has passed
         self._early: list[Found] = []  # and those that only wait for it
         self._due_at = dict.fromkeys(active, now)  # the last time
@@ -42,6 +42,7 @@ class Conditions:
             *self.drops.check(seen.status["drops"], seen.dropped, self.active.get(drops.KEY)),
             *seen.found,
         ]
+        found = [problem for problem in found if not seen.is_paused(problem)]
         if self.source_names:
             found = [with_name(problem, self.source_names) for problem in found]
         self._apply_delays(found, 1000 * settings.alarms_offline_after, now)
@@ -50,7 +51,10 @@ class Conditions:
         self.active |= alarms
         self._due_at |= dict.fromkeys(alarms, now)
         for key in [key for key in self.active if key not in alarms]:
-            if now - self._due_at[key] >= 1000 * self.active[key].problem.quiet_s:
+            if seen.is_paused(self.active[key]):
+                del self._due_at[key]
+                changes.append(Change(key, False, f"ended by a planned pause: {self.active.pop(key).text}"))
+            elif now - self._due_at[key] >= 1000 * self.active[key].problem.quiet_s:
                 del self._due_at[key]
                 changes.append(Change(key, False, _recovery(self.active.pop(key), self.source_names)))
         return changes

@@ -23,6 +23,7 @@ from gateway.broker.services.alarms.collectors import summary
 from gateway.broker.services.alarms.conditions import Conditions
 from gateway.broker.services.alarms.delivery import DeliveryWatch
 from gateway.broker.services.alarms.notices import News, Notice, notices, refuses_content, shortened
+from gateway.broker.services.alarms.pauses import Pauses
 from gateway.broker.services.alarms.roster import Roster
 from gateway.broker.services.alarms.sources import SourceWatch, without_inputs_off
 from gateway.broker.services.alarms.survey import Survey, run_process
@@ -82,6 +83,8 @@ class Alarms(Service):
         self._conditions = Conditions(active, turn.router.drops(0) if dropped is None else dropped, turn.now())
         self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
         self._roster = Roster()
+        self._declared = settings.machines
+        self._pauses, self._labels = Pauses(self._declared), self._declared.labels()
         self._parts: Iterator[None] = iter(())  # the rest of a check
         self._checking = asyncio.Lock()
         self._of_delivery = [found for key, found in active.items() if key.alarm in DELIVERY_ALARMS]
@@ -110,7 +113,8 @@ class Alarms(Service):
         """Read the webhook's files again, and retry a pending notice."""
         self._finish_check()
         self._listen()
-        self._settings = settings
+        self._settings, self._declared = settings, settings.machines
+        self._pauses, self._labels = Pauses(self._declared), self._declared.labels()
         self._roster.configure([(rule.name, rule.client_id) for rule in settings.all_collectors])
         if self._sources is not None:
             self._sources.configure(settings, self._turn.now())
@@ -303,11 +307,14 @@ class Alarms(Service):
         found += collector_queues.replaced(self._turn.router.port(SourcePort).take_replacements())
         if self._added is not None:
             yield from self._added.listen()
-            yield from self._added.judge()
+            self._pauses.learn(self._added.known, self.context.utc())
+            yield from self._added.judge(self._pauses)
+        if recorder is not None:
+            self._pauses.record(recorder, self.context.utc())
         if self._sources is not None:
             yield from self._sources.prepare(now)
             yield
-            found += self._sources.check(now, self._added)
+            found += self._sources.check(now, self._added, self._pauses)
             yield
         self._read_samples()
         yield
@@ -318,10 +325,11 @@ class Alarms(Service):
         backlogs = {
             name for name, its_sessions in own.items() if any(session.backlog_length() for session in its_sessions)
         }
-        status = without_inputs_off(self.context.broker_status(), settings, self.context.utc)
-        seen = Observed(status, collectors, dropped, backlogs, found, settings.store_accepted_life_years)
+        status = without_inputs_off(self.context.broker_status(), self._declared, self.context.utc)
+        is_paused = functools.partial(self._pauses.silences, now=self.context.utc())
+        seen = Observed(status, collectors, dropped, backlogs, found, settings.store_accepted_life_years, is_paused)
         yield
-        self._conditions.source_names = self._added.names() if self._added else {}
+        self._conditions.source_names = (self._added.names() if self._added else {}) | self._labels
         news = [
             News(key, "alarm", text, self._conditions.active[key]) if is_active else News(key, "recovered", text)
             for key, is_active, text in self._conditions.update(seen, settings, now)

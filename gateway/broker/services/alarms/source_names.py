@@ -1,9 +1,9 @@
-"""Name a renamed source in the alarms about its login or input. Their subjects stay, so a rename ends none of them."""
+"""Give a source its label or new name in its alarms. Their subjects stay, so a rename ends none of them."""
 
 from collections.abc import Mapping
 from typing import Final
 
-from gateway.common.problems import catalogue
+from gateway.common.problems import catalogue, states
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.input import USER_PREFIX
 
@@ -23,11 +23,14 @@ _OF_INPUTS: Final = (
 
 
 def label_of(found: Found, names: Mapping[str, str]) -> str:
-    """Return "NAME (SUBJECT)" for a renamed source, or else the subject. ``names`` are by login."""
+    """Return "NAME (SUBJECT)" for a labelled or renamed source, or else the subject.
+
+    ``names`` has the new names by login, and the labels by each name of their machines.
+    """
     name = None
     if found.problem in _OF_INPUTS:
         name = names.get(USER_PREFIX + found.subject)
-    elif found.problem in _OF_LOGINS or found.subject.startswith(USER_PREFIX):
+    elif found.problem in _OF_LOGINS or found.problem.alarm in states.OF_SOURCES:
         name = names.get(found.subject)
     return found.subject if name in (None, found.subject) else f"{name} ({found.subject})"
 

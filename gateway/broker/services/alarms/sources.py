@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final, final
 
 from gateway.broker.services.alarms.added_sources import AddedSources
+from gateway.broker.services.alarms.pauses import Pauses
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.recorder import Recorder
@@ -16,6 +17,7 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.input import USER_PREFIX
 from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.machines import DeclaredMachines
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import CONNECTED
@@ -38,7 +40,7 @@ class SourceWatch:
         self._recorder, self._live = recorder, recorder.traffic.live
         offset_ms = recorder.offset_ms()
         self._earlier: dict[str, int] = {}  # the last messages that the live tallies do not have
-        longest_ms = max([RECENT_MS, *map(_look_back_ms, settings.source)])
+        longest_ms = max([RECENT_MS, *map(_look_back_ms, settings.expected_sources)])
         for name, last in recorder.traffic.last_seen(offset_ms, longest_ms):
             self._earlier.setdefault(name, min(last - offset_ms, now))
         rules = settings.expected_sources
@@ -57,6 +59,7 @@ class SourceWatch:
                 self._heard[filter] = min(since - offset_ms, now - 1)
                 self._watched[filter] = now - GRACE_MS
         self._rules: list[SourceRule] = []
+        self._declared = settings.machines
         self._uncollected: dict[str, int] = {}  # by filter: since when
         self.takers = Takers()
         self._index = rule_index(())
@@ -68,7 +71,7 @@ class SourceWatch:
 
     def configure(self, settings: Settings, now: int) -> None:
         self._rules, self._rules_of, self._looked_up = settings.expected_sources, {}, {}
-        self._index = rule_index(self._rules)
+        self._index, self._declared = rule_index(self._rules), settings.machines
         self.takers.reconfigured()
         if not settings.input:  # their service may not be loaded
             self._recorder.set_inputs({}, [])
@@ -141,11 +144,14 @@ class SourceWatch:
             if number % LOOKUP_STEP == 0:
                 yield
 
-    def check(self, now: int, added: AddedSources | None = None) -> list[Found]:
+    def check(self, now: int, added: AddedSources | None = None, pauses: Pauses | None = None) -> list[Found]:
         """Return the problems, and pass those of declared sources to the report as interruptions.
 
         The caller has updated ``takers``.
         """
+        if added is not None:
+            self._hear_successors(added, now)
+        pauses = pauses or Pauses(self._declared)
         offset_ms, silent = self._recorder.offset_ms(), self._silent_rules(now)
         if self._rules:
             recent = self._recent_names(now)
@@ -164,25 +170,43 @@ class SourceWatch:
             lost = {topic: since for topic, since in added.lost_since.items() if not self._is_uncollected(topic)}
             lapses |= {(topic, NO_DESTINATION): since for topic, since in lost.items()}
         self._recorder.set_lapses(lapses, (SILENCE, NO_DESTINATION))
-        found = [_silent(rule, self._heard[rule.filter] + offset_ms) for rule in silent]
-        found += map(_uncollected, lacking)
+        # After a pause, a source has its permitted silence to return.
+        overdue = [
+            rule for rule in silent if now + offset_ms - pauses.until(rule.name, rule.filter) > 1000 * rule.silence
+        ]
+        found = [_silent(rule, self._heard[rule.filter] + offset_ms) for rule in overdue]
+        declared = {rule.filter for rule in lacking if not rule.name.startswith(USER_PREFIX)}
+        # An input and its source are one machine.
+        found += [
+            _uncollected(one) for one in lacking if one.filter not in declared or not one.name.startswith(USER_PREFIX)
+        ]
         found += of_devices
-        found += self._downtime(now)
+        found += self._downtime(now, pauses)
         is_plain_broker = added is not None and added.is_plain_broker
         if recent and not is_plain_broker and not self._has_collected_source(recent):
             found.append(catalogue.NOTHING_COLLECTED.found(example=sources.node_of(recent[0]) or recent[0]))
         return found
 
+    def _hear_successors(self, added: AddedSources, now: int) -> None:
+        """A source is not silent while its login sends on the topics that have replaced its own."""
+        offset_ms, renamed = self._recorder.offset_ms(), {name: login for login, name in added.names().items()}
+        for rule in self._silent_rules(now):
+            login = rule.login or renamed.get(rule.name, rule.name)
+            if last := added.last_of_successor(login, rule.filter):
+                self._heard[rule.filter] = max(self._heard[rule.filter], min(last - offset_ms, now))
+
     def _is_uncollected(self, topic: str) -> bool:
         return any(rule.filter in self._uncollected for rule in self._index.overlapping(topic))
 
-    def _downtime(self, now: int) -> Iterator[Found]:
+    def _downtime(self, now: int, pauses: Pauses) -> Iterator[Found]:
         """The start has its right time only once the clock is set, so this is worked out at each check."""
         first, last = self._recorder.previous_end, self._started + self._recorder.offset_ms()
         if not first or last - first <= RESTART_MS or now - self._started >= DOWNTIME_SHOWN_MS:
             return
-        for rule in {(rule.working_hours, rule.silence): rule for rule in self._were_running}.values():
-            periods = [(first, last)] if rule.hours is None else rule.hours.within(first, last)
+        kinds = {(rule.working_hours, rule.silence, pauses.until(rule.name)): rule for rule in self._were_running}
+        for (_hours, _silence, paused_until), rule in kinds.items():
+            due = min(max(first, paused_until), last)
+            periods = [(due, last)] if rule.hours is None else rule.hours.within(due, last)
             if sum(end - start for start, end in periods) > max(RESTART_MS, 1000 * rule.silence):
                 since = f"{utc_text(first)[:19]}Z"
                 yield catalogue.GATEWAY_WAS_DOWN.found(duration=span(last - first), since=since, example=rule.name)
@@ -218,13 +242,19 @@ class SourceWatch:
         return bool(self._collected) and self.takers.takes(self._collected)
 
 
-def without_inputs_off(status: Status, settings: Settings, utc: Callable[[], int]) -> Status:
-    """Leave out the inputs that are offline outside their working hours. Within them, only that time counts."""
-    declared = {row.name: hours for row in settings.input if (hours := row.source.hours) is not None}
-    if not declared:
+def without_inputs_off(status: Status, machines: DeclaredMachines, utc: Callable[[], int]) -> Status:
+    """Leave out the inputs that are offline outside their working hours. Within them, only that time counts.
+
+    An outage also counts only from the end of a pause.
+    """
+    if all(row["state"] == CONNECTED for row in status["inputs"]):
         return status
+    declared = {row.name: hours for row in machines.inputs() if (hours := row.source.hours) is not None}
     rows, now = [], utc()
     for row in status["inputs"]:
+        since_pause_s = max(now - machines.paused_until(machines.of_input(row["name"])), 0) // 1000
+        if row["state"] != CONNECTED and since_pause_s < row["down_s"]:
+            row = row | {"down_s": since_pause_s}
         if row["state"] == CONNECTED or row["name"] not in declared:
             rows.append(row)
         elif (down_ms := declared[row["name"]].expected_ms(now - 1000 * row["down_s"], now)) is not None:

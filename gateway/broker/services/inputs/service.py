@@ -30,6 +30,7 @@ from gateway.common.status.inputs import (
     DISCONNECTED,
     FOLDER,
     INPUT_DOWN,
+    NOT_POLLED,
     NOTES_SUFFIX,
     STARTING,
     InputStatus,
@@ -88,6 +89,8 @@ class Inputs(Supervisor[InputRow, _Input]):
 
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
+        self._machines = settings.machines
+        self._rows = self._machines.inputs()
         self._tag_topics: dict[str, Mapping[str, str]] = {}  # by the names of the input and of the tag
         self._shared: dict[str, SharedProcess] = {}  # by the reader of their protocol
         if context.recorder is not None:
@@ -95,6 +98,8 @@ class Inputs(Supervisor[InputRow, _Input]):
 
     def configure(self, settings: Settings) -> None:
         """Remove the retained values of the tags that are no longer read."""
+        self._machines = settings.machines
+        self._rows = self._machines.inputs()
         super().configure(settings)
         before = {topic for topics in self._tag_topics.values() for topic in topics.values()}
         self._tag_topics = {row.name: row.topics_of_tags() for row in settings.input}
@@ -107,7 +112,9 @@ class Inputs(Supervisor[InputRow, _Input]):
             self._shared.popitem()[1].close()
 
     def rows(self) -> list[InputRow]:
-        return self.settings.input
+        """A pause that stops the polling ends an input's process like a removal."""
+        now = self.context.utc()
+        return [row for row in self._rows if self._machines.is_polled(row.name, now)]
 
     def on_removed(self, name: str) -> None:
         earlier_s7.update(self.settings.input, self.settings.data_dir)
@@ -239,11 +246,13 @@ class Inputs(Supervisor[InputRow, _Input]):
             ]
 
     def status(self) -> list[InputStatus]:
-        return list(map(self._status_of, self.settings.input))
+        return list(map(self._status_of, self._rows))
 
     def _status_of(self, row: InputRow) -> InputStatus:
         child, now = self.children.get(row.name), self.context.turn.now()
         progress = child.progress if child is not None and child.row is row else _STARTING
+        if not self._machines.is_polled(row.name, self.context.utc()):
+            progress = _STARTING | {"state": NOT_POLLED}
         since = now if child is None else child.working
         is_up = progress["state"] == CONNECTED
         return {

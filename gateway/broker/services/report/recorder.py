@@ -214,14 +214,18 @@ class Recorder:
         """Return the open interruptions of declared sources: filter, cause and start."""
         return self._ledger.state.lapses
 
-    def set_lapses(self, starts: Mapping[tuple[str, str], int], causes: Container[str]) -> None:
-        """Open these interruptions, given by filter and cause, and end the others that have one of the ``causes``."""
+    def set_lapses(self, starts: Mapping[tuple[str, str], int], causes: Container[str], end: int = 0) -> None:
+        """Open these interruptions, given by filter and cause, and end the others that have one of the ``causes``.
+
+        They end now, or at ``end`` if they had begun by then.
+        """
         lapses = dict(starts)
         for source, cause, since in self._ledger.state.lapses:
             if (source, cause) in starts or cause not in causes:
                 lapses[source, cause] = since
             elif cause != INPUT_OFFLINE:  # the input has recorded what is really missing
-                self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, self._ledger.utc())
+                last = end if end > since else self._ledger.utc()
+                self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, last)
         self._ledger.state.set_lapses(lapses)
 
     def set_inputs(self, lapses: Mapping[tuple[str, str], int], resuming: list[str]) -> None:

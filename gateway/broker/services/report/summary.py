@@ -15,6 +15,7 @@ from gateway.broker.services.report import sources
 from gateway.broker.services.report.attribution import reads_any
 from gateway.broker.services.report.closures import FILLING_PREFIX, Closed, Entry, entry_of
 from gateway.broker.services.report.period_records import PADDING_MS, PeriodRecords, shown_source
+from gateway.broker.services.report.planned import divide
 from gateway.broker.services.report.query import NO_END, Query, Stored, UnknownDestinationError
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap
 from gateway.broker.services.report.spans import Lifetime
@@ -42,6 +43,7 @@ from gateway.common.status.report import (
     NO_DESTINATION,
     NO_RECORDS,
     ONLY_ACCEPTED,
+    PAUSED,
     PENDING,
     PROOF_ACKNOWLEDGED,
     PROOF_SENT,
@@ -158,6 +160,9 @@ class _Summary:
     def report(self) -> Report:
         query, selected = self._query, self._selected()
         found, ongoing = list(self.records.gaps()), list(self.records.ongoing())
+        pauses = [gap for gap in (*found, *ongoing) if gap.cause == PAUSED]
+        planned, found = map(self._in_period, divide(found, pauses))
+        planned_now, ongoing = map(self._in_period, divide(ongoing, pauses))
         # One with the cause CRASH only marks the hours whose totals are not exact.
         interruptions = [gap for gap in found if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
         gaps = [gap for gap in found if gap.id != INTERRUPTIONS] + self.records.downtime(interruptions)
@@ -212,7 +217,9 @@ class _Summary:
         verdicts += [INCOMPLETE] if query.strict and interruptions else []
         if not query.destination and any(gap.cause == NO_DESTINATION for gap in ongoing):
             verdicts.append(UNKNOWN)
-        still, recorded_from = set(ongoing), min(self.records.mark.first, self._now)
+        still = {gap for gap in (*ongoing, *planned_now) if gap.last >= self._now}
+        in_pauses = {gap for gap in (*planned, *planned_now) if gap.id == INTERRUPTIONS}
+        recorded_from = min(self.records.mark.first, self._now)
         clipped = query.clip and query.first < recorded_from <= query.last
         return {
             "verdict": min(verdicts, key=VERDICTS.index),
@@ -226,11 +233,14 @@ class _Summary:
             "gaps": [self._gap_row(gap, gap in counted) for gap in sorted(gaps, key=lambda gap: (gap.first, gap))],
             "filled": self._filled_rows(selected),
             "interruptions": [
-                self._interruption_row(gap, gap in still)
-                for gap in sorted(interruptions, key=lambda gap: (gap.first, gap))
+                self._interruption_row(gap, gap in still, gap in in_pauses)
+                for gap in sorted([*interruptions, *in_pauses], key=lambda gap: (gap.first, gap))
             ],
             "possible_doubles": self.records.possible_doubles(),
         }
+
+    def _in_period(self, gaps: list[Gap]) -> list[Gap]:
+        return [gap for gap in gaps if self.records.touches(gap.first, gap.last)]
 
     def _waits_upstream(self, destination: Destination) -> bool:
         """Tell whether a service or an engine has a backlog that it may pass on to a destination."""
@@ -339,15 +349,18 @@ class _Summary:
                 rows.append(row)
         return rows
 
-    def _interruption_row(self, gap: Gap, ongoing: bool) -> InterruptionRow:
+    def _interruption_row(self, gap: Gap, ongoing: bool, is_planned: bool) -> InterruptionRow:
         down = gap.cause == GATEWAY_DOWN and not self._running and gap.last >= self._now
-        return {
+        row: InterruptionRow = {
             "source": shown_source(gap.source),
             "from": max(gap.first - PADDING_MS, 0),
             "to": gap.last + PADDING_MS,
             "cause": gap.cause,
             "ongoing": ongoing or down,
         }
+        if is_planned:
+            row["planned"] = True
+        return row
 
 
 def _life(destination: Destination) -> Lifetime:

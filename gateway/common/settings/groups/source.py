@@ -11,15 +11,18 @@ from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.common.settings.effects import RENAMES, REREADS, Edited, Effect
 from gateway.common.settings.entry import RowError, group, setting
+from gateway.common.settings.groups.pause import STOPS_POLLING, Moment
 from gateway.common.settings.groups.source_tags import SourceTag, SourceTags, tag_set_of
 from gateway.common.settings.groups.values import VALUES
-from gateway.common.settings.kinds import Duration
+from gateway.common.settings.kinds import Boolean, Duration
 from gateway.common.settings.presentation import FormField, Option
 from gateway.common.settings.row_kinds import Rows, bare_key, keys_of, parse_table, row_key, show_table
 from gateway.common.settings.uplink_kinds import Text
 from gateway.common.util.working_hours import ALWAYS, WorkingHours, working_hours
 
 NAME_CHARS_MAX: Final = 64
+LABEL_CHARS_MAX: Final = 80
+LINKS: Final = ("login", "input", "seen_as")  # the keys that say which machine a source is
 SILENCE: Final = Duration(1, words={"never": 0})
 
 
@@ -79,6 +82,24 @@ class SourceRule:
         None,
         "Its name in alarms and in the report.",
     )
+    label: str = row_key(
+        Text(f"one line of at most {LABEL_CHARS_MAX} characters", lambda text: len(text) <= LABEL_CHARS_MAX),
+        "",
+        "What people call it. Pages, lists, alarms and the report show the label.",
+        option=Option("TEXT", "What people call it, such as 'Härteofen 1'."),
+        form=FormField("Label", "What people call it, such as Härteofen 1."),
+        since="0.8.0",
+    )
+    login: str = bare_key(Text("a user name"), "", "The login of its device. Default: its name.", since="0.8.0")
+    input: str = bare_key(
+        Text("the name of an input"), "", "The input that reads its PLC. Default: its name.", since="0.8.0"
+    )
+    seen_as: str = bare_key(
+        Text("a name in the list of sources"),
+        "",
+        "The name under which the gateway lists it, if it has neither a login of its own nor an input.",
+        since="0.8.0",
+    )
     topic: str = row_key(
         Text("a topic filter outside $ and Sparkplug topics; an edge node is given as node", _is_data_filter),
         "",
@@ -111,6 +132,10 @@ class SourceRule:
         ),
     )
     working_hours: str = working_hours_key()
+    paused_until: int = bare_key(Moment(), "", "The end of its pause; see forebay source pause.", since="0.8.0")
+    stop_polling: bool = bare_key(
+        Boolean(), False, "Do not read its PLC during that pause.", since="0.8.0", effect=STOPS_POLLING
+    )
     values: Options | None = bare_key(
         VALUES,
         False,
@@ -136,6 +161,15 @@ class SourceRule:
         return working_hours(self.working_hours)
 
     @property
+    def has_link(self) -> bool:
+        return bool(self.login or self.input or self.seen_as)
+
+    @property
+    def has_topics(self) -> bool:
+        """Without any, it only gives its linked machine a label, working hours or a pause."""
+        return bool(self.topic or self.node)
+
+    @property
     def filter(self) -> str:
         group, _, node = self.node.partition("/")
         return self.topic or f"spBv1.0/{group}/+/{node}/#"
@@ -151,9 +185,9 @@ def name_for(subject: str, taken: Container[str]) -> str:
     return next(name for name in numbered if name not in taken)
 
 
-def default_silence(values: object) -> str:
-    """Saying how a source is read does not by itself mean that it is expected."""
-    return "never" if values else str(FIELDS["silence"].default)
+def default_silence(values: object, has_topics: bool = True) -> str:
+    """Saying how a source is read or labelled does not by itself mean that it is expected."""
+    return str(FIELDS["silence"].default) if has_topics and not values else "never"
 
 
 @final
@@ -164,9 +198,14 @@ class SourceRules(Rows[SourceRule]):
     removal = addition = REREADS.when(_has_rules)
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
-        row = parse_table(SourceRule, FIELDS, given, at, silence=default_silence(given.get("values")))
-        if bool(row.topic) == bool(row.node):
+        has_topics = bool(given.get("topic") or given.get("node"))
+        row = parse_table(SourceRule, FIELDS, given, at, silence=default_silence(given.get("values"), has_topics))
+        if (row.topic and row.node) or not (row.has_topics or row.has_link):
             raise RowError(f"{at}.topic", row.topic, "either a topic or a node")
+        if not row.has_topics and (row.silence or row.values is not None or row.tags or row.series):
+            raise RowError(f"{at}.topic", "", "a topic or a node, for a source with a silence, reading options or tags")
+        if len(links := [key for key in LINKS if given.get(key)]) > 1:
+            raise RowError(f"{at}.{links[1]}", given[links[1]], f"only one of the keys {', '.join(LINKS)}")
         if row.node and row.values not in (None, Options(arrival_time=True)):
             raise RowError(f"{at}.values", given["values"], "no reading option but arrival_time for a Sparkplug node")
         if row.series and (expected := _series_expected_for(row)):
@@ -174,7 +213,7 @@ class SourceRules(Rows[SourceRule]):
         return row
 
     def show_row(self, row: SourceRule) -> str:
-        return show_table(FIELDS, row, silence=default_silence(row.values))
+        return show_table(FIELDS, row, silence=default_silence(row.values, row.has_topics))
 
 
 def _series_expected_for(row: SourceRule) -> str:

@@ -64,12 +64,12 @@ async def test_guide_is_ticked_by_what_the_gateway_observes(tmp_path):
         rig.answers["sessions_by_role"] = by_role(
             historian := session("historian", subscriptions=READS, acknowledged=0)
         )
-        assert await done() == ["Add a source", "See"]
+        assert await done() == ["Add a destination", "Add a source"]
         historian["acknowledged"] = 1
-        assert await done() == ["Add a source", "See", "Add a destination"]
+        assert await done() == ["Add a destination", "Add a source", "See"]
     async with Rig(tmp_path, config="") as rig:  # after a restart, with the collector still offline
         rig.answers["sessions_by_role"] = by_role(historian | {"acknowledged": 0, "connected": False})
-        assert "Add a destination" in await done()
+        assert await done() == ["Add a destination", "See"]
 
 
 async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):

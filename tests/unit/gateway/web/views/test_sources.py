@@ -31,7 +31,7 @@ def test_source_without_a_destination_is_active_while_it_sends(age_ms: int, acti
 
 
 SOURCE = {"name": "press", "kind": sources.DEVICE, "state": sources.SENDING, "topics": ["a"], "rate": 20}
-SOURCE |= {"level": "ok", "reasons": []}
+SOURCE |= {"level": "ok", "reasons": [], "label": "", "pause": None}
 SOURCE |= {"last_seen": NOW, "clients": [], "login": "press", "has_account": True, "input": None, "declaration": None}
 
 

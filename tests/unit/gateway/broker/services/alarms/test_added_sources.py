@@ -11,6 +11,7 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.alarms import known_topics as module
 from gateway.broker.services.alarms.added_sources import AddedSources
 from gateway.broker.services.alarms.known_topics import FORGET_MS, REFRESH_MS, SAVE_MS
+from gateway.broker.services.alarms.pauses import Pauses
 from gateway.broker.services.base import Context
 from gateway.common.problems import catalogue
 from gateway.common.settings.table import Settings
@@ -72,7 +73,7 @@ class Device:
             self.now += 10_000
             self.count(topics, payload=payload)
             list(self.added.listen())
-            list(self.added.judge())
+            list(self.added.judge(Pauses(Settings().machines)))
             found = self.added.check(lambda topic: False)
         return [case.problem for case in found]
 

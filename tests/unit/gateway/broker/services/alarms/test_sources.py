@@ -1,6 +1,5 @@
 """A declared source that is silent or uncollected raises an alarm, and is an interruption in the report."""
 
-from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -11,6 +10,7 @@ from gateway.broker.services.alarms.sources import DOWNTIME_SHOWN_MS, SourceWatc
 from gateway.broker.services.nodes.filters import node_filters
 from gateway.common.problems import catalogue
 from gateway.common.settings.groups.collector import CollectorRule
+from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
 from gateway.common.util.working_hours import WorkingHours, working_hours
@@ -228,10 +228,9 @@ def test_a_silence_adds_up_over_shifts_also_if_the_gateway_is_off_between_them()
     [("always", [9000]), ("irregular", []), ("thu 00:00-03:00 UTC", [3600]), ("fri 0:00-3:00 UTC", [])],
 )
 def test_an_input_is_offline_only_within_its_working_hours(hours, down_s):
-    source = SourceRules().parse([PRESS | {"working_hours": hours}])[0]
-    settings = SimpleNamespace(input=[SimpleNamespace(name="oven", source=source)])
+    settings = with_oven(hours)
     status = {"inputs": [{"name": "oven", "state": "disconnected", "down_s": 9000}]}
-    rows = without_inputs_off(status, settings, lambda: YEAR_2026_MS + 3_600_000)["inputs"]
+    rows = without_inputs_off(status, settings.machines, lambda: YEAR_2026_MS + 3_600_000)["inputs"]
     assert [row["down_s"] for row in rows] == down_s
 
 
@@ -306,7 +305,16 @@ def test_adding_a_source_does_not_restart_the_silence_of_another():
 
 
 def test_working_hours_hide_neither_a_connected_input_nor_another_one():
-    source = SourceRules().parse([PRESS | {"working_hours": "irregular"}])[0]
-    settings = SimpleNamespace(input=[SimpleNamespace(name="oven", source=source)])
+    settings = with_oven("irregular")
     rows = [{"name": "oven", "state": "connected", "down_s": 0}, {"name": "saw", "state": "disconnected", "down_s": 9}]
-    assert without_inputs_off({"inputs": rows}, settings, lambda: YEAR_2026_MS) == {"inputs": rows}
+    assert without_inputs_off({"inputs": rows}, settings.machines, lambda: YEAR_2026_MS) == {"inputs": rows}
+
+
+def with_oven(hours, **more):
+    return Settings(input=Inputs().parse([{"name": "oven", "address": "modbus://plc", "working_hours": hours}]), **more)
+
+
+def test_outage_of_an_input_counts_from_the_end_of_a_pause():
+    settings = with_oven("always", pause_until=YEAR_2026_MS)
+    status = {"inputs": [{"name": "oven", "state": "disconnected", "down_s": 9000}]}
+    assert without_inputs_off(status, settings.machines, lambda: YEAR_2026_MS + 20_000)["inputs"][0]["down_s"] == 20

@@ -1,0 +1,86 @@
+"""Pause one machine or all until a date. A pause ends by the clock, so its end changes no setting."""
+
+from typing import Final, TypedDict
+
+from gateway.common.auth.tokens import ADMIN
+from gateway.common.errors import UsageError
+from gateway.common.messages import invalid, message
+from gateway.common.settings.groups.pause import STOP_POLLING, UNTIL, moment_text
+from gateway.common.status.sources import SourceSummary
+from gateway.common.util.times import parse_future_time, utc_ms
+from gateway.manage.gateway import Gateway
+from gateway.manage.machine_rows import with_keys
+from gateway.manage.operation import operation
+from gateway.manage.row_editor import Edit
+from gateway.manage.source_lookup import read_overview, require_source
+
+PAUSE_DAYS_MAX: Final = 366  # a mistyped year must not turn the alarms off for good
+_A_LATER_TIME: Final = (
+    f"a time within the next {PAUSE_DAYS_MAX} days, such as 2027-08-16T06:00, or a duration such as 14d"
+)
+
+
+class Paused(TypedDict):
+    name: str | None  # None for all machines
+    until: int | None  # UTC ms; None once it is resumed
+    stops_polling: bool
+
+
+@operation("POST", "/sources/pause", ADMIN, edits=True)
+def pause(gateway: Gateway, until: str, name: str = "", all: bool = False, stop_polling: bool = False) -> Paused:
+    """Pause the machine `name`, or `all`: being off then raises no alarm. Values that still come are stored.
+
+    `until` is an ISO 8601 time, UTC milliseconds, or a duration from now (14d). `stop_polling` also stops reading PLCs.
+    """
+    end, source = _end_of(until), _chosen(gateway, name, all)
+    if source is None:
+        keys = {UNTIL: moment_text(end), STOP_POLLING: stop_polling or None}
+        Edit(gateway, keys).save()
+        return {"name": None, "until": end, "stops_polling": stop_polling}
+    if stop_polling and not source["input"]:
+        text = "{name} is no PLC, so the gateway does not poll it"
+        raise UsageError(message("invalid_value", text, about="stop_polling", name=name))
+    keys = {"paused_until": moment_text(end), "stop_polling": stop_polling or None}
+    with_keys(Edit(gateway), gateway, source, keys).save()
+    return {"name": source["name"], "until": end, "stops_polling": stop_polling}
+
+
+@operation("POST", "/sources/resume", ADMIN, edits=True)
+def resume(gateway: Gateway, name: str = "", all: bool = False) -> Paused:
+    """End the pause of the machine `name` early, or the pause of `all`. Machines with a pause of their own keep it."""
+    source, settings, now = _chosen(gateway, name, all), gateway.settings, utc_ms()
+    machines = settings.machines
+    if source is None:
+        if settings.pause_until <= now:
+            raise UsageError("there is no pause of all machines; resume a single machine by its name")
+        Edit(gateway, {UNTIL: None, STOP_POLLING: None}).save()
+        if own := [machine.source.name for machine in machines if machine.pause.until > now]:
+            gateway.warn(f"these machines keep their own pause: {', '.join(own)}")
+        return {"name": None, "until": None, "stops_polling": False}
+    machine = machines.of_source(source["declaration"] or "")
+    if machine is None or machine.pause.until <= now:
+        why = "is paused with all machines, so end that pause" if settings.pause_until > now else "is not paused"
+        raise UsageError(f"{source['name']} {why}")
+    with_keys(Edit(gateway), gateway, source, {"paused_until": None, "stop_polling": None}).save()
+    if settings.pause_until > now:
+        gateway.warn(f"{source['name']} stays paused with all machines, until {moment_text(settings.pause_until)}")
+    return {"name": source["name"], "until": None, "stops_polling": False}
+
+
+def _chosen(gateway: Gateway, name: str, is_for_all: bool) -> SourceSummary | None:
+    """Return the machine, or None for all."""
+    if bool(name) == is_for_all:
+        raise UsageError(message("exclusive_options", "expected either the name of a machine or {option[all]}"))
+    return require_source(read_overview(gateway)["sources"], name) if name else None
+
+
+def _end_of(until: str) -> int:
+    now = utc_ms()
+    try:
+        end = parse_future_time(until, now) // 1000 * 1000
+    except ValueError:
+        raise UsageError(invalid("until", until, _A_LATER_TIME)) from None
+    if not now < end <= now + PAUSE_DAYS_MAX * 86_400_000:
+        shown = moment_text(end) if until.isdigit() and len(until) <= 13 else until
+        raise UsageError(invalid("until", shown, _A_LATER_TIME))
+    return end

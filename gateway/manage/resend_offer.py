@@ -1,0 +1,74 @@
+"""Find the part of the history that a destination has never been sent, so that its page can offer the resend.
+
+That is what arrived before the destination took a topic, or before its values went to another server or table. It is
+no gap, since nothing was promised then. Times are UTC ms.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from gateway.broker.services.report.coverage import index_of
+from gateway.broker.services.report.state import Destination, stored_destinations
+from gateway.broker.services.report.traffic_summary import seen_in
+from gateway.common.base.destinations import output_name
+from gateway.common.changes.differences import KEY, key_at
+from gateway.common.installation import audit_log
+from gateway.common.settings.effects import MOVES
+from gateway.manage.gateway import Gateway
+from gateway.manage.operations import changes, report, resend
+from gateway.manage.source_lookup import traffic_rows
+
+OFFERED_MS: Final = 7 * 86_400_000  # an owner who has not resent by then wants only the new values
+_AUDIT_ENTRIES: Final = 1000
+
+
+class Offer(NamedTuple):
+    queue: str
+    since: int
+    until: int
+
+
+def offer_for(gateway: Gateway, name: str, queue: str, kept_since: int) -> Offer | None:
+    """``kept_since`` is the time of the history's oldest message. Raises NoBrokerError and RefusedError."""
+    stored = report.read_stored(gateway)
+    known = [one for one in stored_destinations(stored.rows).values() if one.name == queue and not one.end]
+    if not known:
+        return None
+    beginnings = [one for one in _beginnings(gateway, known[0]) if one.at > max(kept_since, stored.now - OFFERED_MS)]
+    if not beginnings:
+        return None
+    resent_at, rows = _last_resend(gateway, {name, queue}), traffic_rows(gateway)
+    for beginning in sorted(beginnings, reverse=True):
+        new, earlier = index_of(beginning.filters), index_of(beginning.earlier_filters)
+        sent = [topic for topic, seen in seen_in(rows, kept_since, beginning.at).items() if seen.messages]
+        if beginning.at > resent_at and any(new.overlaps(topic) and not earlier.overlaps(topic) for topic in sent):
+            return Offer(queue, kept_since, beginning.at)
+    return None
+
+
+class _Beginning(NamedTuple):
+    at: int
+    filters: list[str]  # that it has had since then
+    earlier_filters: list[str]
+
+
+def _beginnings(gateway: Gateway, destination: Destination) -> Iterator[_Beginning]:
+    present = [taken for taken in destination.taken if not taken.last]
+    for taken in present:
+        earlier = [other.filter for other in destination.taken if other.first < taken.first]
+        yield _Beginning(taken.first or destination.start, [taken.filter], earlier)
+    name = output_name(destination.name)
+    for record in changes.read_records(gateway) if name else ():
+        paths = [difference["path"] for difference in record["differences"]]
+        keys = [key_at(path) for path in paths if len(path) == KEY and list(path[:2]) == ["output", name]]
+        if any(key is not None and key.effect is MOVES for key in keys):
+            yield _Beginning(record["time_ms"], [taken.filter for taken in present], [])
+
+
+def _last_resend(gateway: Gateway, names: set[str]) -> int:
+    arguments = [f"destination={json.dumps(name)}" for name in names]
+    entries = audit_log.entries(gateway.data_dir, _AUDIT_ENTRIES, (audit_log.CHANGES,))
+    resends = [entry for entry in entries if entry["operation"] == resend.resend.name]
+    own = [entry for entry in resends if any(argument in entry["details"] for argument in arguments)]
+    return max((entry["time_ms"] or 0 for entry in own if entry["result"] == audit_log.OK), default=0)
