@@ -5,6 +5,7 @@ from typing import Final
 from gateway.common.status.sources import SourceOverview
 from gateway.manage.operations import pauses, sources
 from gateway.manage.source_directory import find_source
+from gateway.web.callers import HttpError
 from gateway.web.forms.fields import CHOICE, SWITCH, TIME, Field
 from gateway.web.forms.form import Content, Form, Job, Note
 from gateway.web.render import Values
@@ -17,11 +18,14 @@ async def _machines(job: Job) -> Content:
     named = sorted((source["name"], title_of(source)) for source in overview["sources"] if source["name"])
     options = {"name": (("", "All machines"), *named)}
     chosen = find_source(overview["sources"], job.name) if job.name else None
-    present = overview.get("pause") if chosen is None else chosen.get("pause")
+    if job.name and chosen is None:  # the list would otherwise begin with all machines
+        raise HttpError(404, f'There is no source named "{job.name}".')
+    values: Values = {"name": chosen["name"]} if chosen else {}
+    present = overview.get("pause") if chosen is None else chosen["pause"]
     if not present or present["is_for_all"] != (chosen is None):
-        return Content(options=options)
+        return Content(options=options, values=values)
     note = Note(f"There is a pause until {minute_of(present['until'])}. Saving replaces it.")
-    values = {"until": f"{present['until']:011d}", "stop_polling": present["stops_polling"]}
+    values |= {"until": f"{present['until']:011d}", "stop_polling": present["stops_polling"]}
     return Content([note], options=options, values=values)
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from gateway.broker.services.report.traffic import row_of
 from gateway.common.problems import catalogue
+from gateway.common.settings.groups.pause import moment_text
 from gateway.common.util.times import utc_ms
 from gateway.manage.doctor.health import judge
 from gateway.manage.source_directory import NO_FACTS
@@ -256,3 +257,12 @@ async def test_the_tank_holds_the_sum_of_the_rows_and_names_the_rest(tmp_path):
         )
         text = await words(rig, "/")
     assert re.search(r"Queued 27 .* 7 more wait in other queues.* offline 15 queued.* offline 12 queued", text)
+
+
+async def test_pause_of_all_machines_is_shown_only_while_it_lasts(tmp_path):
+    oven = '[[source]]\nname = "oven"\nlabel = "Härteofen 1"\ntopic = "line/oven/#"\n'
+    for ahead_ms, is_shown in ((3_600_000, True), (-1000, False)):
+        async with Rig(tmp_path, config=f'pause.until = "{moment_text(utc_ms() + ahead_ms)}"\n{oven}') as rig:
+            for path in ("/", "/sources"):
+                text = await words(rig, path)
+                assert ("All machines are paused until" in text, "Härteofen 1" in text) == (is_shown, True)
