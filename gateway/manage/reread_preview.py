@@ -58,13 +58,22 @@ def differences(
     def is_taken(topic: str) -> bool:
         return (destination is None or not destination.filters or destination.takes(topic)) and may_read(topic)
 
-    found = []
+    found: list[Difference] = []
     for period in sorted(periods)[-PERIODS_MAX:]:
         samples = _samples(gateway, period, is_taken)
         difference = _compare(period, samples, original.as_sent_to(receiver), corrected.as_sent_to(receiver))
         if difference["overwritten"] or difference["left"] or difference["added"]:
-            found.append(difference)
+            _add(found, difference)
     return found
+
+
+def _add(found: list[Difference], later: Difference) -> None:
+    """Join the periods that overlap and say the same, as those of an option and of a tag do."""
+    for known in found:
+        if known["to"] + 1 >= later["from"] and {**known, "from": 0, "to": 0} == {**later, "from": 0, "to": 0}:
+            known["from"], known["to"] = min(known["from"], later["from"]), later["to"]
+            return
+    found.append(later)
 
 
 def _periods(correction: Correction, since: int, until: int) -> Iterator[_Period]:

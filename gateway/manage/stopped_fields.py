@@ -139,7 +139,11 @@ def _judge(stored_topic: str, samples: list[_Sample], today: SourceOptions) -> I
         if not was_regular or len(later) < stopped_after or ended_at.get(name, 0) > last.offset:
             continue
         series, address, topic = Series(stored_topic, name), last.addresses[name], later[-1].topic
-        if is_given(today.tags_for(topic), series, topic, address) or is_continued(today, series, address):
+        tags = today.tags_for(topic)
+        rules = [] if tags is None else [tags.rules.get(sent) for sent in later[-1].addresses.values()]
+        if any(rule is not None and rule.is_stored and rule.name == name for rule in rules):
+            continue  # the next message continues it
+        if is_given(tags, series, topic, address) or is_continued(today, series, address):
             new_names = [new for new in later[-1].addresses if positions[new][0] > own[-1]]
             yield {
                 "topic": topic,

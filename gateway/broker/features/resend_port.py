@@ -35,7 +35,7 @@ from gateway.broker.core.outbound.shared_subscriptions import send_to_owner
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK, reserve
 from gateway.broker.core.sparkplug.origin import stored_origin
-from gateway.broker.features.conversion.receivers import takes_values
+from gateway.broker.features.conversion.receivers import receiver_of_values
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.common.base.ingest_properties import as_late, is_late
@@ -404,7 +404,7 @@ class ResendPort:
         return _receiver_among(_readers(target))
 
     def takes_values(self, target: Target, topic: str) -> bool:
-        return takes_values(target, topic)
+        return receiver_of_values(target, topic) != ""
 
     def receiver_of(self, queues: list[str]) -> str:
         return _receiver_among(self._sessions(queues))

@@ -9,7 +9,7 @@ from gateway.broker.core.model.session import Route
 from gateway.broker.core.routing import fanout
 from gateway.broker.core.routing.history_intake import note_unqueued
 from gateway.broker.core.routing.route_cache import route_of
-from gateway.broker.features.conversion.receivers import takes_values
+from gateway.broker.features.conversion.receivers import receiver_of_values
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.source_tags import SPARKPLUG, is_of_source
 
@@ -44,12 +44,14 @@ class SeriesPort:
         fanout.deliver_own(core, route, message, None, now)
         self._keep(message)
 
-    def publish_to_values(self, topic: str, payload: bytes, props: bytes, now: int) -> None:
-        """Queue a message only for the destinations that take this topic as values."""
+    def publish_to_values(self, topic: str, payload: bytes, props: bytes, receivers: list[str], now: int) -> None:
+        """Queue a message only for those of the ``receivers`` that take this topic as values."""
         core = self._core
         whole = route_of(core, topic)
         route = Route(whole.topic, topic, whole.generation)
-        route.durable_targets = [target for target in whole.durable_targets if takes_values(target, topic)]
+        route.durable_targets = [
+            target for target in whole.durable_targets if receiver_of_values(target, topic) in receivers
+        ]
         route.packed_targets = pack_targets(route.durable_targets)
         message = self._own_message(route, payload, props, now)
         if route.durable_targets and fanout.has_room(core, route, message, None):

@@ -4,6 +4,7 @@ A ``TagSet`` belongs to one source, and gives the ``TopicTags`` of each of its t
 that the payload reader gives it. ``gateway.values.tags`` applies the tags to values.
 """
 
+from collections.abc import Callable
 from decimal import Decimal
 from math import isfinite
 from typing import Final, final
@@ -110,16 +111,14 @@ class TagSet:
     """The tags of the source with this topic ``filter``.
 
     ``series`` stands in for the filter's ``head_of``, or for the GROUP/NODE of a Sparkplug node. "" = nothing does.
+    ``make_rules`` is called when a topic first needs them, since most readers of the settings never do.
     """
 
-    def __init__(self, filter: str, series: str, rules: list[TagRule]) -> None:
+    def __init__(self, filter: str, series: str, make_rules: Callable[[], list[TagRule]]) -> None:
         self.filter = filter
         self.series = series
-        self._general = {rule.address: rule for rule in rules if not rule.topic}
-        self._narrowed: dict[str, dict[str, TagRule]] = {}  # by the rules' topic
-        for rule in rules:
-            if rule.topic:
-                self._narrowed.setdefault(rule.topic, {})[rule.address] = rule
+        self._make_rules = make_rules
+        self._rules: dict[str, dict[str, TagRule]] | None = None  # by their topic, and their address
         self._by_topic: dict[str, TopicTags] = {}
         self._merged: dict[str, dict[str, TagRule]] = {}  # by the rules' topics that apply; many topics share one
 
@@ -143,19 +142,29 @@ class TagSet:
 
     def _rules_for(self, topic: str, stored: str) -> dict[str, TagRule]:
         """Of several rows for one address, that with the narrowest topic wins."""
-        selected = [own for own in self._narrowed if _is_selected(own, topic) or _is_selected(own, stored)]
+        by_topic = self._rules_by_topic()
+        selected = [own for own in by_topic if own and (_is_selected(own, topic) or _is_selected(own, stored))]
         if not selected:
-            return self._general
+            return by_topic[""]
         key = "\n".join(selected)
         rules = self._merged.get(key)
         if rules is None:
-            rules = self._general.copy()
+            rules = by_topic[""].copy()
             for own in sorted(selected, key=breadth_of, reverse=True):
-                rules.update(self._narrowed[own])
+                rules.update(by_topic[own])
             if len(self._merged) >= CACHED_TOPICS_MAX:
                 self._merged.clear()
             self._merged[key] = rules
         return rules
+
+    def _rules_by_topic(self) -> dict[str, dict[str, TagRule]]:
+        found = self._rules
+        if found is None:
+            found = {"": {}}
+            for rule in self._make_rules():
+                found.setdefault(rule.topic, {})[rule.address] = rule
+            self._rules = found
+        return found
 
     def _stored_topic(self, topic: str) -> str:
         if not self.series:

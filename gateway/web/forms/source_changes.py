@@ -28,9 +28,10 @@ async def _present_device(job: Job) -> Content:
     if source["input"]:
         address = row_named(await job.run(inputs.list_), source["input"], "input")["address"]
         return Content([Note(f"Its present address is {address}.")], values=values | {"kind": "address"})
-    subject = sources.subject_of(source)
+    declared = [row for row in (await job.run(sources.list_))["sources"] if row["name"] == source["declaration"]]
+    subject = declared[0] if declared and (declared[0]["topic"] or declared[0]["node"]) else sources.subject_of(source)
     kind = "node" if any(map(node_of, source["topics"])) else "topic"
-    notes = [Note(f"Its present {kind} is {subject[kind]}.")] if kind in subject else []
+    notes = [Note(f"Its present {kind} is {subject[kind]}.")] if subject.get(kind) else []
     return Content(notes, values=values | {"kind": kind})
 
 

@@ -4,15 +4,13 @@ from gateway.broker.core.model.session import Session, Target
 from gateway.common.base.source_tags import SPARKPLUG
 
 
-def takes_values(target: Target, topic: str) -> bool:
-    """Tell whether a queue's messages on this topic are converted to values."""
+def receiver_of_values(target: Target, topic: str) -> str:
+    """Return the ``Stamp.receiver`` of a queue whose messages on this topic are converted to values, if any."""
     session = target.session
-    if session is not None:
-        return _gets_values(session, topic)
     group = target.group
-    return group is not None and any(_gets_values(member, topic) for member in group.members)
-
-
-def _gets_values(session: Session, topic: str) -> bool:
-    stamp = session.policy.stamp()
-    return stamp.values is not None and (stamp.sparkplug or not topic.startswith(SPARKPLUG))
+    readers: list[Session] = [] if group is None else list(group.members)
+    for reader in readers if session is None else [session]:
+        stamp = reader.policy.stamp()
+        if stamp.values is not None and (stamp.sparkplug or not topic.startswith(SPARKPLUG)):
+            return stamp.receiver
+    return ""

@@ -63,7 +63,7 @@ class SeriesEnds(Service):
         """The caller commits."""
         if not topics:
             return
-        self._state.retirements.append(Retirement(self.context.utc(), topics, shared))
+        self._state.retirements.append(Retirement(self.context.utc(), topics, shared, self._receivers()))
         del self._state.retirements[:-RETIREMENTS_MAX]
         self._save([])
         self._begin()
@@ -86,6 +86,10 @@ class SeriesEnds(Service):
     def _timelines(self) -> dict[str, Timeline]:
         keeper = self.context.revisions
         return {} if keeper is None or NOBODY not in keeper.revisions.books else keeper.revisions.books[NOBODY].tags
+
+    def _receivers(self) -> list[str]:
+        keeper = self.context.revisions
+        return [] if keeper is None else list(keeper.revisions.today.receivers)
 
     def _changed_filters(self) -> list[str]:
         settled = self._state.settled
@@ -152,7 +156,7 @@ class SeriesEnds(Service):
         rows = await self._last_rows([filter], partial(is_of_source, filter))
         if self._changed.is_set():
             return
-        self._publish(ends_after_change(rows, changed_at, self._settings.source_options))
+        self._publish(ends_after_change(rows, changed_at, self._settings.source_options), self._receivers())
         self._state.settled = {known: settled[known] for known in self._timelines() if known in settled}
         self._state.settled[filter] = last_change
         self._save([])
@@ -165,15 +169,17 @@ class SeriesEnds(Service):
             return is_own and not any(matches(filter, topic) for filter in retirement.shared)
 
         rows = await self._last_rows(retirement.topics, is_retired)
-        self._publish(ends_after_retirement(rows, retirement.at, self._settings.source_options))
+        self._publish(ends_after_retirement(rows, retirement.at, self._settings.source_options), retirement.receivers)
         self._state.retirements = [other for other in self._state.retirements if other is not retirement]
         self._save([])
 
-    def _publish(self, ends: "list[End]") -> None:
+    def _publish(self, ends: "list[End]", receivers: list[str]) -> None:
         from gateway.broker.services.series.end_messages import messages_for
 
         for message in messages_for(ends):
-            self._port.publish_to_values(message.topic, message.payload, message.props, self.context.turn.now())
+            self._port.publish_to_values(
+                message.topic, message.payload, message.props, receivers, self.context.turn.now()
+            )
 
     async def _last_rows(self, filters: list[str], is_wanted: Callable[[str], bool]) -> "LastRows":
         from gateway.broker.services.series.last_rows import LastRows

@@ -16,6 +16,7 @@ class Retirement(NamedTuple):
     at: int  # UTC ms
     topics: list[str]  # filters
     shared: list[str]  # those within them that another source has too
+    receivers: list[str]  # the destinations of values at that time; one that is added later has no series to end
 
 
 @final

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options, SourceOptions
-from gateway.common.settings.effects import RENAMES, REREADS, Edited, Effect
+from gateway.common.settings.effects import REREADS, Edited, Effect
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.pause import STOPS_POLLING, Moment
 from gateway.common.settings.groups.source_tags import SourceTag, SourceTags, tag_set_of
@@ -30,10 +30,16 @@ def _has_rules(edited: Edited) -> bool:
     return any(edited.row.get(key) for key in ("values", "tags", "series"))
 
 
+def _has_rules_of_its_own(edited: Edited) -> bool:
+    """A source with a series keeps its names and numbers under any topic."""
+    return _has_rules(edited) and not edited.row.get("series")
+
+
 _MOVES_ITS_RULES: Final = Effect(
     "Its reading options and tags then apply to other topics, which changes the names or numbers of new values.",
-    _has_rules,
+    _has_rules_of_its_own,
 )
+_CHOOSES_SERIES: Final = Effect("This decides which series its new values continue. Stored rows stay as they are.")
 
 
 def working_hours_key() -> Any:
@@ -149,7 +155,7 @@ class SourceRule:
         "The topic or node under which its values are stored; see forebay source replace.",
         option=Option("TOPIC", "Store its values under this topic or GROUP/NODE, in place of its own."),
         since="0.8.0",
-        effect=RENAMES,
+        effect=_CHOOSES_SERIES,
     )
     tags: tuple[SourceTag, ...] = bare_key(
         SourceTags(), "", "The names, units and scales of its values, as CSV text.", since="0.8.0"
@@ -195,7 +201,8 @@ class SourceRules(Rows[SourceRule]):
     allowed = "tables with name, either topic or node, and optionally silence, working_hours and values"
     keys = FIELDS
     unique = "name"
-    removal = addition = REREADS.when(_has_rules)
+    removal = REREADS.when(_has_rules)
+    addition = REREADS.when(lambda edited: edited.row.get("values") or edited.row.get("tags"))
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
         has_topics = bool(given.get("topic") or given.get("node"))

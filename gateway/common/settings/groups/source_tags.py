@@ -5,7 +5,7 @@
 
 import csv
 import io
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple, final
 
 from gateway.common.base.source_tags import TagRule, TagSet
@@ -132,9 +132,9 @@ def write_source_tags(tags: Iterable[SourceTag]) -> str:
     return text.getvalue()
 
 
-def tag_set_of(filter: str, series: str, tags: Iterable[SourceTag]) -> TagSet:
+def tag_set_of(filter: str, series: str, tags: Sequence[SourceTag]) -> TagSet:
     """The rows must have been checked."""
-    return TagSet(filter, series, [rule_of(tag) for tag in tags])
+    return TagSet(filter, series, lambda: [rule_of(tag) for tag in tags])
 
 
 def rule_of(tag: SourceTag) -> TagRule:

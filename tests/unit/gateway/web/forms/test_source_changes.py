@@ -1,5 +1,23 @@
-from gateway.manage.operations import sessions
+from gateway.manage.operations import replacement, sessions, sources
 from tests.unit.gateway.web.forms.scripted import Site, notes
+
+
+def site_with_meter():
+    meter = {"name": "meter", "input": None, "declaration": "meter", "topics": ["m/SN1/a", "m/SN2/#"]}
+    return Site(
+        (sources.show, meter),
+        (sources.list_, {"sources": [{"name": "meter", "topic": "m/SN2/#", "node": None}]}),
+        (replacement.replace, {"name": "meter", "series": "m/SN1"}),
+    )
+
+
+async def test_replacement_names_the_declared_topic_and_takes_a_stopped_field_from_its_link():
+    site = site_with_meter()
+    view = await site.open("/sources/replace", name="meter")
+    assert notes(view.content) == [("Its present topic is m/SN2/#.", False)]
+    await site.open("/sources/replace", {"topic": "m/SN3/#"}, name="meter", former="ai1", new="analog1")
+    call = site.calls(replacement.replace)[-1]
+    assert (call["topic"], call["fields"]) == ("m/SN3/#", {"ai1": "analog1"})
 
 
 async def test_pruning_takes_hours_and_its_preview_removes_nothing():
