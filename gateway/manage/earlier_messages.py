@@ -1,7 +1,7 @@
 """Find the last messages from before a watch began, so that the live values include tags that do not change."""
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import Place, place_of
@@ -12,6 +12,7 @@ from gateway.broker.store.admin.queue_reader import QueueError, newest
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.settings.groups.input import InputRow
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 
@@ -53,12 +54,10 @@ def from_log(gateway: Gateway, is_wanted: Callable[[str], bool]) -> Iterator[Ear
         yield from messages[-min(max(1, RETURNED_MAX // len(by_topic)), PER_TOPIC_MAX) :]
 
 
-def from_inputs(gateway: Gateway, is_wanted: Callable[[str], bool], tags_max: int) -> Iterator[EarlierMessage]:
-    """Yield one message for each running input, with the last value that it has published for each tag."""
-    for row in gateway.settings.input:
-        if is_wanted(row.topic):
-            with contextlib.suppress(NoBrokerError, RefusedError):  # it is not running
-                request = commands.latest_values.call(latest=tags_max)
-                payload = control.ask(socket_of(gateway.data_dir, row.name), request, INPUT_ANSWER_S)
-                if payload:
-                    yield EarlierMessage(row.topic, payload.encode(), utc_ms())
+def from_input(gateway: Gateway, row: InputRow, positions: Sequence[int]) -> Iterator[EarlierMessage]:
+    """Yield a message with the last value that an input has published for these tags, if it is running."""
+    with contextlib.suppress(NoBrokerError, RefusedError):
+        request = commands.latest_values.call(latest=len(positions), positions=list(positions))
+        payload = control.ask(socket_of(gateway.data_dir, row.name), request, INPUT_ANSWER_S)
+        if payload:
+            yield EarlierMessage(row.topic, payload.encode(), utc_ms())

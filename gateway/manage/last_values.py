@@ -26,13 +26,23 @@ _CONTROLS: Final = ("bdSeq", "Node Control/", "Device Control/")
 
 @final
 class LastValues:
-    """Follows the first ``VALUES_MAX`` tags that it sees. ``has_more`` tells whether there are others.
+    """Follows the first ``values_max`` tags that the ``search`` finds. ``has_more`` tells whether there are others.
 
     With ``earlier_rules``, stored messages are read by the rules of their time, and ended series are left out.
+    Reading a large message takes long, so that is done only if ``is_whole`` is set.
     """
 
-    def __init__(self, sources: SourceOptions = NO_SOURCES, earlier_rules: RulesOf | None = None) -> None:
+    def __init__(
+        self,
+        sources: SourceOptions = NO_SOURCES,
+        earlier_rules: RulesOf | None = None,
+        *,
+        search: str = "",
+        values_max: int = VALUES_MAX,
+        is_whole: bool = False,
+    ) -> None:
         self.has_more = False
+        self._search, self.values_max, self._is_whole = search.lower(), values_max, is_whole
         self._today, self._earlier_rules = sources, earlier_rules
         self._table = ValueTable(DEFAULTS, rules_of=self._rules_of)
         self._sources: dict[str, dict[str, LiveValue]] = {}
@@ -40,6 +50,9 @@ class LastValues:
         self._current: set[tuple[str, str]] = set()  # the tags that today's rules have given to some message
         self._changed: dict[tuple[str, str], LiveValue] = {}
         self._earlier_points: dict[tuple[str, str], dict[int, float]] = {}  # of tags that have a live value already
+
+    def finds(self, source: str, name: str) -> bool:
+        return self._search in f"{source}/{name}".lower()
 
     def take(self, name: str, payload: bytes, now: int, stored: bool) -> None:
         """Read a message. A ``stored`` one is retained, or a birth from before the subscription."""
@@ -95,19 +108,25 @@ class LastValues:
         if topic is not None and topic.type in _DEATHS:
             self._mark_stale(source)
             return []
-        if source not in self._sources and (self._count >= VALUES_MAX or len(self._sources) >= VALUES_MAX):
+        if source not in self._sources and max(self._count, len(self._sources)) >= self.values_max:
             self.has_more = True
             return []
-        self._sources.setdefault(source, {})
-        if len(payload) > PAYLOAD_BYTES_MAX:
+        if len(payload) > PAYLOAD_BYTES_MAX and not self._is_whole:
+            self.has_more = True
             rows: list[dict[str, Any]] = [{"note": "too large to show", "value": ""}]
         else:
             rows = self._table.values(Entry(name, payload, now, now, "synchronised", place=place))
-        return [
+        values = [
             _value(source, row, now, stored, topic is not None)
             for row in rows
-            if "value" in row and not row.get("historical") and not row.get("name", "").startswith(_CONTROLS)
+            if "value" in row
+            and not row.get("historical")
+            and not row.get("name", "").startswith(_CONTROLS)
+            and self.finds(source, row.get("name", ""))
         ]
+        if values or not self._search:  # a search must get past any number of other topics
+            self._sources.setdefault(source, {})
+        return values
 
     def changes(self) -> list[LiveValue]:
         """Return the values that have arrived since the last call."""
@@ -120,7 +139,7 @@ class LastValues:
 
     def _put(self, value: LiveValue, replaces: bool) -> None:
         own, name = self._sources[value["source"]], value["name"]
-        if name not in own and self._count >= VALUES_MAX:
+        if name not in own and self._count >= self.values_max:
             self.has_more = True
         elif name not in own or replaces:
             if (unread := self._changed.get((value["source"], name))) is not None:

@@ -17,7 +17,7 @@ from gateway.common.settings.groups.mapping import mapping_of
 from gateway.common.settings.groups.output import Outputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.groups.uplink import Uplinks
-from gateway.common.settings.rows import Row, with_keys, with_rows, without_rows
+from gateway.common.settings.rows import Row, with_keys, with_own_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import Settings
 from gateway.manage import settings_edit
@@ -116,6 +116,11 @@ class Edit:
             kind.require_free(self._gateway.settings, keys["name"], about="to")
             self.note_shared_name(kind, keys["name"])
         return self.change_rows(kind.table, lambda row: row.get("name") == name, keys)
+
+    def change_each(self, kind: RowKind[_Named], keys: Mapping[str, Row]) -> "Edit":
+        """Give stored rows their own keys, by their names. One pass is far quicker than a ``change`` of each."""
+        self.text = with_own_keys(self._path, self.text, kind.table, lambda row: keys.get(row.get("name", ""), {}))
+        return self
 
     def note_shared_name(self, kind: RowKind[_Named], name: str) -> None:
         destinations = (OUTPUTS, COLLECTORS, UPLINKS)

@@ -20,6 +20,7 @@ from gateway.web.manage_pages import ManagePages
 from gateway.web.origin import SameOriginOnly
 from gateway.web.page_state import PageState
 from gateway.web.pages import Guard, PageHandlers
+from gateway.web.tags_page import TAGS_BYTES_MAX, TagsPage
 
 HEADERS: Final = {
     "content-security-policy": (
@@ -43,6 +44,7 @@ def application(state: PageState) -> ASGIApp:
     pages, guard = PageHandlers(state), Guard(state)
     editing = Editing(state, pages)
     manage = ManagePages(state, pages)
+    tags = TagsPage(state, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
@@ -52,6 +54,8 @@ def application(state: PageState) -> ASGIApp:
         Route("/sources", guard.wrap(pages.sources)),
         Route("/traffic", guard.wrap(pages.traffic)),
         Route("/source", guard.wrap(pages.source)),
+        Route("/sources/tags", guard.wrap(tags.show, bytes_max=TAGS_BYTES_MAX), methods=["GET", "POST"]),
+        Route("/sources/tags.csv", guard.wrap(tags.download)),
         Route("/values", guard.wrap(pages.values)),
         Route("/destinations", guard.wrap(pages.destinations)),
         Route("/destination", guard.wrap(pages.destination)),

@@ -24,6 +24,7 @@ SECTIONS: Final = {
     "/sources/add": "go-live/alarms.html#get-an-alarm-when-a-machine-is-silent",
     "/sources/edit": "go-live/alarms.html#get-an-alarm-when-a-machine-is-silent",
     "/sources/remove": "go-live/alarms.html#get-an-alarm-when-a-machine-is-silent",
+    "/sources/tags": "change/tags.html",
     "/sources/fix": "connect/check-values.html#correct-how-a-payload-is-read",
     "/sources/rename": "change/machines.html#rename-a-machine",
     "/sources/retire": "change/machines.html#remove-a-machine",

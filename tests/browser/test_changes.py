@@ -44,7 +44,10 @@ def test_change_is_asked_about_shown_and_undone(browser, width, tmp_path):
         page.get_by_label("User").fill(USER)
         page.get_by_label("Password").fill(PASSWORD)
         press("Log in", "Change the source oven")
-        page.get_by_label("Tags", exact=True).fill("name,address,type,scale\nZone0,40001,int16,0.01\n")
+        (tmp_path / "tags.csv").write_text("name,address,type,scale\nZone0,40001,int16,0.01\n")
+        page.get_by_label("Load a file").set_input_files(tmp_path / "tags.csv")
+        see(page, "A file is loaded")
+        page.get_by_label("Replace all tags").check()
         press("Save the changes", "29 tags removed")
         look()
         assert file.read_text() == SETTINGS

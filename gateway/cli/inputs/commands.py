@@ -3,7 +3,7 @@
 import contextlib
 import ssl
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -81,6 +81,7 @@ def set_input(
     """Change a source. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
     with _keys(cli, ({"address": address} if address else {}) | options, password_file, keep=True) as keys:
         new = _given_tags(cli, name, tag_options, keys)
+        edited: set[str] = set()
         if new or remove_tag:
             settings = cli.call(inputs.show, name)["settings"]
             old = read_table(settings.get("tags", ""))
@@ -92,10 +93,11 @@ def set_input(
                 if tags.pop(tag_name, None) is None:
                     raise UsageError(f"--remove-tag {tag_name}: {name} has no such tag")
             keys["tags"] = write_table(tags.values())
+            edited = {tag.name for tag in set(new) - set(old) or new}
             _say_poll_estimate(cli, address or settings.get("address", ""), list(tags.values()))
         if not keys:
             raise UsageError("nothing to change: expected an option such as --tag or --interval")
-        _report(cli, "changed in", cli.call(inputs.set_, name, keys))
+        _report(cli, "changed in", cli.call(inputs.set_, name, keys), edited)
 
 
 @edit_command(app)
@@ -285,8 +287,8 @@ def _browser(
     return nodes
 
 
-def _report(cli: Invocation, done: str, changed: inputs.ChangedInput) -> None:
-    """Print a change, and the first values, with those that cannot be read on top."""
+def _report(cli: Invocation, done: str, changed: inputs.ChangedInput, edited: Container[str] = ()) -> None:
+    """Print a change, and the values of the ``edited`` tags or else the first. Those that cannot be read are on top."""
     name = changed["name"]
     when = "" if changed["running"] else " from the gateway's next start"
     cli.say(shown(f"{name}: {done} {changed['file']}; it publishes on {changed['topic']}{when}"), **changed)
@@ -296,10 +298,11 @@ def _report(cli: Invocation, done: str, changed: inputs.ChangedInput) -> None:
     if found["error"]:
         print_error(f"{name}: not connected yet: {found['error']}")
         return
-    values = sorted(found["values"], key=lambda value: not value["error"])
-    stdout().print(_values(values[:VALUES_SHOWN]))
-    if len(values) > VALUES_SHOWN:
-        typer.echo(for_target(f"and {len(values) - VALUES_SHOWN} more: forebay input test {name}"))
+    values = [value for value in found["values"] if value["name"] in edited] or found["values"]
+    first = sorted(values, key=lambda value: not value["error"])[:VALUES_SHOWN]
+    stdout().print(_values(first))
+    if len(found["values"]) > len(first):
+        typer.echo(for_target(f"and {len(found['values']) - len(first)} more: forebay input test {name}"))
 
 
 def _values(values: list[TagValue]) -> Any:

@@ -16,6 +16,7 @@ from gateway.cli.monitor.source_copy import copy
 from gateway.cli.monitor.source_pause import pause, resume
 from gateway.cli.monitor.source_replace import replace
 from gateway.cli.monitor.source_tables import detail_rows, pause_text, refusal_table, source_table
+from gateway.cli.monitor.source_tags import source_tags
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
 from gateway.common.settings.groups.values import Given
@@ -159,6 +160,7 @@ def rename(cli: Editing, name: NameArgument, to: Annotated[str, typer.Argument(h
 
 
 app.command()(replace)
+app.command("tags")(source_tags)
 app.command()(copy)
 app.command()(pause)
 app.command()(resume)

@@ -1,5 +1,6 @@
 """Put differences into words, such as "oven: scale of Zone150 from 0.1 to 0.01"."""
 
+import contextlib
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
@@ -16,16 +17,28 @@ _VALUE_CHARS_MAX: Final = 200
 
 
 def summary(differences: Sequence[Difference]) -> list[str]:
-    """Return a few lines. The tags that a machine gains share one line, and so do those that it loses."""
+    """Return a few lines. The tags that a PLC gains share one line, and so do those that it loses."""
     groups: dict[object, list[Difference]] = {}
-    for number, difference in enumerate(differences):
+    for number, difference in enumerate(_with_first_tags(differences)):
         path = difference["path"]
-        is_whole_tag = len(path) == TAG and tags_at(path)
+        is_whole_tag = len(path) == TAG and path[0] == "input" and tags_at(path)  # a device's row is an edit of a value
         groups.setdefault((*path[:KEY], difference["after"] is None) if is_whole_tag else number, []).append(difference)
     shown, rest = list(groups.values())[:LINES_MAX], list(groups.values())[LINES_MAX:]
     lines = [_of_tags(group) if len(group) > 1 else line(group[0]) for group in shown]
     lines = list(dict.fromkeys(lines))  # a source and its declaration are renamed together
     return [*lines, f"and {sum(map(len, rest))} more"] if rest else lines
+
+
+def _with_first_tags(differences: Sequence[Difference]) -> Iterator[Difference]:
+    """A device's first tags come with a new source. They are what the change is about, so they are told too."""
+    for difference in differences:
+        yield difference
+        path, row = difference["path"], difference["after"]
+        is_new_source = len(path) == ROW and path[0] == "source" and difference["before"] is None
+        if is_new_source and isinstance(row, dict) and (tags := tags_at([*path, "tags"])):
+            with contextlib.suppress(ValueError):
+                for tag in tags.cells(str(row.get("tags", ""))):
+                    yield Difference(path=[*path, "tags", tags.name_of(tag)], before=None, after=tag)
 
 
 def effects(differences: Sequence[Difference]) -> list[str]:

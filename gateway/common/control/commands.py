@@ -472,5 +472,8 @@ def probe_plc(*, node: str | None, recursive: bool, match: list[str]) -> Probe:
 
 
 @command
-def latest_values(*, latest: int) -> str:
-    """Return a payload with the last values of so many tags, or "". The PLC is not asked."""
+def latest_values(*, latest: int, positions: list[int] | None = None) -> str:
+    """Return a payload with the last values of so many tags, or "". The PLC is not asked.
+
+    ``positions`` choose the tags by their places in the table, since their names may not fit into a request.
+    """

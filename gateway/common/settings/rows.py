@@ -55,11 +55,16 @@ def without_rows(path: Path, text: str, tables: Mapping[str, Callable[[Row], boo
 
 def with_keys(path: Path, text: str, table: str, picked: Callable[[Row], bool], keys: Row) -> str:
     """Set keys in the rows of a table that the function picks; None removes a key. Raises SettingsError."""
+    return with_own_keys(path, text, table, lambda row: keys if picked(row) else {})
+
+
+def with_own_keys(path: Path, text: str, table: str, keys_for: Callable[[Row], Row]) -> str:
+    """Like ``with_keys``, with other keys for each row."""
     wanted = parse(text.encode(), str(path))
 
     def update(document: Any) -> None:
-        for row in filter(picked, document.get(table, [])):
-            for key, value in keys.items():
+        for row in document.get(table, []):
+            for key, value in keys_for(row).items():
                 if value is None:
                     row.pop(key, None)
                 else:

@@ -32,7 +32,7 @@ from gateway.common.util.files import make_folder
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.broker_link import BrokerLink, payload_of
 from gateway.connectors.inputs.conditioning import ConditioningSink, Scaler
-from gateway.connectors.inputs.model import Device, InputError, UntrustedError
+from gateway.connectors.inputs.model import Device, InputError, Sample, UntrustedError
 from gateway.connectors.inputs.repeats import RepeatingSink
 
 REPORT_S: Final = 1.0  # the longest interval between two reports to the broker
@@ -241,11 +241,18 @@ class Runner:
 
     def _request(self, request: dict[str, Any], peer: ControlProtocol) -> "asyncio.Task[Probe] | str":
         if "latest" in request:  # for the live values; the PLC is not asked
-            samples = list(islice(self._link.latest.values(), request["latest"]))
+            samples = self._latest(request["latest"], request.get("positions"))
             return payload_of(samples).decode() if samples else ""
         task = asyncio.create_task(self._probe(request["node"], request["recursive"], request.get("match", ())))
         self._tasks.add(task)
         return task
+
+    def _latest(self, most: int, positions: list[int] | None) -> list[Sample]:
+        latest, tags = self._link.latest, self._row.tags
+        if positions is None:
+            return list(islice(latest.values(), most))
+        names = [tags[position].name for position in positions[:most] if position < len(tags)]
+        return [latest[name] for name in names if name in latest]
 
     async def _probe(self, node: str | None, recursive: bool, match: Sequence[str]) -> Probe:
         try:

@@ -3,7 +3,7 @@
 import base64
 import contextlib
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NotRequired, TypedDict
 
 import tomlkit
@@ -240,6 +240,17 @@ def certificate(gateway: Gateway) -> Certificate:
     }
 
 
+def change_tags(gateway: Gateway, edit: Edit, tags: Mapping[str, str]) -> None:
+    """Check the tags of these inputs as ``set_`` does, and put them into an edit. Raises UsageError or RefusedError."""
+    stored = {row.get("name"): row for row in edit.rows(INPUTS.table)}
+    keys = {}
+    for name, text in tags.items():
+        row = _usable(gateway, (stored.get(name) or edit.stored(INPUTS, name)) | {"tags": text})
+        _refuse_doubts(row, INPUTS.named(gateway.settings, name))
+        keys[name] = _for_file({"tags": text}, row)
+    edit.change_each(INPUTS, keys)
+
+
 def _named(gateway: Gateway, name: str) -> InputRow:
     """Find an input, also by the name that it has been given as a source."""
     if not INPUTS.find(gateway.settings, name) and (source := look_up(gateway, name)):
@@ -284,8 +295,9 @@ def _usable(gateway: Gateway, given: dict[str, Any]) -> InputRow:
 
 def _refuse_doubts(row: InputRow, before: InputRow | None) -> None:
     """Refuse tags that can be read in two ways, unless the input already had them."""
-    known = set() if before is None else set(_doubts(before))
-    if new := [doubt for doubt in _doubts(row) if doubt not in known]:
+    doubts = list(_doubts(row))
+    known = set(_doubts(before)) if doubts and before is not None else set()
+    if new := [doubt for doubt in doubts if doubt not in known]:
         raise UsageError("; ".join(new))
 
 

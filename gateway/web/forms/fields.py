@@ -11,6 +11,7 @@ from gateway.web.views.times import local, zone
 
 Options = tuple[tuple[str, str], ...]  # each value with its text
 ON: Final = "on"
+_WHOLE_FILE: Final = "file;base64,"  # file_field.js puts this and the bytes of a workbook or an L5X file into a field
 
 
 class Kind(NamedTuple):
@@ -60,6 +61,8 @@ NUMBER: Final = Kind("text", _number)
 LINES: Final = Kind("area", _lines, "\n".join)
 BLOCK: Final = Kind("area")
 TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
+FILE: Final = Kind("file")  # the same, without a box for the text
+HIDDEN: Final = Kind("hidden")
 CHOICE: Final = Kind("select")
 SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
 TIME: Final = Kind("datetime-local", _moment, _local)
@@ -111,6 +114,11 @@ def read(fields: tuple[Field, ...], texts: Mapping[str, str]) -> Values:
         except ValueError as error:
             raise FieldError(field.name, f"expected {error}") from None
     return values
+
+
+def file_arguments(text: str) -> Values:
+    """Return what a TABLE or a FILE field holds, as an operation takes it."""
+    return {"file_base64": text.removeprefix(_WHOLE_FILE)} if text.startswith(_WHOLE_FILE) else {"text": text}
 
 
 def filled(values: Values, *names: str) -> Values:

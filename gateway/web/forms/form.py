@@ -91,6 +91,12 @@ class Job:
         """Record in the audit log that the caller's role does not allow the operation."""
         self._runner.refused(operation, self.caller)
 
+    def require(self, operation: Operation[Any, Any]) -> None:
+        """Raise HttpError unless the caller's role allows the operation."""
+        if not self.caller.has(operation.role):
+            self.refused(operation)
+            raise HttpError(403, f"This needs a login with the {operation.role} role.")
+
     def touched(self, *names: str) -> bool:
         """Tell whether one of these fields, or a field of one of these groups, was edited."""
         return any(name.partition(".")[0] in names for name in self.changed)

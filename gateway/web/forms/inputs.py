@@ -16,8 +16,9 @@ from gateway.common.status.inputs import Node, Probe
 from gateway.manage.input_probe import poll_estimate
 from gateway.manage.operations import inputs
 from gateway.manage.operations.inputs import ChangedInput, ImportedTags
+from gateway.manage.tag_editing.plc_table import merged_tags
 from gateway.web.forms import fields
-from gateway.web.forms.fields import BLOCK, CHOICE, LINES, SWITCH, TABLE, Field, FieldError, folded
+from gateway.web.forms.fields import BLOCK, CHOICE, FILE, HIDDEN, LINES, SWITCH, TABLE, Field, FieldError, folded
 from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link, uploads
 from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields, stored_secrets
 from gateway.web.forms.payloads import SHOWN_CHARS_MAX
@@ -30,6 +31,18 @@ _TAGS: Final = Field(
     "CSV that begins with the line name,address,type,scale,unit, such as: Oven,40001,int16,0.1,°C. "
     "A vendor's export or register map works too. For OPC UA and Allen-Bradley, you can browse the PLC instead.",
     required=True,
+)
+_TAG_FILE: Final = Field(
+    "tag_file",
+    "Tags from a file",
+    FILE,
+    "CSV, xlsx, or a vendor's export or register map. Its tags are merged with the present ones.",
+)
+# The table edits a saved PLC's tags. The hidden field collects the browsed ones, and a program may post all tags in it.
+_SAVED_TAGS: Final = (
+    Field("tags", "Tags", HIDDEN),
+    _TAG_FILE,
+    Field("replace_tags", "Replace all tags with the file's", SWITCH, is_saved=False),
 )
 _MATCH: Final = Field(
     "match",
@@ -54,7 +67,6 @@ _LAYOUT: Final = folded(
     Field("udt", "User types", BLOCK, "The user types that it lacks, as S7 sources or as L5X."),
     Field("skip_unreadable", "Skip what cannot be read", SWITCH, "The skipped lines and columns are listed."),
 )
-_WHOLE_FILE: Final = "file;base64,"  # forms.js puts this and the bytes of a workbook or an L5X file into the field
 _PROTOCOL: Final = Field(
     "protocol",
     "Protocol",
@@ -91,6 +103,7 @@ def _for_its_protocols(field: Field) -> Field:
 
 
 _FIELDS: Final = tuple(map(_for_its_protocols, _KEY_FIELDS))
+_EDIT_FIELDS: Final = tuple(own for field in _FIELDS for own in (_SAVED_TAGS if field is _TAGS else [field]))
 
 
 def _complete_address(job: Job) -> None:
@@ -108,36 +121,50 @@ def _step(text: str, subject: str = "", /, **step: str) -> Link:
 async def _import(job: Job) -> None:
     """Convert new tags to our own layout, and report what is left out."""
     _complete_address(job)
-    text = job.given["tags"]
-    is_new = "name" in job.given
-    if not text or not (is_new or "tags" in job.changed):
+    field, is_new = _field_with_tags(job), "name" in job.given
+    if not job.given[field] or not (is_new or field in job.changed):
         return
     if str(job.given["address"]).partition("://")[0].lower() not in PROTOCOLS:
         return  # the operation refuses the address first
     imported = await _converted(job)
-    job.given["tags"] = job.changed["tags"] = imported["tags"]
-    job.remarks += filter(None, [imported["poll_estimate"]])
+    text, estimate = imported["tags"], imported["poll_estimate"]
+    if field == _TAG_FILE.name and not job.given["replace_tags"]:
+        try:
+            tags = checked(merged_tags(read_table(job.given["tags"] or ""), read_table(text)))
+            text, estimate = write_table(tags), poll_estimate(job.given["address"], tags)
+        except TagError as error:
+            raise FieldError(field, str(error)) from None
+    job.given["tags"] = job.changed["tags"] = text
+    job.remarks += filter(None, [estimate])
+
+
+def _field_with_tags(job: Job) -> str:
+    return _TAG_FILE.name if job.given.get(_TAG_FILE.name) else _TAGS.name
 
 
 async def _converted(job: Job, only_list: bool = False) -> ImportedTags:
-    text = job.given["tags"]
-    file = {"file_base64": text.removeprefix(_WHOLE_FILE)} if text.startswith(_WHOLE_FILE) else {"text": text}
+    source = _field_with_tags(job)
+    text = job.given[source]
+    file = fields.file_arguments(text)
     keys = fields.filled(job.given, "address", "first_address", "word_order", "unit_id")
     options = fields.filled(job.given, *(field.name for field in _LAYOUT))
-    if only_list or not text.startswith(_OWN_HEADER):  # the form's own tags are chosen already
+    if (
+        only_list or source == _TAG_FILE.name or not text.startswith(_OWN_HEADER)
+    ):  # the form's own tags are chosen already
         options["match"] = job.given["match"]
     imported: ImportedTags = await job.run(inputs.import_, input=keys, only_list=only_list, **file, **options)
     job.remarks += map(_with_labels, imported["report"])
     if imported["error"]:
         where = f'. See the fields under "{_LAYOUT_TITLE}"' if imported["report"] else ""
-        raise FieldError("tags", _with_labels(imported["error"]) + where)
+        raise FieldError(source, _with_labels(imported["error"]) + where)
     return imported
 
 
 async def _list_file(job: Job) -> Content:
     """Show which tags of the file are chosen. It needs no PLC."""
-    if not job.given["tags"]:
-        raise FieldError("tags", "load a file first")
+    field = _TAG_FILE.name if _TAG_FILE.name in job.given else _TAGS.name
+    if not job.given[field]:
+        raise FieldError(field, "load a file first")
     _complete_address(job)
     imported = await _converted(job, only_list=True)
     rows = [(tag["name"], tag["address"], tag.get("type", "")) for tag in csv.DictReader(imported["tags"].splitlines())]
@@ -178,9 +205,10 @@ async def _files(job: Job) -> Content:
 
 async def _input(job: Job) -> Content:
     settings = (await job.run(inputs.show, name=job.name))["settings"]
+    table = link("Edit the tags", "/sources/tags", name=job.name)
     return dataclasses.replace(
         await _files(job),
-        notes=stored_secrets(settings),
+        notes=[Note("Its tags have a table of their own.", link=table), *stored_secrets(settings)],
         values=settings | {"password": None, "protocol": settings["address"].partition("://")[0]},
     )
 
@@ -210,7 +238,7 @@ async def _ask(job: Job) -> Content:
             child for child in below.get("nodes", []) if child["is_variable"] and step["add"] in ("", child["address"])
         ]
         tags = _with_tags(job.given["tags"], chosen, path)
-        filled["tags"] = write_table(tags).strip()
+        filled |= {"tags": write_table(tags).strip(), _TAG_FILE.name: ""}  # a file's tags are among them now
         notes = [Note(below["error"], bad=True) if below["error"] else Note(f"Tags in the form: {len(tags)}.")]
         notes += map(Note, filter(None, [poll_estimate(job.given["address"], tags)]))
     elif match and not probe["nodes"]:
@@ -318,7 +346,7 @@ FORMS: Final = (
         operation=inputs.set_,
         edits=True,
         load=_input,
-        fields=(_PROTOCOL, *_FIELDS),
+        fields=(_PROTOCOL, *_EDIT_FIELDS),
         arguments=lambda job: {"name": job.name, "changes": _changes(job)},
         check=_import,
         preview=_ask,

@@ -15,6 +15,9 @@
   let drawn = [];
   let last = { more: false, now: 0 };
   let address = "";
+  let searched = ""; // by the gateway, which follows only so many values
+  let turn = 0;
+  let timer = 0;
 
   const call = async (method, url, body) => {
     const headers = { "X-CSRF-Token": form.dataset.token };
@@ -92,8 +95,9 @@
     table.hidden = !found.length;
     showAll.hidden = found.length <= most;
     const part = drawn.length < known.size ? `${drawn.length} of ` : "";
-    const count = `${part}${known.size} value${known.size === 1 ? "" : "s"}${last.more ? "; narrow the topic filter to see the others" : ""}`;
-    tell(known.size ? count : "Waiting for a message. A value appears when its source next sends it.");
+    const count = `${part}${known.size} value${known.size === 1 ? "" : "s"}${last.more ? "; search by name to find the others" : ""}`;
+    const none = searched ? "No value has this in its name." : "Waiting for a message. A value appears when its source next sends it.";
+    tell(known.size ? count : none);
   };
 
   const take = (answer) => {
@@ -104,6 +108,7 @@
     }
     last = answer;
     draw();
+    searchFurther();
   };
 
   const tell = (text, failed) => {
@@ -113,18 +118,41 @@
   };
 
   const follow = async () => {
+    const own = ++turn;
     try {
       const wanted = filter ? { filter: filter.defaultValue } : { source: form.dataset.source };
-      const { id } = await call("POST", "/api/v1/values/watch", JSON.stringify(wanted));
-      address = `/api/v1/values/watch?id=${id}`;
-      for (let seconds = 0.1; ; seconds = Math.min(2 * seconds, 1)) take(await call("GET", `${address}&seconds=${seconds}`));
+      const { id } = await call("POST", "/api/v1/values/watch", JSON.stringify({ ...wanted, search: searched }));
+      const watch = (address = `/api/v1/values/watch?id=${id}`);
+      for (let seconds = 0.1; own === turn; seconds = Math.min(2 * seconds, 1)) {
+        const answer = await call("GET", `${watch}&seconds=${seconds}`);
+        if (own === turn) take(answer);
+      }
+      await call("DELETE", watch);
     } catch (error) {
+      if (own !== turn) return;
       tell(error.message, true);
-      if (![401, 403, 422].includes(error.status)) setTimeout(follow, 3000);
+      if (![401, 403, 422].includes(error.status)) setTimeout(() => own === turn && follow(), 3000);
     }
   };
 
-  named.addEventListener("input", draw);
+  // The gateway searches if the page may lack some of the values that the text would find.
+  const searchFurther = () => {
+    const wanted = named.value.toLowerCase();
+    if (timer || wanted === searched || (wanted.includes(searched) && !last.more)) return;
+    timer = setTimeout(() => {
+      timer = 0;
+      searched = wanted;
+      known.clear();
+      follow();
+    }, 400);
+  };
+
+  named.addEventListener("input", () => {
+    clearTimeout(timer);
+    timer = 0;
+    draw();
+    searchFurther();
+  });
   showAll.addEventListener("click", () => {
     most = Infinity;
     draw();

@@ -34,6 +34,7 @@ class Protocol(NamedTuple):
     reader: str  # a module of gateway.connectors.inputs with the function ``open_device``
     libraries: tuple[str, ...]
     process_mib: int  # the RAM that an input needs
+    tag_columns: tuple[str, ...] = ("name", "address", "type", "scale", "offset", "unit", "no_value", "deadband")
     keeps_history: bool = False  # the PLC can hand over the values of the input's downtime
     has_path: bool = False  # in its address, after the host
     has_serial_ports: bool = False
@@ -56,6 +57,7 @@ _MODBUS_TCP: Final = Protocol(
     "modbus.reader",
     ("pymodbus",),
     35,
+    tag_columns=Tag._fields,
     has_registers=True,
     doubts=modbus_doubts.doubts,
 )
@@ -69,6 +71,7 @@ PROTOCOLS: Final = {
         "opcua.device",
         ("asyncua",),
         80,
+        tag_columns=("name", "address", "scale", "offset", "unit", "deadband"),
         keeps_history=True,
         has_path=True,
         has_certificate=True,

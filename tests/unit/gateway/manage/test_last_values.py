@@ -110,9 +110,8 @@ def test_neither_history_nor_a_stored_birth_nor_an_earlier_death_replaces_a_live
     assert shown(values) == [("g/n", "Strokes", "7", "", "good")]
 
 
-def test_updates_use_up_no_room_and_earlier_points_are_sent_once(monkeypatch):
-    monkeypatch.setattr("gateway.manage.last_values.VALUES_MAX", 2)
-    values = LastValues()
+def test_updates_use_up_no_room_and_earlier_points_are_sent_once():
+    values = LastValues(values_max=2)
     values.take("a", b"2", NOW, False)
     values.take_earlier("a", b"1", NOW - 1000)
     values.changes()

@@ -1,9 +1,11 @@
 """Live values have only what their source has sent and the caller may read."""
 
+import json
 from contextlib import nullcontext
 from types import SimpleNamespace
 
-from gateway.manage.operations import acl, values
+from gateway.manage import earlier_messages, value_watch
+from gateway.manage.operations import acl
 from gateway.mqtt.encode import make_publish
 from sparkplug.topic import CERTIFICATES
 from tests.support.history_files import T0, write_history
@@ -16,17 +18,48 @@ def test_stored_values_come_once_and_obey_the_filter_the_source_and_the_acl(tmp_
     gateway = prepared(tmp_path, caller=REMOTE)
     acl.add.function(gateway, "allow", "read", "#", "ann")
     acl.add.function(gateway, "deny", "read", "a/denied", "ann")
-    monkeypatch.setattr(values, "client_of", lambda *_, **options: nullcontext(SimpleNamespace(packets=lambda _: [])))
-    with values._following(gateway, "a/#", lambda topic: topic != "a/foreign") as read:
-        assert [value["source"] for value in read(1)["values"]] == ["a/own"]
-        assert read(1)["values"] == []
+    monkeypatch.setattr(
+        value_watch, "client_of", lambda *_, **options: nullcontext(SimpleNamespace(packets=lambda _: []))
+    )
+    with value_watch.watching(gateway, "a/#", lambda topic: topic != "a/foreign", "") as watch:
+        assert [value["source"] for value in watch.read(1)["values"]] == ["a/own"]
+        assert watch.read(1)["values"] == []
 
 
 def test_watch_of_a_data_topic_starts_with_the_birth_of_only_that_node(tmp_path, monkeypatch):
     birth = spb.nbirth(0, 0, T0, spb.metric("force", 5))
     packets = [make_publish(f"{CERTIFICATES}spBv1.0/g/NBIRTH/{node}", birth) for node in ("press", "oven")]
     monkeypatch.setattr(
-        values, "client_of", lambda *_, **options: nullcontext(SimpleNamespace(packets=lambda _: packets))
+        value_watch, "client_of", lambda *_, **options: nullcontext(SimpleNamespace(packets=lambda _: packets))
     )
-    with values._following(prepared(tmp_path), "spBv1.0/g/NDATA/press", bool) as read:
-        assert [(value["source"], value["stored"]) for value in read(1)["values"]] == [("g/press", True)]
+    with value_watch.watching(prepared(tmp_path), "spBv1.0/g/NDATA/press", bool, "") as watch:
+        assert [(value["source"], value["stored"]) for value in watch.read(1)["values"]] == [("g/press", True)]
+
+
+def test_search_gets_past_more_topics_and_fields_than_are_followed(tmp_path, monkeypatch):
+    wide = json.dumps({f"field{number}": number for number in range(1100)}).encode()
+    packets = [*(make_publish(f"a/{number}", b"1") for number in range(1100)), make_publish("a/wide", wide)]
+    client = SimpleNamespace(packets=lambda _: packets)
+    monkeypatch.setattr(value_watch, "client_of", lambda *_, **options: nullcontext(client))
+    with value_watch.watching(prepared(tmp_path), "a/#", bool, "FIELD1099") as watch:
+        answer = watch.read(1)
+    assert ([value["value"] for value in answer["values"]], answer["more"]) == (["1099"], False)
+
+
+def test_large_input_is_asked_for_the_tags_that_the_search_finds(tmp_path, monkeypatch):
+    tags = "".join(f"Zone{number},i={number}\n" for number in range(1100))
+    gateway = prepared(
+        tmp_path, f'[[input]]\nname = "oven"\naddress = "opc.tcp://127.0.0.1"\ntags = """name,address\n{tags}"""'
+    )
+    readings = iter([1, 1, 2])
+
+    def answer(gateway, row, positions):
+        metrics = [{"name": row.tags[position].name, "value": next(readings)} for position in positions]
+        yield earlier_messages.EarlierMessage(row.topic, json.dumps({"metrics": metrics}).encode(), T0)
+
+    monkeypatch.setattr(earlier_messages, "from_input", answer)
+    client = SimpleNamespace(packets=lambda _: [])
+    monkeypatch.setattr(value_watch, "client_of", lambda *_, **options: nullcontext(client))
+    with value_watch.watching(gateway, "#", bool, "zone1099") as watch:
+        answers = [[(value["name"], value["value"]) for value in watch.read(1)["values"]] for _ in range(3)]
+    assert answers == [[("Zone1099", "1")], [], [("Zone1099", "2")]]

@@ -42,3 +42,15 @@ async def test_adding_a_folder_takes_only_new_variables_and_keeps_names_apart():
     rows = [line.split(",") for line in view.texts["tags"].splitlines()[1:]]
     assert [row[:2] for row in rows] == [["Temp", "i=1"], ["Oven/Temp", "i=2"]] and "K" in rows[1]
     assert site.calls(inputs.browse)[-1]["recursive"]
+
+
+@pytest.mark.parametrize(
+    ("switch", "saved"),
+    [("", "name,address,unit\nTemp,i=1,\nFan,i=2,rpm\n"), ("on", "name,address,unit\nFan,i=2,rpm\n")],
+)
+async def test_file_is_merged_unless_it_is_to_replace_the_tags(switch, saved):
+    imported = {"report": [], "error": None, "tags": "name,address,unit\nFan,i=2,rpm\n", "poll_estimate": ""}
+    site = Site(SAVED, (inputs.import_, imported))
+    await site.open("/inputs/edit", {"tag_file": "name,address", "match": "Fan", "replace_tags": switch}, name="kiln")
+    assert site.calls(inputs.import_)[0]["match"] == ["Fan"]
+    assert site.calls(inputs.set_) == [{"name": "kiln", "changes": {"tags": saved}}]

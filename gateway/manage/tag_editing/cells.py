@@ -1,0 +1,94 @@
+"""Read cells as people type them, and as spreadsheets copy and save them."""
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.common.settings.plc.scaling import number_of
+from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, decode, find_header
+from gateway.manage.tag_editing.table import Cells
+from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.large_file import BYTES_MAX
+
+NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
+_FORMULA_STARTS: Final = ("=", "+", "-", "@")
+ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
+
+
+def plain_cell(column: str, typed: str, before: str) -> str:
+    """Write a number with a decimal point. Another spelling of the number in ``before`` is no change."""
+    if typed == before:  # a node id may end with a space
+        return before
+    text = typed.strip()
+    if column not in NUMBER_COLUMNS or not text:
+        return text
+    text = text.replace("\N{MINUS SIGN}", "-")
+    try:
+        number = number_of(column, text)
+        return before if before and number == number_of(column, before) else text.replace(",", ".")
+    except TagError:
+        return text  # the table's check names the fault
+
+
+def without_formula(cell: str) -> str:
+    """Keep a spreadsheet from running a text that a device has chosen. ``read_cells`` takes this back."""
+    return f"'{cell}" if cell.lstrip("'").startswith(_FORMULA_STARTS) else cell
+
+
+def texts_of(file: bytes | str, say_guess: Callable[[str], None]) -> list[str]:
+    """Return the text of a file, or of each sheet of a workbook. Raises TagError."""
+    if len(file) > BYTES_MAX:
+        raise TagError(f"it is larger than {BYTES_MAX >> 20} MiB")
+    if isinstance(file, str):
+        return [file]
+    return list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file, say_guess)]
+
+
+def columns_in(text: str, column_of: ColumnOf) -> list[str | None]:
+    """Return the column of each heading, or nothing if the text has no header."""
+    found = find_header(text, lambda cells: _is_header(cells, column_of))
+    return [] if found is None else [column_of(heading) for heading in found[0]]
+
+
+def read_cells(text: str, column_of: ColumnOf) -> list[Cells]:
+    """Read a table with a name or an address, and any of the other columns. Raises TagError."""
+    found = find_header(text, lambda cells: _is_header(cells, column_of))
+    if found is None:
+        raise TagError("no header was found: expected the column name or address, and a column to change")
+    header, lines = found
+    columns = [column_of(heading) for heading in header]
+    for heading, column in zip(header, columns, strict=True):
+        if heading and column is None:  # ignoring a misspelt scale would store wrong values
+            raise TagError(f"the column {heading!r} is unknown: correct its heading, or call it comment")
+        if column and columns.count(column) > 1:
+            raise TagError(f"two columns give the {column}")
+    identity = "address" if "address" in columns else "name"
+    rows: list[Cells] = []
+    for number, line in lines:
+        if line == header:
+            continue
+        cells = _cells_in(columns, line, number)
+        if not cells[identity]:
+            raise TagError(f"line {number}: the {identity} is missing")
+        if len(rows) == TAGS_MAX:
+            raise TagError(f"a machine can have {TAGS_MAX} tags")
+        rows.append(cells)
+    if not rows:
+        raise TagError("it has no tags")
+    return rows
+
+
+def _cells_in(columns: list[str | None], line: list[str], number: int) -> Cells:
+    cells = {column: "" for column in columns if column}
+    for at, cell in enumerate(line):
+        column = columns[at] if at < len(columns) else None
+        if cell and column is None:
+            raise TagError(f"line {number}: {cell!r} is in no column: put quotes around a cell that has the separator")
+        if column:
+            is_guarded = cell.startswith("'") and without_formula(cell[1:]) == cell
+            cells[column] = cell[1:] if is_guarded else cell
+    return cells
+
+
+def _is_header(cells: list[str], column_of: ColumnOf) -> bool:
+    columns = {column_of(cell) for cell in cells} - {None, ""}
+    return len(columns) > 1 and not columns.isdisjoint(("name", "address"))

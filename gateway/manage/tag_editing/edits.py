@@ -1,0 +1,194 @@
+"""Apply edits and a file to a machine's tags in memory, and collect each cell that cannot be used."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypedDict, final
+
+from gateway.common.errors import UsageError
+from gateway.common.settings.plc.tag_table import TagError
+from gateway.manage.tag_editing.cells import plain_cell
+from gateway.manage.tag_editing.table import Cells, MachineTable, Row, cells_of, positions_found
+
+FAULTS_MAX: Final = 200  # of one machine
+
+
+class TagEdit(NamedTuple):
+    """Changes or removes one ``tag``, or all that a ``search`` finds. With neither, it adds a tag.
+
+    Both go by the table before the change, so two tags can swap their names.
+    """
+
+    tag: str = ""
+    search: str | None = None
+    cells: Mapping[str, str] = {}
+    remove: bool = False  # a device's value then passes as it is sent
+    was: Mapping[str, str] = {}  # what its author saw in these cells, on the first machine
+
+
+class Fault(TypedDict):
+    source: str
+    tag: str  # its key before the change; empty for a new tag, and for a fault of no single tag
+    edit: int | None  # the position of the edit; None for the file, and for a tag that was not edited
+    column: str
+    cause: str
+    text: str  # all of these, as a sentence
+
+
+def edit_of(given: Mapping[str, Any]) -> TagEdit:
+    """Check an edit from the API. Raises UsageError."""
+    kinds = {"tag": str, "search": str, "cells": dict, "remove": bool, "was": dict}
+    for key, value in given.items():
+        if key not in kinds:
+            raise UsageError(f"edits: the key {key!r} is unknown: expected {', '.join(kinds)}")
+        if not isinstance(value, kinds[key]):
+            raise UsageError(f"edits: {key} has the wrong type")
+    edit = TagEdit(**given)
+    if not all(isinstance(cell, str) for cell in (*edit.cells.values(), *edit.was.values())):
+        raise UsageError('edits: expected each cell as text, such as "0.1"')
+    if edit.tag and edit.search is not None:
+        raise UsageError("edits: expected either tag or search")
+    if edit.remove and not edit.tag and edit.search is None:
+        raise UsageError("edits: expected the tag or the search to remove")
+    return edit
+
+
+@final
+class EditedTable:
+    """``rows`` are the result, which can be saved if there are no ``faults``."""
+
+    def __init__(self, table: MachineTable, first: "EditedTable | None" = None) -> None:
+        self.table = table
+        self.faults: list[Fault] = []
+        self._first = first
+        self._listed: list[Row] = []
+        for tag in table.tags:
+            cells = cells_of(table, tag)
+            self._listed.append(Row(table.key_of(cells), cells, cells))
+        self._by_key = {row.key: row for row in self._listed}
+        self._by_name: dict[str, list[Row]] = {}
+        for row in self._listed:
+            self._by_name.setdefault(row.before["name"], []).append(row)
+        self._added: list[Row] = []
+        self._removed: set[str] = set()
+
+    @property
+    def rows(self) -> list[Row]:
+        return [*(row for row in self._listed if row.key not in self._removed), *self._added]
+
+    @property
+    def is_changed(self) -> bool:
+        return bool(self._removed) or any(row.is_changed for row in self.rows)
+
+    def load(self, file: bytes | str, replaces: bool) -> None:
+        """Merge a file: add its new tags, and change only the columns that it has. Or else replace all tags."""
+        try:
+            loaded = self.table.read_file(file)
+        except TagError as error:
+            self._refuse(None, None, "", f"the file cannot be used: {error}")
+            return
+        seen: set[str] = set()
+        for cells in loaded:
+            key = self.table.key_of(cells) if "address" in cells else cells["name"]
+            row = self._by_key.get(key) if "address" in cells else self._named(key, None)
+            if key in seen:
+                self._refuse(row, None, "", f"the file has two lines for {key!r}")
+            elif row is not None:
+                kept = {column: row.before[column] for column in ("name", "address", "topic") if column in row.before}
+                self._set(row, dict.fromkeys(row.before, "") | kept | cells if replaces else cells, None)
+                key = row.key
+            elif "address" in cells:
+                self._add(cells, None)
+            seen.add(key)
+        if replaces:
+            self._removed |= self._by_key.keys() - seen
+
+    def apply(self, edits: Sequence[TagEdit]) -> None:
+        for position, edit in enumerate(edits):
+            if not edit.tag and edit.search is None:
+                self._add(edit.cells, position)
+                continue
+            for row in self._chosen(edit, position):
+                if edit.remove:
+                    self._removed.add(row.key)
+                elif self._first is not None or not self._is_overtaken(row, edit, position):
+                    self._set(row, edit.cells, position)
+
+    def check(self) -> None:
+        rows = self.rows
+        if not rows and self.table.is_plc:
+            self._refuse(None, None, "", "a PLC needs at least one tag; to stop reading it, remove the source")
+        for row, column, cause in self.table.faults(rows):
+            self._refuse(row, row.edit, column, cause)
+
+    def _chosen(self, edit: TagEdit, position: int) -> list[Row]:
+        if edit.search is None:
+            row = self._by_key.get(edit.tag) or self._not_sent_yet(edit.tag) or self._named(edit.tag, position)
+            return [] if row is None else [row]
+        found = [self._listed[at] for at in positions_found(self.table, edit.search)]
+        if not found:
+            self._refuse(None, position, "", f"no tag matches {edit.search!r}")
+        return found
+
+    def _not_sent_yet(self, key: str) -> Row | None:
+        """A device that is switched off gets the tags of the first machine's values too."""
+        like = None if self._first is None or self.table.is_plc else self._first._by_key.get(key)
+        if like is None or like.before["topic"]:
+            return None
+        cells = dict.fromkeys(self.table.columns, "") | {"name": key, "address": key}
+        row = self._by_key[key] = Row(key, cells, cells)
+        self._listed.append(row)
+        return row
+
+    def _named(self, name: str, position: int | None) -> Row | None:
+        """A device's tag is also found by the name that the table has given it."""
+        rows = self._by_name.get(name, [])
+        if len(rows) == 1:
+            return rows[0]
+        if rows:
+            cause = f"several tags have the name {name!r}: choose one by its address, such as {rows[0].key!r}"
+        else:
+            cause = f"it has no tag {name[:200]!r}"
+        self._refuse(Row(name, {}, {}), position, "", cause, names_tag=False)
+        return None
+
+    def _is_overtaken(self, row: Row, edit: TagEdit, position: int) -> bool:
+        for column, seen in edit.was.items():
+            present = row.before.get(column, "")
+            if present not in (seen, edit.cells.get(column)):
+                cause = f"somebody has changed the {column} to {present or 'nothing'}; saving again keeps yours"
+                self._refuse(row, position, column, cause)
+                return True
+        return False
+
+    def _add(self, cells: Mapping[str, str], position: int | None) -> None:
+        empty: Cells = dict.fromkeys(self.table.columns, "")
+        row = Row("", empty, empty)
+        self._set(row, cells, position)
+        listed = None if self.table.is_plc else self._by_key.get(self.table.key_of(row.cells))
+        if listed is not None:  # a device's table lists the value already
+            self._set(listed, {column: cell for column, cell in cells.items() if cell}, position)
+        elif row.is_changed:
+            self._added.append(row)
+
+    def _set(self, row: Row, cells: Mapping[str, str], position: int | None) -> None:
+        changed = dict(row.cells)
+        for column, typed in cells.items():
+            if column not in self.table.columns:
+                if typed or position is not None:
+                    cause = f"it has no column {column!r}: expected {', '.join(self.table.columns)}"
+                    self._refuse(None, position, "", cause)
+            elif row.key and column in self.table.fixed_columns and typed != row.before[column]:
+                self._refuse(row, position, column, f"the {column} is the device's own: add another tag instead")
+            else:
+                changed[column] = plain_cell(column, typed, row.before[column])
+        if changed != row.cells:
+            row.cells, row.edit = changed, position
+
+    def _refuse(self, row: Row | None, position: int | None, column: str, cause: str, names_tag: bool = True) -> None:
+        text = f"{self.table.name}: {cause}"
+        if row is not None and names_tag:
+            title = f"tag {(row.key or row.cells['name'] or row.cells['address'])[:60]!r}: "
+            text = f"{self.table.name}: {title}{cause.removeprefix(title)}"
+        key = "" if row is None else row.key
+        fault = Fault(source=self.table.name, tag=key, edit=position, column=column, cause=cause, text=text)
+        if len(self.faults) < FAULTS_MAX and fault not in self.faults:
+            self.faults.append(fault)

@@ -1,0 +1,214 @@
+"""The tag table of PLCs and devices: what it lists, what it stores, and which cell it blames."""
+
+import base64
+import json
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from gateway.common.errors import UsageError
+from gateway.manage import value_watch
+from gateway.manage.operations import acl, changes, tags
+from gateway.mqtt.encode import make_publish
+from sparkplug.topic import CERTIFICATES
+from tests.support.history_files import T0, write_history
+from tests.support.sparkplug import spb_bytes as spb
+from tests.unit.gateway.manage.prepared import REMOTE, prepared
+
+ZONES = "name,address,type,scale\n" + "".join(f"Zone{number},{40001 + number},int16,0.1\n" for number in range(3))
+METER = '[[source]]\nname = "meter"\ntopic = "meters/1/#"\n'
+
+
+def plc(name, table=ZONES, address="modbus://127.0.0.1:1"):
+    return f'[[input]]\nname = "{name}"\naddress = "{address}"\ntags = """\n{table}"""\n'
+
+
+def meter(folder, *messages, text=METER, **more):
+    messages = messages or [("meters/1/data", {"ai1": 412, "ai10": 1, "ai2": 7, "rssi": -70})]
+    dated = [(topic, json.dumps(fields).encode(), T0 + 1000 * at) for at, (topic, fields) in enumerate(messages)]
+    write_history(folder, [dated])
+    return prepared(folder, text, **more)
+
+
+def save(gateway, names, *edits, **more):
+    return tags.set_.run(gateway, {"names": names.split(), "edits": list(edits), **more})
+
+
+def stored(gateway, table="input", at=0):
+    return [",".join(filter(None, tag)) for tag in getattr(gateway.settings, table)[at].tags]
+
+
+def blamed(gateway, name, *edits, **more):
+    return [(fault["tag"], fault["column"]) for fault in tags.check.function(gateway, [name], list(edits), **more)]
+
+
+@pytest.mark.parametrize(
+    ("search", "start", "keys", "found"),
+    [
+        ("", 0, "Zone0 Zone1", 3),
+        ("", 99, "Zone2", 3),
+        ("zone1", 0, "Zone1", 1),
+        ("*03", 0, "Zone2", 1),
+        ("x", 0, "", 0),
+    ],
+)
+def test_list_is_searched_and_paged(tmp_path, search, start, keys, found):
+    page = tags.list_.function(prepared(tmp_path, plc("oven")), "oven", search, start, 2)
+    assert ([row["tag"] for row in page["rows"]], page["found"], page["total"]) == (keys.split(), found, 3)
+
+
+def test_one_change_goes_to_several_plcs_and_one_undo_takes_it_back(tmp_path):
+    gateway = prepared(tmp_path, plc("a") + plc("b") + plc("c", "name,address\nFan,40001\n"))
+    others = tags.list_.function(gateway, "a")["others"]
+    assert [(other["name"], other["is_identical"]) for other in others] == [("b", True), ("c", False)]
+    save(gateway, "a b", {"tag": "Zone1", "cells": {"scale": "0,01"}})
+    assert gateway.draft.change["lines"] == [f"{name}: scale of Zone1 from 0.1 to 0.01" for name in "ab"]
+    changes.undo.run(gateway, {"number": gateway.draft.change["number"]})
+    assert stored(gateway, at=0) == stored(gateway, at=1) == ZONES.splitlines()[1:]
+
+
+def test_machine_without_the_tag_stops_the_change_of_all(tmp_path):
+    gateway = prepared(tmp_path, plc("a") + plc("c", "name,address\nFan,40001\n"))
+    with pytest.raises(UsageError, match="c: it has no tag 'Zone1'"):
+        save(gateway, "a c", {"tag": "Zone1", "cells": {"unit": "K"}})
+    assert stored(gateway) == ZONES.splitlines()[1:]
+
+
+def test_tags_swap_names_are_added_removed_and_changed_by_a_search(tmp_path):
+    gateway = prepared(tmp_path, plc("oven"))
+    save(
+        gateway,
+        "oven",
+        {"tag": "Zone0", "cells": {"name": "Zone1"}},
+        {"tag": "Zone1", "cells": {"name": "Zone0"}},
+        {"tag": "Zone2", "remove": True},
+        {"cells": {"name": " Fan ", "address": "40010"}},
+        {"search": "zone", "cells": {"unit": "°C"}},
+    )
+    assert stored(gateway) == ["Zone1,40001,int16,0.1,°C", "Zone0,40002,int16,0.1,°C", "Fan,40010"]
+
+
+@pytest.mark.parametrize(
+    ("typed", "saved"),
+    [("0,5", "0.5"), (" 0.5\xa0", "0.5"), ("\N{MINUS SIGN}1,5", "-1.5"), ("1,00E-05", "1.00E-05"), ("0,10", "0.1")],
+)
+def test_number_is_read_as_spreadsheets_write_it(tmp_path, typed, saved):
+    gateway = prepared(tmp_path, plc("oven"))
+    assert save(gateway, "oven", {"tag": "Zone0", "cells": {"scale": typed}})["is_changed"] == (saved != "0.1")
+    assert gateway.settings.input[0].tags[0].scale == saved
+
+
+@pytest.mark.parametrize(
+    ("cells", "column"),
+    [
+        ({"scale": "1,125"}, "scale"),  # a thousand times more in England than in Germany
+        ({"scale": "0", "unit": "K"}, "scale"),
+        ({"unit": "K", "type": "int17"}, "type"),
+        ({"address": "4x", "type": "int32"}, "address"),
+        ({"word_order": "up"}, "word_order"),
+        ({"unit": "a\nb"}, "unit"),
+        ({"name": "Zone1"}, "name"),
+        ({"name": ""}, "name"),
+    ],
+)
+def test_fault_names_its_cell_in_a_listed_and_in_a_new_tag(tmp_path, cells, column):
+    gateway = prepared(tmp_path, plc("oven"))
+    assert blamed(gateway, "oven", {"tag": "Zone0", "cells": cells}) == [("Zone0", column)]
+    assert blamed(gateway, "oven", {"cells": {"name": "Fan", "address": "40010"} | cells}) == [("", column)]
+
+
+@pytest.mark.parametrize(
+    ("edit", "cause"),
+    [
+        ({"tag": "Zone0", "cells": {"sclae": "1"}}, "no column 'sclae'"),
+        ({"tag": "Zone0", "cells": {"scale": 1}}, "as text"),
+        ({"tags": "Zone0"}, "unknown"),
+        ({"remove": True}, "the tag or the search"),
+        ({"search": "", "remove": True}, "at least one tag"),
+        ({"search": "Fan", "cells": {"unit": "K"}}, "no tag matches"),
+        ({"tag": "Zone0", "cells": {"scale": "2"}, "was": {"scale": "1"}}, "somebody has changed the scale to 0.1"),
+        ({"search": "", "cells": {"type": "int32"}}, "overlap"),
+    ],
+)
+def test_refusal_says_why(tmp_path, edit, cause):
+    with pytest.raises(UsageError, match=cause):
+        save(prepared(tmp_path, plc("oven")), "oven", edit)
+
+
+@pytest.mark.parametrize(
+    ("file", "replace", "result"),
+    [
+        ("Name;Address;Unit\nZone1;40002;K\nFan;40010;\n", False, "Zone1,40002,int16,0.1,K Fan,40010"),
+        ("name,address,scale\nZone1,40002,\n", False, "Zone1,40002,int16"),
+        ('name\tscale\r\n"Zone1"\t0,5\r\n', False, "Zone1,40002,int16,0.5"),
+        ("name,address\nZone1,40002\n", True, "Zone1,40002"),
+    ],
+)
+def test_file_is_merged_by_name_and_column_unless_it_replaces(tmp_path, file, replace, result):
+    gateway = prepared(tmp_path, plc("oven"))
+    save(gateway, "oven", file_base64=base64.b64encode(file.encode("utf-16")).decode(), replace=replace)
+    untouched = [] if replace else ["Zone0,40001,int16,0.1", "Zone2,40003,int16,0.1"]
+    assert sorted(stored(gateway)) == sorted(untouched + result.split())
+
+
+def test_device_lists_what_it_has_sent_and_stores_only_what_differs(tmp_path):
+    gateway = meter(tmp_path)
+    pressure = {"tag": "ai1", "cells": {"name": "Pressure", "scale": "0,01", "unit": "bar"}}
+    save(
+        gateway, "meter", pressure, {"search": "", "cells": {"store": "yes"}}, {"tag": "rssi", "cells": {"store": "No"}}
+    )
+    assert stored(gateway, "source") == ["Pressure,ai1,0.01,bar", "rssi,rssi,no"]
+    rows = tags.list_.function(gateway, "meter")["rows"]
+    assert [row["tag"] for row in rows] == ["ai1", "ai2", "ai10", "rssi"]
+    assert [rows[0]["last"][key] for key in ("value", "unit", "sent")] == ["4.12", "bar", "412"]
+    save(gateway, "meter", {"tag": "Pressure", "remove": True}, {"tag": "rssi", "cells": {"store": ""}})
+    assert "tags" not in (tmp_path / "forebay.toml").read_text().partition("[[source]]")[2]
+
+
+def test_first_tags_of_an_undeclared_node_keep_its_name_and_are_told(tmp_path, monkeypatch):
+    gateway = prepared(tmp_path)
+    node = {"name": "G/N", "kind": "node", "label": "", "topics": ["spBv1.0/G/+/N/#"], "clients": []}
+    node |= dict.fromkeys(("login", "input", "declaration"))
+    birth = spb.nbirth(0, 0, T0, spb.metric("force", 5))
+    client = SimpleNamespace(packets=lambda _: [make_publish(f"{CERTIFICATES}spBv1.0/G/NBIRTH/N", birth)])
+    monkeypatch.setattr(value_watch, "client_of", lambda *_, **options: nullcontext(client))
+    with monkeypatch.context() as undeclared:
+        undeclared.setattr(tags, "read_overview", lambda _: {"sources": [node]})
+        save(gateway, "G/N", {"tag": "force", "cells": {"unit": "kN"}})
+    assert "G-N: tag force added (unit kN)" in gateway.draft.change["lines"]
+    assert gateway.settings.source[0].silence == 0
+    assert [row["last"]["unit"] for row in tags.list_.function(gateway, "G/N")["rows"]] == ["kN"]
+
+
+def test_device_lists_only_what_the_caller_may_read(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/open", {"a": 1}), ("meters/1/secret", {"b": 2}), caller=REMOTE)
+    acl.add.function(gateway, "allow", "read", "meters/1/open", "ann")
+    assert [row["tag"] for row in tags.list_.function(gateway, "meter")["rows"]] == ["a"]
+
+
+def test_value_on_several_topics_has_a_row_for_all_and_one_for_each(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/L1", {"u": 230}), ("meters/1/L2", {"u": 231}))
+    save(gateway, "meter", {"search": "", "cells": {"unit": "V"}})
+    save(gateway, "meter", {"tag": "u on meters/1/L2", "cells": {"name": "U2"}})
+    assert stored(gateway, "source") == ["u,u,V", "U2,u,meters/1/L2,V"]
+
+
+def test_name_can_be_shared_only_by_values_of_different_messages(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/data", {"ai1": 1}), ("meters/1/data", {"analog1": 2, "rssi": 3}))
+    assert blamed(gateway, "meter", {"tag": "analog1", "cells": {"name": "rssi"}}) == [("analog1", "name")]
+    assert blamed(gateway, "meter", {"tag": "analog1", "cells": {"name": "ai1"}}) == []
+
+
+def test_device_that_has_sent_nothing_gets_the_change_of_the_first(tmp_path):
+    gateway = meter(tmp_path, text=METER + METER.replace('meter"', 'spare"').replace("/1/", "/2/"))
+    save(gateway, "meter spare", {"tag": "ai1", "cells": {"name": "Pressure"}})
+    assert stored(gateway, "source", 0) == stored(gateway, "source", 1) == ["Pressure,ai1"]
+
+
+def test_downloaded_file_runs_no_formula_and_loads_as_no_change(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/data", {"=1+1": 1, "'=x": 2, 'a,"b"': 3}), text=METER + plc("oven"))
+    for name in ("meter", "oven"):
+        data = b"".join(tags.export.function(gateway, name).chunks)
+        assert b"\n=" not in data and b",=" not in data
+        assert not save(gateway, name, file_base64=base64.b64encode(data).decode())["is_changed"]
