@@ -80,6 +80,7 @@ def test_every_row_is_right_and_each_outage_is_bad(site, postgresql):
     recovers(5)
 
     site.run("input remove press")
+    newest_is(None)  # the end of each series
     site.drains()
     series = defaultdict(list)
     for _, name, _, value, quality in rows(postgresql):
@@ -87,7 +88,7 @@ def test_every_row_is_right_and_each_outage_is_bad(site, postgresql):
         series[name].append(value)
     assert len(series) == TAGS and len(set(map(len, series.values()))) == 1
     for at in range(TAGS):
-        expected = [value for round in range(1, 6) for value in (round * ROUND + at, None)][:-1]
+        expected = [value for round in range(1, 6) for value in (round * ROUND + at, None)]
         assert [value for value, _ in groupby(series[f"z{at}"])] == expected
 
 
