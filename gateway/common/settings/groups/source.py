@@ -39,6 +39,10 @@ _MOVES_ITS_RULES: Final = Effect(
     "Its reading options and tags then apply to other topics, which changes the names or numbers of new values.",
     _has_rules_of_its_own,
 )
+_GETS_RULES: Final = Effect(
+    "Its values can then get other names, numbers or times, or be left out. Stored rows stay.",
+    lambda edited: edited.row.get("values") or edited.row.get("tags"),
+)
 _CHOOSES_SERIES: Final = Effect("This decides which series its new values continue. Stored rows stay as they are.")
 
 
@@ -202,7 +206,7 @@ class SourceRules(Rows[SourceRule]):
     keys = FIELDS
     unique = "name"
     removal = REREADS.when(_has_rules)
-    addition = REREADS.when(lambda edited: edited.row.get("values") or edited.row.get("tags"))
+    addition = _GETS_RULES
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
         has_topics = bool(given.get("topic") or given.get("node"))
