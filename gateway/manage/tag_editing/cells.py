@@ -1,5 +1,6 @@
 """Read cells as people type them, and as spreadsheets copy and save them."""
 
+import unicodedata
 from collections.abc import Callable
 from typing import Final
 
@@ -16,7 +17,7 @@ ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, 
 
 def plain_cell(column: str, typed: str, before: str) -> str:
     """Write a number with a decimal point. Another spelling of the number in ``before`` is no change."""
-    if typed == before:  # a node id may end with a space
+    if composed(typed) == composed(before):  # a node id may end with a space
         return before
     text = typed.strip()
     if column not in NUMBER_COLUMNS or not text:
@@ -27,6 +28,11 @@ def plain_cell(column: str, typed: str, before: str) -> str:
         return before if before and number == number_of(column, before) else text.replace(",", ".")
     except TagError:
         return text  # the table's check names the fault
+
+
+def composed(text: str) -> str:
+    """A Mac may save Ö as an O and two dots, which is still the same name."""
+    return unicodedata.normalize("NFC", text)
 
 
 def without_formula(cell: str) -> str:

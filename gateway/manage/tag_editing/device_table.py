@@ -191,6 +191,9 @@ class DeviceTable:
             raise UsageError(f"{self.name}: {error}") from None
         if tags == list(self._stored.values()):
             return
+        new = [tag.address for tag in tags if (tag.address, tag.topic) not in self._stored]
+        if unsent := [address for address in new if address not in self._sent]:
+            self.notes.append(f"{self.name} has not sent {first_few(unsent, _NAMES_MAX)} lately. Check the spelling.")
         keys: dict[str, object] = {"tags": tomlkit.string(write_source_tags(tags), multiline=True) if tags else None}
         if self._subject:  # naming a value does not mean that the machine is expected
             keys |= {**self._subject, "silence": "never"}

@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple, TypedDict, final
 
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError
-from gateway.manage.tag_editing.cells import plain_cell
+from gateway.manage.tag_editing.cells import composed, plain_cell
 from gateway.manage.tag_editing.table import Cells, MachineTable, Row, cells_of, positions_found
 
 FAULTS_MAX: Final = 200  # of one machine
@@ -66,7 +66,7 @@ class EditedTable:
         self._by_key = {row.key: row for row in self._listed}
         self._by_name: dict[str, list[Row]] = {}
         for row in self._listed:
-            self._by_name.setdefault(row.before["name"], []).append(row)
+            self._by_name.setdefault(composed(row.before["name"]), []).append(row)
         self._added: list[Row] = []
         self._removed: set[str] = set()
 
@@ -86,9 +86,14 @@ class EditedTable:
             self._refuse(None, None, "", f"the file cannot be used: {error}")
             return
         seen: set[str] = set()
+        by_key = {composed(key): row for key, row in self._by_key.items()} | self._by_key
         for cells in loaded:
-            key = self.table.key_of(cells) if "address" in cells else cells["name"]
-            row = self._by_key.get(key) if "address" in cells else self._named(key, None)
+            if "address" in cells:
+                key = self.table.key_of(cells)
+                row = by_key.get(key) or by_key.get(composed(key))
+            else:
+                key = cells["name"]
+                row = self._named(key, None)
             if key in seen:
                 self._refuse(row, None, "", f"the file has two lines for {key!r}")
             elif row is not None:
@@ -140,7 +145,7 @@ class EditedTable:
 
     def _named(self, name: str, position: int | None) -> Row | None:
         """A device's tag is also found by the name that the table has given it."""
-        rows = self._by_name.get(name, [])
+        rows = self._by_name.get(composed(name), [])
         if len(rows) == 1:
             return rows[0]
         if rows:
@@ -176,7 +181,7 @@ class EditedTable:
                 if typed or position is not None:
                     cause = f"it has no column {column!r}: expected {', '.join(self.table.columns)}"
                     self._refuse(None, position, "", cause)
-            elif row.key and column in self.table.fixed_columns and typed != row.before[column]:
+            elif row.key and column in self.table.fixed_columns and composed(typed) != composed(row.before[column]):
                 self._refuse(row, position, column, f"the {column} is the device's own: add another tag instead")
             else:
                 changed[column] = plain_cell(column, typed, row.before[column])

@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple, Protocol, TypedDict, final
 
 from gateway.common.settings.groups.source_tags import SourceTag
@@ -77,12 +78,10 @@ def positions_found(table: MachineTable, search: str) -> Sequence[int]:
     choice = Choice([search])
     if not choice.patterns:
         return range(len(table.tags))
-    takes = choice.takes
-    return [
-        position
-        for position, tag in enumerate(table.tags)
-        if takes(tag.name) or takes(tag.address) or (isinstance(tag, SourceTag) and takes(tag.topic))
-    ]
+    found: set[int] = set()
+    for column in {"name", "address", "topic"}.intersection(table.columns):
+        found.update(choice.positions_in(list(map(attrgetter(column), table.tags))))
+    return sorted(found)
 
 
 def cells_of(table: MachineTable, tag: AnyTag) -> Cells:

@@ -23,11 +23,21 @@ class Choice:
     def takes(self, name: str) -> bool:
         return self._expression.match(name) is not None
 
+    def positions_in(self, names: Sequence[str]) -> list[int]:
+        """Like ``takes`` for each name, but several times quicker for one text without wildcards."""
+        if len(self.patterns) == 1 and not _has_wildcards(self.patterns[0]):
+            text = self.patterns[0].lower()
+            return [position for position, name in enumerate(names) if text in name.lower()]
+        return [position for position, name in enumerate(names) if self.takes(name)]
+
     def nothing_chosen(self) -> str:
         return f"no tag matches {' or '.join(map(repr, self.patterns))}"
 
 
+def _has_wildcards(pattern: str) -> bool:
+    return "*" in pattern or "?" in pattern
+
+
 def _expression_of(pattern: str) -> str:
-    has_wildcards = "*" in pattern or "?" in pattern
-    whole_name = pattern if has_wildcards else f"*{pattern}*"
+    whole_name = pattern if _has_wildcards(pattern) else f"*{pattern}*"
     return fnmatch.translate(whole_name.replace("[", "[[]"))

@@ -206,6 +206,13 @@ def test_device_that_has_sent_nothing_gets_the_change_of_the_first(tmp_path):
     assert stored(gateway, "source", 0) == stored(gateway, "source", 1) == ["Pressure,ai1"]
 
 
+def test_file_finds_a_name_in_either_unicode_form_and_points_out_an_unsent_address(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/data", {"\u00d6l": 1}))
+    notes = save(gateway, "meter", text="address;unit\nO\u0308l;bar\nTotal;K\n")["notes"]
+    assert stored(gateway, "source") == ["\u00d6l,\u00d6l,bar", "Total,Total,K"]
+    assert notes == ["meter has not sent Total lately. Check the spelling."]
+
+
 def test_downloaded_file_runs_no_formula_and_loads_as_no_change(tmp_path):
     gateway = meter(tmp_path, ("meters/1/data", {"=1+1": 1, "'=x": 2, 'a,"b"': 3}), text=METER + plc("oven"))
     for name in ("meter", "oven"):
