@@ -251,12 +251,12 @@ def test_old_page_does_not_undo_another_key_of_the_same_table(site):
 def test_field_that_two_pages_have_edited_is_replaced_only_at_the_second_attempt(site):
     path = "/inputs/edit?name=rich"
     old = site.admin.get(path)
-    done(site.admin.submit(path, {"tags": "name,address\ntheirs,40002", "timeout": "3s"}))
-    page = site.admin.submit(path, {"tags": "name,address\nmine,40003"}, old)
-    assert (page.status, page.invalid) == (409, "tags")
-    assert "theirs" in page.printed and "mine" in page.fields["tags"] and "theirs" in site.row("input")["tags"]
+    done(site.admin.submit(path, {"interval": "7s", "timeout": "3s"}))
+    page = site.admin.submit(path, {"interval": "9s"}, old)
+    assert (page.status, page.invalid) == (409, "interval")
+    assert "7s" in page.printed and page.fields["interval"] == "9s" and site.row("input")["interval"] == "7s"
     done(site.admin.submit(path, page=page))
-    assert "mine" in site.row("input")["tags"] and site.row("input")["timeout"] == "3s"
+    assert (site.row("input")["interval"], site.row("input")["timeout"]) == ("9s", "3s")
 
 
 def test_typed_password_survives_an_error_without_being_in_the_page(site):
