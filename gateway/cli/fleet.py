@@ -41,6 +41,7 @@ OWN_FILES: Final = {
     "history values": "out",
     "input show": "out",
     "input browse": "out",
+    "source tags": "out",
     "output show": "out",
     "collector add": "out",
     "collector set": "out",
