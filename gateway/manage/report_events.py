@@ -76,8 +76,9 @@ def assign_events(found: Report) -> None:
         key = (gap["cause"], destination, gap["dead_lettered"], gap.get("client_id"))
         event = _restart_of(gap, gap["cause"], restarts) or _join(latest, gap, [key])
         gap["event"] = event.id
-        for name in names_in(gap) if gap["cause"] == REJECTED else ():
-            rejections.setdefault(name, []).append(event)
+        if gap["cause"] == REJECTED:
+            for name in names_in(gap):
+                rejections.setdefault(name, []).append(event)
     for row in found["interruptions"]:
         if row.get("planned"):
             continue

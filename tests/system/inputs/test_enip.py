@@ -79,6 +79,11 @@ def test_every_row_is_right_and_each_outage_is_bad(site, postgresql):
     newest_is(None)
     recovers(5)
 
+    site.run("source pause press --until 1d --stop-polling")
+    newest_is(None)
+    site.run("source resume press")
+    recovers(6)
+
     site.run("input remove press")
     newest_is(None)  # the end of each series
     site.drains()
@@ -88,7 +93,7 @@ def test_every_row_is_right_and_each_outage_is_bad(site, postgresql):
         series[name].append(value)
     assert len(series) == TAGS and len(set(map(len, series.values()))) == 1
     for at in range(TAGS):
-        expected = [value for round in range(1, 6) for value in (round * ROUND + at, None)]
+        expected = [value for round in range(1, 7) for value in (round * ROUND + at, None)]
         assert [value for value, _ in groupby(series[f"z{at}"])] == expected
 
 

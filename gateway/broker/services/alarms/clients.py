@@ -161,8 +161,10 @@ class Clients:
 
     def returns(self, cut_off: Mapping[str, int]) -> dict[str, int]:
         """Return when machines have come back under other ids, by their former ids. ``cut_off`` has when they left."""
-        found = {}
-        for (_login, client_id), place in self._places.items() if cut_off else ():
+        found: dict[str, int] = {}
+        if not cut_off:
+            return found
+        for (_login, client_id), place in self._places.items():
             client = self.client_at(place) if client_id in cut_off else None
             if client is not None and client.client_id != client_id and client.since + OVERLAP_MS > cut_off[client_id]:
                 found[client_id] = max(client.since, cut_off[client_id])

@@ -43,10 +43,12 @@ class Pauses:
         self._by_name = {name: machine.pause.until for machine in self._paused for name in machine.names()}
         self._by_filter: dict[str, int] = {}  # it keeps the topics that the gateway forgets during a long pause
         self._index = FilterIndex[str]()
+        self._has_learned = False
 
     def learn(self, known: Mapping[str, KnownSource], now: int) -> None:
-        """Find the topics of the machines that are paused now."""
-        paused = [machine for machine in self._paused if now < machine.pause.until]
+        """Find the topics of the paused machines. A pause may have ended while the gateway was off."""
+        paused = [machine for machine in self._paused if now < machine.pause.until or not self._has_learned]
+        self._has_learned = True
         by_name = _topics_by_name(known) if any(machine.source.seen_as for machine in paused) else {}
         for machine in paused:
             for filter in _filters_of(machine, known, by_name):
@@ -67,9 +69,7 @@ class Pauses:
     def record(self, recorder: Recorder, now: int) -> None:
         ends = self._by_filter | {ANY: self._plant_until}
         starts = {(filter, PAUSED): now for filter, until in ends.items() if now < until}
-        # A pause may have ended while the gateway was off.
-        ended = [until for until in (self._plant_until, *self._by_name.values()) if 0 < until <= now]
-        recorder.set_lapses(starts, (PAUSED,), max(ended, default=now))
+        recorder.set_lapses(starts, (PAUSED,), ends)
 
 
 def _filters_of(
@@ -88,7 +88,9 @@ def _filters_of(
 def _topics_by_name(known: Mapping[str, KnownSource]) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for key, source in known.items():
-        for machine in machines_in(key, source) if not source.retired else ():
+        if source.retired:
+            continue
+        for machine in machines_in(key, source):
             for topic in machine.topics:
                 for name in {machine.name, node_of(topic)} - {""}:
                     found.setdefault(name, []).append(topic)

@@ -23,6 +23,7 @@ from gateway.broker.services.report.known_sources import (
 )
 from gateway.broker.services.report.sources import ANY, node_of
 from gateway.common.base.acl import covers
+from gateway.common.base.source_tags import breadth_of
 from gateway.common.settings.groups.input import USER_PREFIX
 from gateway.common.settings.groups.source import SourceRule
 
@@ -128,8 +129,8 @@ class _Names:
     def around(self, source: str) -> set[str]:
         """Return the machines with the narrowest filter that covers a source."""
         covering = [(filter, name) for filter, name in self._index.overlapping(source) if covers(filter, source)]
-        longest = max((len(filter) for filter, _name in covering), default=0)
-        return {name for filter, name in covering if len(filter) == longest}
+        narrowest = min((breadth_of(filter) for filter, _name in covering), default=None)
+        return {name for filter, name in covering if breadth_of(filter) == narrowest}
 
     def of(self, source: str) -> set[str]:
         """Return the machines with a topic within a source, or else those around it."""
@@ -148,7 +149,9 @@ class Machines:
         self.side_topics: set[str] = set()
         self._nodes = {topic for source in known.values() for topic in source.topics if node_of(topic)}
         for key, source in known.items():
-            for machine in machines_in(key, source) if key != NO_LOGIN else ():
+            if key == NO_LOGIN:
+                continue
+            for machine in machines_in(key, source):
                 self.side_topics.update(machine.side_topics())
                 for topic in machine.topics:
                     name = machine.name_of(topic)

@@ -214,16 +214,19 @@ class Recorder:
         """Return the open interruptions of declared sources: filter, cause and start."""
         return self._ledger.state.lapses
 
-    def set_lapses(self, starts: Mapping[tuple[str, str], int], causes: Container[str], end: int = 0) -> None:
+    def set_lapses(
+        self, starts: Mapping[tuple[str, str], int], causes: Container[str], ends: Mapping[str, int] | None = None
+    ) -> None:
         """Open these interruptions, given by filter and cause, and end the others that have one of the ``causes``.
 
-        They end now, or at ``end`` if they had begun by then.
+        They end now, or at the time that ``ends`` has for their filter, if they had begun by then.
         """
         lapses = dict(starts)
         for source, cause, since in self._ledger.state.lapses:
             if (source, cause) in starts or cause not in causes:
                 lapses[source, cause] = since
             elif cause != INPUT_OFFLINE:  # the input has recorded what is really missing
+                end = ends.get(source, 0) if ends else 0
                 last = end if end > since else self._ledger.utc()
                 self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, last)
         self._ledger.state.set_lapses(lapses)

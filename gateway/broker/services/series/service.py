@@ -31,6 +31,15 @@ FLUSH_MS: Final = 30_000
 _POLL_S: Final = 0.1
 
 
+def _polled_tags(settings: Settings, now: int) -> dict[str, Units]:
+    """Return the inputs' tags by topic. A pause that stops the polling ends a PLC's series, as a removal does."""
+    found: dict[str, Units] = {}
+    for row in settings.input:
+        if settings.machines.is_polled(row.name, now):
+            found.setdefault(row.topic, {}).update({tag.name: tag.unit for tag in row.tags})
+    return found
+
+
 @final
 class SeriesEnds(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
@@ -44,19 +53,18 @@ class SeriesEnds(Service):
         context.end_series = self._note_retirement
 
     def configure(self, settings: Settings) -> None:
-        self._settings = settings
+        earlier, self._settings = self._settings, settings
         if self.context.held:
             return
-        self._input_tags = {}
-        for row in settings.input:
-            self._input_tags.setdefault(row.topic, {}).update({tag.name: tag.unit for tag in row.tags})
+        self._input_tags = _polled_tags(settings, self.context.utc())
+        resumed = _polled_tags(earlier, self.context.utc())  # a pause ends without a change of the settings
         grown = []
-        for topic, units in self._input_tags.items():
+        for topic, units in (*resumed.items(), *self._input_tags.items()):
             known = self._state.input_tags.setdefault(topic, {})
             if not units.items() <= known.items():
                 known.update(units)
                 grown.append(topic)
-        self._save(grown)
+        self._save(list(dict.fromkeys(grown)))
         self._begin()
 
     def _note_retirement(self, topics: list[str], shared: list[str]) -> None:

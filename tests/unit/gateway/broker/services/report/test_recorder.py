@@ -9,6 +9,7 @@ from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
+from gateway.broker.services.alarms.pauses import Pauses
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.report.query import Declared, UnknownDestinationError
 from gateway.broker.services.report.state import SAVE_MS
@@ -17,6 +18,8 @@ from gateway.common.base.limits import ClientRule, Collector
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.uplink_config import OUT
 from gateway.common.base.uplink_config import Rule as UplinkRule
+from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.machines import DeclaredMachines, Pause
 from gateway.common.status.report import MISSED_POLLS
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.report_rig import ReportRig
@@ -948,6 +951,21 @@ def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
         plant.recorder.node_away(node, 9)
     plant.recorder.source_retired({"press"}, lambda topic: "press" in topic)
     assert [row["source"] for row in plant.report()["interruptions"]] == ["a/oven", "a/press", "g/oven"]
+
+
+def test_each_pause_ends_at_its_own_time(plant):
+    def record(**ends):
+        rules = [SourceRule(name=name, topic=name, paused_until=until) for name, until in ends.items()]
+        pauses = Pauses(DeclaredMachines(rules, [], Pause(0, False)))
+        pauses.learn({}, plant.utc)
+        pauses.record(plant.recorder, plant.utc)
+
+    since = plant.utc
+    record(press=since + 2000, oven=since + HOUR)
+    plant.wait(5000)
+    record(press=since + 2000, oven=0)
+    lengths = {row["source"]: row["to"] - since for row in plant.report()["interruptions"]}
+    assert lengths == pytest.approx({"press": 2000, "oven": 5000}, abs=1000)  # the records have whole seconds
 
 
 def test_open_interruptions_follow_the_clock_and_outlast_a_restart(plant):
