@@ -107,9 +107,10 @@ class Pivot:
         for time, text in self._database.execute("SELECT time, readings FROM rows ORDER BY time, number"):
             yield Row(time, {numbered[int(number)]: Reading(*cells) for number, cells in json.loads(text).items()})
 
-    def first_and_last_time(self) -> tuple[float, float]:
-        first, last = self._database.execute("SELECT min(time), max(time) FROM rows").fetchone()
-        return first or 0.0, last or 0.0
+    def sample_times(self) -> list[float]:
+        """Return the first and the last time of each day, which shows each change of a time zone."""
+        days = self._database.execute("SELECT min(time), max(time) FROM rows GROUP BY CAST(time / 86400 AS INTEGER)")
+        return [time for day in days for time in day]
 
     def close(self) -> None:
         self._database.close()

@@ -58,8 +58,8 @@ def write(lines: Iterable[str], file: Path, zone: tzinfo | None) -> int:
 def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
     """If summer time begins or ends within the period, a second column tells the repeated hour apart."""
     columns = pivot.columns()
-    zones = dict.fromkeys(zone_text(_local(time, zone)) for time in pivot.first_and_last_time())
-    time_headings = [f"Time ({', '.join(zones)})", *(["Zone"] if len(zones) > 1 else [])]
+    zones = dict.fromkeys(zone_text(_local(seconds, zone)) for seconds in pivot.sample_times())
+    time_headings = [f"Time ({', '.join(zones)})" if zones else "Time", *(["Zone"] if len(zones) > 1 else [])]
     has_one_source = len({column.source for column in columns}) == 1
     headings = [*time_headings, *(_heading(column, has_one_source) for column in columns)]
     for number in range(1, len(headings) + 1):
@@ -87,8 +87,8 @@ def _add_notes(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
     sheet.append([])
     sheet.append([_heading_cell(sheet, heading) for heading in ("Time", "Topic", "Not among the values")])
     for note in pivot.notes:
-        time = None if note.time is None else _time_cell(sheet, _local(note.time, zone))
-        sheet.append([time, _text_cell(sheet, note.topic), _text_cell(sheet, note.text)])
+        when = None if note.time is None else _time_cell(sheet, _local(note.time, zone))
+        sheet.append([when, _text_cell(sheet, note.topic), _text_cell(sheet, note.text)])
     if pivot.notes_left_out:
         sheet.append([f"{pivot.notes_left_out:,} further notes are in the CSV export."])
 

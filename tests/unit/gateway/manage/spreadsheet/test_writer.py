@@ -90,6 +90,11 @@ def test_the_repeated_hour_of_autumn_names_its_zone(tmp_path):
     ]
 
 
+def test_a_period_from_winter_to_winter_names_the_summer_time_too(tmp_path):
+    book = written(tmp_path, *(line("a", 1, day * 86_400_000) for day in (0, 180, 360)))
+    assert [row[1] for row in book["Values"].values] == ["Zone", "CET", "CEST", "CET"]
+
+
 def test_what_is_no_value_is_noted_and_a_hole_even_beyond_the_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(pivot, "NOTES_MAX", 1)
     unread = line(None, "?", note="not read: no values")
