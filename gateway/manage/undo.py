@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final, final
 
 from gateway.common.changes import wording
-from gateway.common.changes.differences import ROW, Difference, changed_since, reverted, rows_at
+from gateway.common.changes.differences import KEY, ROW, Difference, changed_since, reverted, rows_at
 from gateway.common.changes.records import Record
 from gateway.common.changes.snapshot import FINGERPRINT, is_stand_in, snapshot, values_of
 from gateway.common.errors import RefusedError
@@ -129,7 +129,8 @@ def _require_same_peers(
     gateway: Gateway, present: list[dict[str, Any]], wanted: list[dict[str, Any]], differences: list[Difference]
 ) -> None:
     """As in any edit of an uplink, only an admin can send its stored password to another broker."""
-    edited = {difference["path"][1] for difference in differences if difference["path"][:-2] == ["uplink"]}
+    paths = [difference["path"] for difference in differences]
+    edited = {path[1] for path in paths if len(path) == KEY and path[0] == "uplink"}
     passwords = {row.get("name"): row.get("password") for row in present}
     for row in wanted:
         if row["name"] in edited and row.get("password") and row["password"] == passwords.get(row["name"]):

@@ -61,6 +61,9 @@ def _masked(kind: Kind | None, value: Any, secrets: dict[str, Any]) -> Any:
         text = f'"{MASK}"'  # an unknown key or an invalid value may be a secret in the wrong place
     if MASK not in text:
         return value
+    shown = tomllib.loads(f"value = {text}")["value"]
+    if shown == value:  # such as the label "*** spare ***"
+        return value
     fingerprint = digest(value, _FINGERPRINT_BYTES)
     secrets[fingerprint] = value
-    return {FINGERPRINT: fingerprint, SHOWN: tomllib.loads(f"value = {text}")["value"]}
+    return {FINGERPRINT: fingerprint, SHOWN: shown}

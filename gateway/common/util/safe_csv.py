@@ -32,6 +32,10 @@ def _cell(value: Cell) -> str:
     return '"' + text.replace('"', '""') + '"' if _NEEDS_QUOTES.search(text) else text
 
 
+def may_be_formula(text: str) -> bool:
+    return _FORMULA.match(text) is not None
+
+
 def original_text(cell: str) -> str:
     """Remove the apostrophe that ``csv_line`` has put before a text."""
     return cell[1:] if cell.startswith("'") and _FORMULA.match(cell, 1) else cell

@@ -3,7 +3,6 @@
 import contextlib
 from typing import Any, TypedDict
 
-from gateway.broker.services.report.sources import common, node_of
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.source_tags import head_of
@@ -83,12 +82,11 @@ def _filter_of(topic: str, node: str) -> str:
 def _as_declared(source: SourceSummary, new_filter: str) -> SourceRule:
     """Describe a source that has only a login. The new device may have sent with that login already."""
     topics = [topic for topic in source["topics"] if not new_filter or not overlap(topic, new_filter)]
-    filter = common(topics) if topics else "#"
-    if not node_of(filter) and filter.startswith(("#", "spBv1.0/")):
+    subject = sources.subject_of({**source, "topics": topics})
+    if not subject:
         text = "{name}: its former topics are not known, or have no common beginning"
         advice = "; declare them first with forebay source add"
         raise UsageError(message("not_found", text, advice=advice, name=source["name"]))
-    subject = {"node": node_of(filter)} if node_of(filter) else {"topic": filter}
     return SOURCES.parsed({"name": sources.declared_name(source), **subject})
 
 

@@ -107,7 +107,8 @@ def export(gateway: Gateway, name: str, search: str = "") -> Download:
     usual, quoting = csv.writer(text, lineterminator="\n"), csv.writer(text, lineterminator="\n", quoting=csv.QUOTE_ALL)
     usual.writerow(columns)
     for cells in rows:
-        writer = quoting if cells["address"].endswith(" ") else usual  # as a node id may
+        is_split_elsewhere = not table.is_plc and any(sign in "".join(cells.values()) for sign in ";\t")
+        writer = quoting if is_split_elsewhere or cells["address"].endswith(" ") else usual  # as a node id may
         writer.writerow(without_formula(cells[column]) if column in guarded else cells[column] for column in columns)
     data = text.getvalue().encode("utf-8-sig")  # Excel needs the mark
     return Download(f"{name_for(table.name, ())}-tags.csv", iter([data]), len(data))

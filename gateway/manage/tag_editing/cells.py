@@ -6,12 +6,12 @@ from typing import Final
 
 from gateway.common.settings.plc.scaling import number_of
 from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, decode, find_header
+from gateway.common.util.safe_csv import may_be_formula
 from gateway.manage.tag_editing.table import Cells
 from gateway.manage.tag_import import workbook
 from gateway.manage.tag_import.large_file import BYTES_MAX
 
 NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
-_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
 
 
@@ -37,7 +37,7 @@ def composed(text: str) -> str:
 
 def without_formula(cell: str) -> str:
     """Keep a spreadsheet from running a text that a device has chosen. ``read_cells`` takes this back."""
-    return f"'{cell}" if cell.lstrip("'").startswith(_FORMULA_STARTS) else cell
+    return f"'{cell}" if may_be_formula(cell.lstrip("'")) else cell
 
 
 def texts_of(file: bytes | str, say_guess: Callable[[str], None]) -> list[str]:

@@ -162,10 +162,10 @@ class DeviceTable:
         for address, by_topic in self._sent.items():
             for topic, value in by_topic.items():
                 tag = _in_force(address, topic, stored)
-                if not tag.store:
+                if tag.is_stored:
                     addresses.setdefault((topic, value["time"], tag.name), []).append(address)
         for tag, row in edited.items():
-            if tag.store or (tag.name == row.before["name"] and not row.before["store"]):
+            if not tag.is_stored or (tag.name == row.before["name"] and not row.before["store"]):
                 continue
             for topic, value in self._sent.get(tag.address, {}).items():
                 sharing = addresses.get((topic, value["time"], tag.name), [])

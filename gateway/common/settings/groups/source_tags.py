@@ -33,6 +33,10 @@ class SourceTag(NamedTuple):
     unit: str = ""
     store: str = ""  # "no" leaves the value out
 
+    @property
+    def is_stored(self) -> bool:
+        return not self.store
+
 
 @final
 class CellError(TagError):
@@ -95,7 +99,7 @@ def checked_source_tags(tags: Iterable[SourceTag]) -> list[SourceTag]:
         found[tag.address, tag.topic] = tag
     for tag in found.values():
         other = found.get((tag.name, tag.topic)) or found.get((tag.name, ""))
-        if other is not None and other.name != tag.name and not tag.store and not other.store:
+        if other is not None and other.name != tag.name and tag.is_stored and other.is_stored:
             raise CellError(tag, "name", f"this name is the address of the tag {other.name!r}")
     return list(found.values())
 
@@ -139,7 +143,7 @@ def tag_set_of(filter: str, series: str, tags: Sequence[SourceTag]) -> TagSet:
 
 def rule_of(tag: SourceTag) -> TagRule:
     scale, offset = number_of("scale", tag.scale or "1"), number_of("offset", tag.offset or "0")
-    return TagRule(tag.name, tag.address, tag.topic, scale, offset, tag.unit, not tag.store)
+    return TagRule(tag.name, tag.address, tag.topic, scale, offset, tag.unit, tag.is_stored)
 
 
 @final

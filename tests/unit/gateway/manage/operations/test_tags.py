@@ -214,8 +214,8 @@ def test_file_finds_a_name_in_either_unicode_form_and_points_out_an_unsent_addre
 
 
 def test_downloaded_file_runs_no_formula_and_loads_as_no_change(tmp_path):
-    gateway = meter(tmp_path, ("meters/1/data", {"=1+1": 1, "'=x": 2, 'a,"b"': 3}), text=METER + plc("oven"))
+    gateway = meter(tmp_path, ("meters/1/data", {"=1+1": 1, "'=x": 2, 'a,"b"': 3, "a;=2": 4}), text=METER + plc("oven"))
     for name in ("meter", "oven"):
         data = b"".join(tags.export.function(gateway, name).chunks)
-        assert b"\n=" not in data and b",=" not in data
+        assert b"\n=" not in data and b",=" not in data and b"\na;=" not in data
         assert not save(gateway, name, file_base64=base64.b64encode(data).decode())["is_changed"]
