@@ -23,7 +23,7 @@ EXIT: Final = (
     ("1", "Failure, or a negative result of a check such as acl check, config diff, report or size; doctor: warnings."),
     ("2", "Invalid usage or settings. The error names the cause."),
     ("3", "The broker is not running or not responding."),
-    ("4", "doctor: errors, such as message loss during the outage."),
+    ("4", "doctor: errors, such as message loss during the outage, or a failing health."),
 )
 _ENVIRONMENT: Final = (
     ("FOREBAY_CONFIG", "The settings file, unless --config is given."),

@@ -3,7 +3,8 @@
 (() => {
   const form = document.getElementById("tags");
   const pending = document.getElementById("pending");
-  if (!pending) return; // the visitor can only look
+  // The visitor can only look.
+  if (!pending) return;
   const body = form.querySelector("tbody");
   const headings = [...form.querySelectorAll("th[data-column]")];
   const newRowsMax = Number(form.dataset.newRowsMax);
@@ -116,7 +117,8 @@
   body.addEventListener("paste", (event) => {
     if (!event.target.matches(CELL)) return;
     const text = event.clipboardData.getData("text/plain");
-    if (!/[\t\r\n]/.test(text)) return; // a part of one cell
+    // Without tabs or line breaks, it is a part of one cell.
+    if (!/[\t\r\n]/.test(text)) return;
     event.preventDefault();
     const rows = rowsOf(text);
     if (isHeader(text.trimStart().split(/[\r\n]/)[0])) return mergeAsFile(text, rows.length - 1);

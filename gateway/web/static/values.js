@@ -15,7 +15,8 @@
   let drawn = [];
   let last = { more: false, now: 0 };
   let address = "";
-  let searched = ""; // by the gateway, which follows only so many values
+  // The text that the gateway searches for, since it follows only so many values
+  let searched = "";
   let turn = 0;
   let timer = 0;
 

@@ -71,7 +71,7 @@ class Scripted:
 
     def _answer(self, remote, operation, /, *args, **keys):
         answer = self.answers[operation.name]
-        if keys.get("dry_run") and sys.stdin.isatty() and operation.name != "source_changes.retire":
+        if keys.get("dry_run") and sys.stdin.isatty() and operation.edits and operation.name != "source_changes.retire":
             return None  # the preview before a question; it finds nothing to ask about
         if type(answer) is tuple:
             answer = answer[min(len(self.sent(operation.name)), len(answer) - 1)]

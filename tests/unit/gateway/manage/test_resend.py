@@ -10,6 +10,7 @@ from gateway.broker.services.report.state import Destination, pack
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import audit_log
+from gateway.manage.draft import Draft
 from gateway.manage.gateway import Caller
 from gateway.manage.operations import resend
 from gateway.manage.source_directory import NO_FACTS
@@ -45,7 +46,9 @@ def gateway(folder, done, error=None):
         }
 
     caller, settings = Caller("ann", OPERATOR), SimpleNamespace(destinations=[])
-    return SimpleNamespace(ask=ask, caller=caller, data_dir=folder, progress=lambda *_: None, active=settings)
+    return SimpleNamespace(
+        ask=ask, caller=caller, data_dir=folder, progress=lambda *_: None, active=settings, draft=Draft()
+    )
 
 
 @pytest.mark.parametrize(("error", "raised"), [(NoBrokerError, RefusedError), (KeyboardInterrupt, KeyboardInterrupt)])

@@ -50,6 +50,7 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
                     assert (said.status, json.loads(said.text)) == (200, {"result": {"answer": name}})
         assert {command["cmd"] for command in rig.asked} == QUESTIONS | {
             "health",
+            "history_flush",
             "value_samples",
             "source_facts",
         } | CHANGES - {"config"}

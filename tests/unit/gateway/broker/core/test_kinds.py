@@ -27,8 +27,8 @@ KIND_TESTS = {
     "log/history_scope.py": "of the streams, only the replay to a Sparkplug host has a history",
     "model/backlog.py": "marks the deliveries that come from an external log",
     "outbound/send.py": "counts the drop of such a delivery, although its queue is not in the log",
-    "routing/history_intake.py": "the topic browser only watches, so it counts as no subscriber",
     "routing/route_cache.py": "ties are decided at arrival, also for the collectors behind the engine",
+    "routing/senders.py": "the topic browser only watches, so it counts as no subscriber",
     "session/lifecycle.py": "recognizes the topic browser, whose connection the web process vouches for",
     "session/stored_state.py": "the store names the placeholders of lost session rows by a prefix",
     "status/diagnostics.py": "doctor shows an engine's readers in its place",
@@ -39,6 +39,7 @@ FEATURE_USERS = {
     "log/quota_shares.py": "leaves superseded births out of their share",
     "log/shared_commits.py": "shares no commits while an engine is on",
     "routing/history_intake.py": "keeps the topics of expected sources",
+    "routing/senders.py": "counts the messages of declared sources",
     "timers.py": "ends the wait for the clock",
     "client/policy.py": "a client can be the primary host or read from an engine",
     "dead_letters.py": "dates its copies, and reports requeued ones",
@@ -82,7 +83,7 @@ def test_each_test_of_a_kind_in_a_general_module_has_a_reason():
 
 def test_each_general_module_that_uses_the_state_of_a_feature_has_a_reason():
     assert set(matching_lines(FEATURE_STATE)) == set(FEATURE_USERS)
-    assert len(FEATURE_USERS) <= 25
+    assert len(FEATURE_USERS) <= 26
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,7 @@ NOT_RUN_HERE = {
     "queue peek",
     "report",
     "size",
+    "source replace",
     "sparkplug ladder",
     "status",
     "sub",

@@ -279,7 +279,14 @@ async def test_factry_stand_in_has_each_row_once_after_an_outage_an_overlap_and_
         del factry.rows[key]
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=lambda: b.advance(10))
     (session,) = core_of(b).collectors
-    await Job(SimpleNamespace(turn=turn, history=None, recorder=None), 1, [session.client_id], 0, T0 + 10**8, 1).run()
+    await Job(
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+        1,
+        [session.client_id],
+        0,
+        T0 + 10**8,
+        1,
+    ).run()
     factry.store(client)
     assert factry.rows == factry.sent
 

@@ -82,7 +82,9 @@ async def resend(site, since, each_step=lambda state: None):
         b.advance(100)
 
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=touch)
-    job = Job(SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, site.utc, 1)
+    job = Job(
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None), 1, ["historian"], since, site.utc, 1
+    )
     await job.run()
     return job.state
 

@@ -101,7 +101,12 @@ async def test_each_resend_gives_the_points_of_the_first_delivery():
     for number in (1, 2):
         tiers.wait(5000)
         await Job(
-            SimpleNamespace(turn=turn, history=None, recorder=None), number, ["$uplink/up"], 0, T0 + 10**8, 1
+            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+            number,
+            ["$uplink/up"],
+            0,
+            T0 + 10**8,
+            1,
         ).run()
         turn.touch()
         assert tiers.central.points() == first
