@@ -1,5 +1,6 @@
 """The local gateway and the caller, as passed to a management operation."""
 
+import contextlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple, final
@@ -10,7 +11,7 @@ from gateway.common.control import commands
 from gateway.common.control.declaration import Arguments, Command, Result
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
-from gateway.common.settings.table import Settings, Sources, load
+from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.manage.draft import Draft
 
 
@@ -74,6 +75,26 @@ class Gateway:
 
     def reread_settings(self) -> None:
         self._settings = load(self.sources)
+
+    def settings_error(self) -> str:
+        """Return why the settings file is invalid, or "". The last valid settings then become ``active``, so that a
+        repair finds the data folder and the broker.
+        """
+        try:
+            _ = self.settings
+        except SettingsError as error:
+            self._running = self._running or self._last_valid_settings()
+            return str(error)
+        return ""
+
+    def _last_valid_settings(self) -> Settings | None:
+        from gateway.common.settings import file  # most commands do not need tomlkit
+
+        path = self.sources.config
+        if path is not None and (text := file.last_valid(path)) is not None:
+            with contextlib.suppress(SettingsError):
+                return file.check(path, text, self.sources)
+        return None
 
     @property
     def active(self) -> Settings:

@@ -85,5 +85,13 @@ def difference_parts(difference: Difference) -> list[str]:
     return [f"{verb} {names_text(difference, names)}" for verb, names in pairs if names]
 
 
+def doubling(difference: Difference) -> str:
+    """Say which readings a resend with today's rules stores twice, or return ""."""
+    names = difference.get("doubled")
+    if not names:
+        return ""
+    return f"the readings of {names_text(difference, names)} will then be in the database twice"
+
+
 def _lists_of(difference: Difference) -> tuple[list[str], ...]:
     return difference["overwritten"], difference["left"], difference["added"]

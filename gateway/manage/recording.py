@@ -5,12 +5,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import final
 
-from gateway.common.changes.differences import compare
+from gateway.common.changes.differences import KEY, Difference, compare
 from gateway.common.changes.records import Record, Records, edited_ms
 from gateway.common.changes.snapshot import snapshot, values_of
 from gateway.common.errors import RefusedError
 from gateway.common.messages import message
+from gateway.common.settings.effects import RETURNS_LOGIN
 from gateway.common.settings.file import read
+from gateway.common.settings.groups.output import LOGIN_SECRETS
+from gateway.common.settings.history_folder import keep_valid
 from gateway.common.settings.table import SettingsError
 from gateway.common.util.times import utc_ms
 from gateway.manage.draft import PreviewEnd, shown_change
@@ -44,6 +47,8 @@ class Recording:
             self._record["not_returned"] = list(draft.not_returned)
         if draft.undoes is not None:
             self._record["undoes"] = draft.undoes
+            for difference in filter(_is_database_login, self._record["differences"]):
+                difference["effect"] = RETURNS_LOGIN.text
 
     def review(self) -> None:
         """Call this after all checks, and before any effect. Raises PreviewEnd and RefusedError."""
@@ -90,6 +95,11 @@ class Recording:
         return records
 
 
+def _is_database_login(difference: Difference) -> bool:
+    path = difference["path"]
+    return len(path) == KEY and path[0] == "output" and path[-1] in ("user", *LOGIN_SECRETS)
+
+
 def outside(gateway: Gateway) -> Recording:
     """Return the reviewed recording of a change that leaves the settings file as it is. Raises as ``review``."""
     text = _present_text(gateway)
@@ -105,7 +115,9 @@ def caught_up(gateway: Gateway) -> list[Record]:
     records = Records(folder)
     with contextlib.suppress(SettingsError, OSError):  # the earlier records can be read all the same
         if gateway.settings.sources.config is not None:
-            records.catch_up(snapshot(values_of(_present_text(gateway))), edited_ms(gateway.sources.config))
+            text = _present_text(gateway)
+            keep_valid(gateway.settings_file, text)
+            records.catch_up(snapshot(values_of(text)), edited_ms(gateway.sources.config))
     return list(records.newest_first())
 
 

@@ -88,12 +88,14 @@ def _compare(period: _Period, samples: list[StoredMessage], original: RulesOf, c
     overwritten: set[str] = set()
     left: set[str] = set()
     added: set[str] = set()
+    doubled: set[str] = set()
     values = StoredValues()
     for stored in samples:
         before, after = _rows(values, stored, original), _rows(values, stored, corrected)
         overwritten.update(key.name for key in before if key in after and after[key] != before[key])
         left.update(key.name for key in before.keys() - after.keys())
         added.update(key.name for key in after.keys() - before.keys())
+        doubled.update(_doubled(before, after))
     return {
         "source": period.source or period.filter,
         "from": period.first,
@@ -102,7 +104,15 @@ def _compare(period: _Period, samples: list[StoredMessage], original: RulesOf, c
         "left": sorted(left)[:NAMES_MAX],
         "added": sorted(added)[:NAMES_MAX],
         "has_more": max(len(overwritten), len(left), len(added)) > NAMES_MAX,
+        "doubled": sorted(doubled)[:NAMES_MAX],
     }
+
+
+def _doubled(before: _Rows, after: _Rows) -> set[str]:
+    """Name the readings of one message whose old row stays beside a new row, which has the same name or value."""
+    added = after.keys() - before.keys()
+    names, values = {key.name for key in added}, {after[key][0] for key in added}
+    return {key.name for key in before.keys() - after.keys() if key.name in names or before[key][0] in values}
 
 
 def _samples(gateway: Gateway, period: _Period, is_taken: Callable[[str], bool]) -> list[StoredMessage]:

@@ -15,7 +15,7 @@ from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, NoAnswerError, NoBrokerError, NotStartedError, RefusedError
 from gateway.common.installation import facts, settings_gate
 from gateway.common.messages import message
-from gateway.common.settings.file import changed_lines, check, read, stamp, write
+from gateway.common.settings.file import changed_lines, check, last_valid, read, stamp, write
 from gateway.common.settings.groups import pause, syslog
 from gateway.common.settings.groups.alarms import SMTP_KEYS
 from gateway.common.settings.kinds import KEYS, Address, Addresses, listed
@@ -95,6 +95,8 @@ def save(
         if not gateway.caller.is_admin:
             _check_rights(gateway, old, new)
         is_remote = old is not None and bool(gateway.caller.address and (gateway.caller.user or gateway.caller.token))
+        # A faulty edit by hand was never in force, so a repair is a change of the settings before that edit.
+        in_force = (last_valid(path) if old is None and gateway.settings_error() else None) or before
         sources, running = _running(gateway)
         _require_startable(gateway, text, is_remote, sources, running)
         _require_backlog_kept(gateway, text, sources, discard)
@@ -104,7 +106,7 @@ def save(
         if old is not None:
             for warning in output_warnings.of_change(old, new):
                 gateway.warn(warning)
-        recording = Recording(gateway, before, text)
+        recording = Recording(gateway, in_force, text)
         recording.review()
         if dry_run:
             return result

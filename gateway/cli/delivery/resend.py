@@ -19,8 +19,8 @@ from gateway.common.base.destinations import describe
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.status.history import Hole
 from gateway.common.status.report import RESTORE, GapRow
-from gateway.common.status.resend import Resend
-from gateway.manage.history_text import OMITS_LATE, difference_parts, hole_cause
+from gateway.common.status.resend import Difference, Resend
+from gateway.manage.history_text import OMITS_LATE, difference_parts, doubling, hole_cause
 from gateway.manage.operations import history
 from gateway.manage.operations import resend as operations
 
@@ -54,12 +54,17 @@ def resend(
         ),
     ] = "",
     original: Annotated[
-        bool, typer.Option("--original", help="Write the rows as they were, not with today's reading options.")
+        bool,
+        typer.Option(
+            "--original",
+            help="Write the rows as they were last written, with earlier corrections, not by today's reading options.",
+        ),
     ] = False,
     reread: Annotated[
         list[str] | None,
         typer.Option(metavar="SOURCE", help="Also apply today's tags of this source, or '*' for all. Repeatable."),
     ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Print only the preview, and queue nothing.")] = False,
 ) -> None:
     """Queue a period again from the history. Exit code 1 unless all of it was queued."""
     times = period_arguments(since, until)
@@ -70,6 +75,9 @@ def resend(
     if from_folder and reread:
         raise UsageError("--reread is for this gateway's own history, not for --from-folder")
     folder = str(Path(from_folder).absolute()) if from_folder and isinstance(cli.gateway, Local) else from_folder
+    if dry_run:
+        _print_preview(cli, destination, times, folder, original, reread)
+        return
     asks = not yes and not cli.as_json and sys.stdin.isatty()
     # Where nobody can agree, the gateway's refusal names the folder's risks.
     risks = _risks(cli, destination, times[0] or "0", folder if yes or asks else "", original)
@@ -101,6 +109,23 @@ def resend(
         raise typer.Exit(1)
 
 
+def _print_preview(
+    cli: Invocation, destination: str, times: Sequence[str], folder: str, original: bool, reread: list[str] | None
+) -> None:
+    """No resend follows that would report a refusal, so a refusal ends the command here."""
+    if original and reread:
+        raise UsageError("expected either the original rows (--original) or today's tags (--reread)")
+    risks = cli.call(operations.risks, destination, times[0] or "0", original)
+    differences: list[Difference] = []
+    if folder:
+        risks = [*risks, *cli.call(operations.folder_risks, folder, destination)]
+    elif not original:
+        differences = cli.call(operations.preview, destination, times[0], times[1], reread or None)
+    if not cli.printed_json({"risks": risks, "differences": differences, "dry_run": True}):
+        lines = [*map(shown, risks), *_difference_lines(differences)] or ["the preview has found nothing to warn of"]
+        typer.echo("\n".join([*lines, "dry run: nothing was queued"]))
+
+
 def _risks(cli: Invocation, destination: str, since: str, folder: str, original: bool) -> list[str]:
     try:
         risks = cli.call(operations.risks, destination, since, original)
@@ -117,12 +142,17 @@ def _differences(cli: Invocation, destination: str, times: Sequence[str], reread
         found = cli.call(operations.preview, destination, times[0], times[1], reread or None)
     except (RefusedError, UsageError):  # as for the risks
         return []
-    lines = [
-        f"{shown(difference['source'] or 'all sources')} until {time_of(difference['to'])}: "
-        + shown("; ".join(difference_parts(difference)))
-        for difference in found
-    ]
-    return [*lines, "--original writes the rows as they were"] if lines else []
+    return _difference_lines(found)
+
+
+def _difference_lines(found: list[Difference]) -> list[str]:
+    lines = []
+    for difference in found:
+        heading = f"{shown(difference['source'] or 'all sources')} until {time_of(difference['to'])}"
+        lines.append(f"{heading}: {shown('; '.join(difference_parts(difference)))}")
+        if twice := doubling(difference):
+            lines.append(f"{heading}: {shown(twice)}, unless you delete their old rows first")
+    return [*lines, "--original writes the rows as they were last written"] if lines else []
 
 
 def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:

@@ -16,6 +16,7 @@ from gateway.common.changes import wording
 from gateway.common.changes.differences import Difference, compare
 from gateway.common.changes.snapshot import Values, digest, snapshot, values_of
 from gateway.common.installation import audit_log
+from gateway.common.settings.history_folder import keep_valid
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.sources import SettingsError
 from gateway.common.settings.table import Settings
@@ -173,5 +174,7 @@ def note_loaded(settings: Settings) -> None:
     if path is None or not settings.data_dir.is_dir():
         return
     with contextlib.suppress(SettingsError, TextError), settings_lock(path, wait_s=0):
-        present = snapshot(values_of(typed_toml.repaired(path.read_bytes())))
+        text = typed_toml.repaired(path.read_bytes())
+        present = snapshot(values_of(text))
+        keep_valid(path, text)
         Records(settings.data_dir).catch_up(present, edited_ms(path))

@@ -63,6 +63,8 @@ def line(difference: Difference) -> str:
         return f"{thing}: tag {path[-1]} {_verb(difference)}{_keys(after or before, path)}"
     if len(path) == KEY and path[-1] == "name":
         return f"{before}: {path[0]} renamed to {after}"
+    if len(path) == CELL and path[-1] == "name" and path[TAG - 1] == after and before:
+        return f"{thing}: tag {before} renamed to {after}"
     return f"{place_of(path)}{':' if len(path) == SETTING else ''} {_from_to(path, before, after)}"
 
 

@@ -5,7 +5,6 @@ import difflib
 import errno
 import os
 import re
-import sys
 import time
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -20,16 +19,16 @@ from tomlkit.items import Table
 
 from gateway.common.messages import Message, parts_of
 from gateway.common.settings.entry import discreet
+from gateway.common.settings.history_folder import LAST_VALID, folder_of, keep_valid, save_version
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.common.system.impersonate import as_root_for, refuse_planted_links
 from gateway.common.util import typed_toml
-from gateway.common.util.files import copy_owner, make_folder, rename_durably, stage, sync_folder
+from gateway.common.util.files import rename_durably, stage
 from gateway.common.util.text import TextError
 
 HISTORY_MAX: Final = 20
 _MATCHED_LINES_MAX: Final = 500  # that differ; difflib would take a minute for every second one of 20,000 tags
-_DRAFT: Final = "draft"  # in the history folder
 _LONG_PASSWORD: Final = re.compile(r"""(?:password|token)["']?\s*=\s*("{3}|'{3}).*?\1""", re.DOTALL)
 
 
@@ -123,10 +122,11 @@ def write(path: Path, text: str, stamp: str) -> Settings:
             before = path.read_bytes() if stamp and path.exists() else None
             with as_root_for(path):
                 if before is not None:
-                    _save_history(path, before, stamp)
+                    save_version(path, before, stamp, HISTORY_MAX)
                 rename_durably(part, path)
         except OSError as error:
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
+        keep_valid(path, text)
     return settings
 
 
@@ -183,7 +183,7 @@ def _validated(path: Path, text: str, sources: Sources) -> Iterator[tuple[Path, 
 def history(path: Path) -> list[Path]:
     """List the earlier versions, newest last."""
     with as_root_for(path):
-        return [] if _folder(path).is_symlink() else sorted(_folder(path).glob("*.toml"))
+        return [] if folder_of(path).is_symlink() else sorted(folder_of(path).glob("*.toml"))
 
 
 def read_version(path: Path, version: Path) -> str:
@@ -192,44 +192,13 @@ def read_version(path: Path, version: Path) -> str:
         return read(version)
 
 
-def _save_history(path: Path, content: bytes, stamp: str) -> None:
-    """Save the previous version using file descriptors: the caller may be root, and the broker's account can put links
-    into the folder.
-    """
-    if sys.platform == "win32":  # only a card check gets here, in a private folder
-        return
-    make_folder(_folder(path), 0o700)
-    try:
-        folder = os.open(_folder(path), os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    except OSError as error:
-        why = "it is a link" if _folder(path).is_symlink() else error.strerror
-        raise SettingsError(f"{_folder(path)}: cannot be used as the history folder: {why}") from None
-    try:
-        names = sorted(name for name in os.listdir(folder) if name.endswith(".toml"))
-        copy_owner(folder, path)
-        stamp = max([stamp, *(name.rpartition("-")[0] for name in names)])  # the clock may have been set back
-        number = 1
-        while (name := f"{stamp}-{number:02}.toml") in names:  # several changes within one second
-            number += 1
-        # An empty version would be valid settings, so a version gets its name only once it is on disk.
-        with suppress(FileNotFoundError):
-            os.unlink(_DRAFT, dir_fd=folder)
-        with open(os.open(_DRAFT, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder), "wb") as draft:
-            draft.write(content)
-            draft.flush()
-            os.fchmod(draft.fileno(), path.stat().st_mode & 0o777)
-            copy_owner(draft.fileno(), path)
-            os.fsync(draft.fileno())
-        os.rename(_DRAFT, name, src_dir_fd=folder, dst_dir_fd=folder)
-        sync_folder(folder)
-        for old in sorted([*names, name])[:-HISTORY_MAX]:
-            os.unlink(old, dir_fd=folder)
-    finally:
-        os.close(folder)
-
-
-def _folder(path: Path) -> Path:
-    return path.with_name(path.name + ".history")
+def last_valid(path: Path) -> str | None:
+    """Return the file's text as it was last saved or loaded, or None if no copy of it can be read."""
+    copy = folder_of(path) / LAST_VALID
+    with suppress(SettingsError, OSError), as_root_for(path):
+        if not folder_of(path).is_symlink() and copy.is_file():
+            return read(copy)
+    return None
 
 
 def _put(table: Any, names: list[str], value: object) -> None:

@@ -27,6 +27,7 @@ class Difference(Period):
     left: list[str]  # their rows stay, although today's rules do not give them
     added: list[str]
     has_more: bool  # some list is cut short
+    doubled: NotRequired[list[str]]  # those of ``left`` whose readings also get new rows, with other names or times
 
 
 class Resend(Period):

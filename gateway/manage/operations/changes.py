@@ -4,24 +4,26 @@ import contextlib
 from collections.abc import Iterator
 from typing import Annotated, Final
 
-from gateway.common.auth.tokens import OPERATOR
+from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.changes import wording
 from gateway.common.changes.differences import KEY, ROW, Difference
 from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME, Record
 from gateway.common.errors import ForbiddenError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.lock import settings_lock
+from gateway.common.settings.table import SettingsError
 from gateway.manage import recording
 from gateway.manage.draft import Change, shown_change
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.operations import collectors, outputs, source_changes, uplinks
 from gateway.manage.row_editor import Edit
-from gateway.manage.settings_edit import Saved
+from gateway.manage.settings_edit import ADMIN_SETTINGS, Saved
 from gateway.manage.source_lookup import look_up
 from gateway.manage.undo import refusal, reverting_edit
 
 _OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
+_WAY_OUT: Final = "Correct the file, or return to the last valid settings with forebay config rollback"
 
 
 class Undone(Saved):
@@ -31,7 +33,7 @@ class Undone(Saved):
 @operation("GET", "/changes", OPERATOR)
 def list_(gateway: Gateway, count: Annotated[int, Range(1, RECORDS_MAX)] = 20) -> list[Change]:
     """List the last changes to the settings, oldest first. Their `differences` are in `/changes/show`."""
-    records = read_records(gateway)
+    records = _records_to_show(gateway)
     undone_by = _undone_by(records)
     return [_for_caller(gateway, record, undone_by, 0) for record in reversed(records[:count])]
 
@@ -39,7 +41,7 @@ def list_(gateway: Gateway, count: Annotated[int, Range(1, RECORDS_MAX)] = 20) -
 @operation("GET", "/changes/show", OPERATOR)
 def show(gateway: Gateway, number: int) -> Change:
     """Return a change, with each value before and after it. Secrets are masked."""
-    records = read_records(gateway)
+    records = _records_to_show(gateway)
     return _for_caller(gateway, _numbered(records, number), _undone_by(records), None)
 
 
@@ -50,6 +52,8 @@ def undo(gateway: Gateway, number: int | None = None, discard: bool = False) -> 
     It needs the role that the change needs, and is refused if the same thing has changed since.
     `discard` allows it to delete queued messages. The change's `not_returned` says what does not return.
     """
+    if error := gateway.settings_error():
+        raise SettingsError(f"{error}. No change can be undone while the settings are invalid. {_WAY_OUT}")
     records = read_records(gateway)
     undone_by = _undone_by(records)
     if number is None:
@@ -143,6 +147,16 @@ def read_records(gateway: Gateway) -> list[Record]:
         return recording.caught_up(gateway)
 
 
+def _records_to_show(gateway: Gateway) -> list[Record]:
+    error = gateway.settings_error()
+    records = read_records(gateway)
+    if error and not records:
+        raise SettingsError(f"{error}. No changes can be found while the settings are invalid. {_WAY_OUT}")
+    if error:
+        gateway.warn(f"{error}. {_WAY_OUT}")
+    return records
+
+
 def _numbered(records: list[Record], number: int) -> Record:
     for record in records:
         if record["number"] == number:
@@ -170,6 +184,8 @@ def _in_force_after(number: int, records: list[Record]) -> list[Record]:
 def _for_caller(gateway: Gateway, record: Record, undone_by: dict[int, int], most: int | None) -> Change:
     change = shown_change(record, most)
     change["undone_by"] = undone_by.get(record["number"])
+    if any(difference["path"][0] in ADMIN_SETTINGS for difference in record["differences"]):
+        change["needs"] = ADMIN  # also after an edit by hand, or an operation that is open to an operator
     if record["role"] and not gateway.caller.is_admin and record["author"] != gateway.caller.name:
         change["author"] = _OTHER_AUTHOR
     return change

@@ -102,11 +102,15 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     """Restore an earlier version of the settings file, by default the newest.
 
     Without `to`, it takes back the last change, also one that no version precedes, such as a rename or an edit by hand.
+    An invalid file returns to its last valid text.
     """
     from gateway.manage.operations import changes  # most commands of this module do not need it
 
     path = gateway.settings_file
-    records = changes.read_records(gateway) if not to and _is_valid(gateway) else []
+    is_invalid = bool(gateway.settings_error())
+    if is_invalid and not to and (text := _last_valid_text(gateway)) is not None:
+        return save(gateway, text, dry_run, discard=discard)
+    records = [] if to or is_invalid else changes.read_records(gateway)
     if records and not _is_in_history(records[0]):
         return changes.take_back(gateway, records[0], records, discard, dry_run)
     if records:
@@ -120,10 +124,13 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     return save(gateway, file.read_version(path, versions[name]), dry_run, discard=discard)
 
 
-def _is_valid(gateway: Gateway) -> bool:
-    with contextlib.suppress(SettingsError):
-        return gateway.settings is not None
-    return False
+def _last_valid_text(gateway: Gateway) -> str | None:
+    path = gateway.settings_file
+    if (text := file.last_valid(path)) is not None:
+        with contextlib.suppress(SettingsError):  # a later release may refuse it
+            file.check(path, text)
+            return text
+    return None
 
 
 def _is_in_history(record: Record) -> bool:

@@ -78,10 +78,11 @@ def risks(gateway: Gateway, destination: str, since: str, original: bool = False
 def preview(
     gateway: Gateway, destination: str, since: str, until: str = "", reread: list[str] | None = None
 ) -> list[Difference]:
-    """Tell which rows POST /resend would write otherwise than they were first written. It changes nothing.
+    """Tell which rows POST /resend would write otherwise than they were last written. It changes nothing.
 
     Each entry is a period in which a source was read by other rules than today's. It names the values whose rows are
     `overwritten`, those whose old rows are `left`, and those that are `added`, as found in some of its messages.
+    The readings in `doubled` would be in the database twice.
     """
     from gateway.manage.reread_preview import differences  # it loads the Sparkplug decoder
 
@@ -179,7 +180,7 @@ def resend(
     The period selects by arrival, and `omits_late` tells if that has left out values of it. `own_times` adds those.
     The messages are read with today's reading options, and with the tags of their time. `reread` names the sources
     whose tags of today apply too, or is `*`. Later repairs keep both corrections.
-    `original` gives the rows as they were first written.
+    `original` gives the rows as they were last written: as at their arrival, or as an earlier resend corrected them.
     """
     if original and reread:
         text = "expected either the original rows ({option[original]}) or today's tags ({option[reread]})"

@@ -157,6 +157,7 @@ class Form:
     steps: tuple[Link, ...] = ()  # the buttons of a preview that runs only on request
     edits: bool = False  # it passes on only what was changed
     destroys: bool = False
+    tables_first: bool = False  # its tables stand above the fields, since they are to be read before the button
     asks: bool = True  # before a change that affects the data. False if the page itself is that question.
     progress: Operation[Any, Any] | None = None  # lists the running jobs, each with its `percent` and `messages`
 

@@ -8,7 +8,7 @@ from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, desc
 from gateway.common.status.resend import ALL_SOURCES, Resend
 from gateway.common.util.units import count
 from gateway.manage.gap_ids import gap_kind, is_named
-from gateway.manage.history_text import OMITS_LATE, hole_cause, names_text
+from gateway.manage.history_text import OMITS_LATE, doubling, hole_cause, names_text
 from gateway.manage.operations import history, report, resend
 from gateway.manage.report_events import machines_text
 from gateway.web.callers import HttpError
@@ -33,7 +33,7 @@ _READING: Final = Field(
     CHOICE,
     "This matters only if reading options or tags have changed since. Later repairs keep your choice.",
     preset=_ORIGINAL,
-    options=((_ORIGINAL, "As they were first written"), (_TODAY, "With today's reading options and tags")),
+    options=((_ORIGINAL, "As they were last written"), (_TODAY, "With today's reading options and tags")),
 )
 _SWITCHES: Final = (
     Field("own_times", "Also take values of this period that arrived outside it", SWITCH, preset=ON),
@@ -101,7 +101,9 @@ async def _destinations(job: Job) -> Content:
     if is_kept:
         checked = list(dict.fromkeys(names))[:_CHECKED_MAX]
         notes += await _cautions(job, checked)
-        tables = await _differences(job, checked)
+        preview = await _differences(job, checked)
+        notes += preview.notes
+        tables = list(preview.tables)
     return Content(
         notes,
         tables,
@@ -126,17 +128,21 @@ async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
     return notes
 
 
-async def _differences(job: Job, destinations: list[str]) -> list[Table]:
+async def _differences(job: Job, destinations: list[str]) -> Content:
     """Show what the second way of writing does, for each period that was read by other rules."""
-    rows = []
+    rows, notes = [], []
     for name in destinations:
         for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=[ALL_SOURCES]) or []:
             until = clock_of(found["to"])
             period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
             lists = [names_text(found, found[part]) or "none" for part in ("overwritten", "left", "added")]
             rows.append((named(name), found["source"] or "all", period, *lists))
+            if twice := doubling(found):
+                place = f"{named(name)}, {found['source'] or 'all sources'}, {period}"
+                notes.append(Note(f"{place}: if you choose today's reading options and tags, {twice}."))
     columns = ("Destination", "Source", "Period", "Overwrites the rows of", "Leaves the old rows of", "Adds rows of")
-    return [Table("What today's reading options and tags would change", columns, rows)] if rows else []
+    table = Table("What today's reading options and tags would change", columns, rows)
+    return Content(notes, [table] if rows else [])
 
 
 def _period(job: Job) -> Values:
@@ -242,6 +248,7 @@ FORMS: Final = (
         button="Resend",
         result=_resent,
         progress=resend.progress,
+        tables_first=True,
     ),
     Form(
         path="/report/acknowledge",

@@ -88,6 +88,12 @@ def test_resend_corrects_its_period_and_a_repair_keeps_that(plant):
         assert after == before
     assert energy(plant, "spare") == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
 
+    assert "has corrected rows" in plant.run("resend db --since 1h --original --dry-run").out
+    assert "has corrected rows" not in plant.run("resend spare --since 1h --original --dry-run").out
+    plant.run("undo")
+    plant.run("resend db --since 1h", None)
+    assert energy(plant) == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
+
 
 @only_new
 def test_preview_names_the_rows_and_changes_nothing(plant):
@@ -97,6 +103,7 @@ def test_preview_names_the_rows_and_changes_nothing(plant):
     plant.run("source set meter --device-field box")
     found = [(row["overwritten"], row["left"], row["added"]) for row in plant.call(resend.preview, "db", "1h")]
     assert found == [(["kwh"], [], []), ([], ["box", "kwh"], ["A7/kwh"])]
+    assert [row["doubled"] for row in plant.call(resend.preview, "db", "1h")] == [[], ["kwh"]]
     before, after = plant.repair("db")
     assert after == before
 

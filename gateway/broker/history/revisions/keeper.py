@@ -46,6 +46,8 @@ class RevisionKeeper:
             until = end if correction.end is None else LogPosition(*map(min, end, correction.end))
             if correction.timeline.assign(correction.digest, first, until):
                 self._is_corrected = True
+                if (book := self.revisions.books.get(receiver)) is not None:
+                    book.note_correction(first.utc, until.utc)
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)
 
     def _corrections_for(self, receiver: str, topic: str, reread: tuple[str, ...]) -> list[Correction]:

@@ -56,6 +56,10 @@ OPTIONS_CHANGED: Final = (
     "the reading options of {name} changed at {time}: copies of earlier messages can get other names or times, "
     "so rows can be doubled or misdated"
 )
+CORRECTED: Final = (
+    "an earlier resend has corrected rows of {name} between {since} and {until}, and these are written as corrected, "
+    "not as they arrived. To go back, undo the change, and resend with today's reading options and tags"
+)
 RULES_FORGOTTEN: Final = (
     "the reading options and tags of {name} from before {time} are no longer all kept: copies of earlier messages can "
     "get other names, values or times"
@@ -158,6 +162,9 @@ class Resends(Service):
         book = None if keeper is None or not receiver else keeper.revisions.books.get(receiver)
         if book is not None and book.forgotten_until > first:
             risks.append(RULES_FORGOTTEN.format(name=label, time=utc_text(book.forgotten_until)))
+        if original and book is not None and book.corrected is not None and book.corrected[1] > first:
+            since, until = map(utc_text, book.corrected)
+            risks.append(CORRECTED.format(name=label, since=since, until=until))
         if (book is None or not original) and (changed_at := port.options_changed_at(queues)) > first:
             risks.append(OPTIONS_CHANGED.format(name=label, time=utc_text(changed_at)))
         return risks

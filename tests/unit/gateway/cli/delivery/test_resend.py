@@ -115,3 +115,19 @@ def test_omitted_late_values_name_their_option():
 def test_stopped_resend_continues_with_its_options(options):
     result = resending(error="full", stopped_at=4000).run(f"resend db --since 2h {options}")
     assert printed(result)[1].endswith(f"--until 00000009000 {options}")
+
+
+def test_dry_run_prints_the_preview_with_the_doubled_readings_and_queues_nothing():
+    gateway = resending(["a risk"])
+    moved = {"source": "meter", "to": 9000, "overwritten": [], "has_more": False}
+    gateway.answers["resend.preview"] = [moved | {key: ["kwh"] for key in ("left", "added", "doubled")}]
+    result = gateway.run("resend db --since 2h --dry-run")
+    assert "a risk" in result.out and "the readings of kwh will then be in the database twice" in result.out
+    assert json.loads(gateway.run("resend db --since 2h --dry-run --json").out)["differences"][0]["doubled"] == ["kwh"]
+    assert (result.code, gateway.sent("resend.resend")) == (0, [])
+
+
+def test_dry_run_reports_a_refusal():
+    gateway = resending()
+    gateway.answers["resend.risks"] = RefusedError("no such destination")
+    assert gateway.run("resend bd --since 2h --dry-run").code == 1

@@ -1,14 +1,17 @@
 """The record of a change, its preview and its undo, on a stopped gateway with real files."""
 
 import json
+import socket
 import tomllib
 
 import pytest
 
 from gateway.common.changes import records
+from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, RefusedError, UsageError
 from gateway.common.installation import audit_log
 from gateway.common.settings import file
+from gateway.common.settings.table import SettingsError
 from gateway.manage import settings_edit
 from gateway.manage.catalog import catalog
 from gateway.manage.gateway import Caller, Gateway
@@ -46,7 +49,7 @@ def set_tags(gateway, tags, **arguments):
     ("keys", "lines", "effect"),
     [
         ({"tags": TAGS.replace("0.1", "0.01")}, ["oven: scale of A from 0.1 to 0.01"], "other numbers"),
-        ({"tags": TAGS.replace("B,", "Fan,")}, ["oven: name of Fan from B to Fan"], "other names"),
+        ({"tags": TAGS.replace("B,", "Fan,")}, ["oven: tag B renamed to Fan"], "other names"),
         ({"tags": "name,address,type\nC,40003,int16\n"}, ["oven: 2 tags removed: A, B"], "no longer read"),
         ({"tags": TAGS + "D,40004,int16,\n"}, ["oven: tag D added (address 40004, type int16)"], ""),
         ({"interval": "5s"}, ["oven: interval from 1s (default) to 5s"], ""),
@@ -235,3 +238,76 @@ def test_every_operation_that_saves_has_a_dry_run():
         used = list(names_in(operation.function, set()))
         if operation.audited and any(one is changes.Edit or one is settings_edit.save for one in used):
             assert operation.edits, operation.name
+
+
+def broken_after_a_change(tmp_path, typo="sys_interval = 45s", text=""):
+    """Return a new command's gateway, and the last valid text."""
+    gateway = prepared(tmp_path, text)
+    run(gateway, config.change, set={"mqtt.max_inflight": 5})
+    valid = gateway.settings_file.read_text()
+    gateway.settings_file.write_text(f"{typo}\n{valid}")
+    return Gateway(gateway.sources, gateway.caller, gateway.warn), valid
+
+
+@pytest.mark.parametrize("typo", ["sys_interval = 45s", 'sys_interval = "soon"', "sys_intervall = 1"])
+def test_rollback_of_an_invalid_file_takes_back_only_the_faulty_edit(tmp_path, typo):
+    gateway, valid = broken_after_a_change(tmp_path, typo)
+    before = listed(gateway)
+    config.rollback.run(gateway, {})
+    assert gateway.settings_file.read_text() == valid
+    assert len(before) == 1 and listed(gateway) == before
+
+
+def test_rollback_of_an_invalid_file_keeps_an_edit_that_the_broker_has_loaded(tmp_path):
+    gateway = prepared(tmp_path, "# by hand")
+    valid = gateway.settings_file.read_text()
+    records.note_loaded(gateway.settings)
+    gateway.settings_file.write_text("a = 45s")
+    run(gateway, config.rollback)
+    assert gateway.settings_file.read_text() == valid
+
+
+def test_rollback_of_an_invalid_file_knows_the_ports_of_the_running_gateway(tmp_path, monkeypatch):
+    with socket.socket() as held:
+        held.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{held.getsockname()[1]}"
+        gateway, valid = broken_after_a_change(tmp_path, text=f'http.listen = ["{address}"]')
+        held.listen()
+        ports = dict.fromkeys((*settings_edit.MANAGEMENT_KEYS, *settings_edit.MQTT_KEYS), "[]")
+        answers = {"sources": {"sets": [], "options": [], "folder": str(tmp_path)}, "reload": []}
+        answers["settings"] = ports | {"http.listen": f'["{address}"]'}
+
+        def ask(self, command):
+            assert self.control_socket.parent == tmp_path
+            return next(answer for name, answer in answers.items() if command is getattr(commands, name))
+
+        monkeypatch.setattr(Gateway, "ask", ask)
+        assert config.rollback.run(gateway, {})["running"]
+    assert gateway.settings_file.read_text() == valid
+
+
+def test_invalid_file_is_named_with_the_way_out(tmp_path):
+    gateway, _ = broken_after_a_change(tmp_path)
+    with pytest.raises(SettingsError, match=r"forebay\.toml.*config rollback"):
+        run(gateway, changes.undo, dry_run=True)
+    (tmp_path / "forebay.toml.history/last-valid").unlink()
+    with pytest.raises(SettingsError, match=r"forebay\.toml.*No changes can be found.*config rollback"):
+        listed(gateway)
+    run(gateway, config.rollback)  # to the newest version
+    assert "mqtt" not in stored(gateway)
+
+
+def test_undo_of_a_database_password_has_an_effect_to_ask_about(tmp_path):
+    gateway = prepared(tmp_path, DATABASE + LOGIN)
+    settings_edit.save(gateway, gateway.settings_file.read_text().replace("first-secret", "second-secret"))
+    assert listed(gateway)[-1]["effects"] == []
+    (effect,) = run(gateway, changes.undo, dry_run=True)["effects"]
+    assert effect.startswith("db: The former login is not tested")
+
+
+def test_edit_by_hand_needs_the_role_of_its_settings(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    for old, new in (("", ""), ("0.1\n", "0.2\n"), ("data_dir", 'sys_interval = "3s"\ndata_dir')):
+        gateway.settings_file.write_text(gateway.settings_file.read_text().replace(old, new))
+        found = listed(gateway)
+    assert [change["needs"] for change in found] == ["admin", "operator"]

@@ -45,14 +45,16 @@ async def test_risky_switch_is_set_by_the_visitor_and_not_by_a_link(switch):
 
 async def test_correction_is_a_choice_and_the_form_says_what_it_does():
     changed = {"source": "meter", "from": 0, "to": NOON, "has_more": True}
-    changed |= {"overwritten": ["kwh", "volts"], "left": ["ai1"], "added": []}
+    changed |= {"overwritten": ["kwh", "volts"], "left": ["ai1"], "added": [], "doubled": ["ai1"]}
     site = Site(
         (report.report, {"destinations": [{"name": "db", "kind": "session", "ended": False}], "gaps": []}),
         (history.show, {"state": "on", "holes": []}),
         (resend.preview, [changed]),
         (resend.resend, RESENT),
     )
-    (table,) = (await site.open("/resend")).content.tables
+    content = (await site.open("/resend")).content
+    assert "the readings of ai1 will then be in the database twice" in content.notes[-1].text
+    (table,) = content.tables
     assert [row[3:] for row in table.rows] == [("kwh, volts and more", "ai1", "none")]
     await site.open("/resend", {"to": "db", "reading": "today"})
     assert [(call["original"], call["reread"]) for call in site.calls(resend.resend)] == [(False, ["*"])]
