@@ -5,8 +5,7 @@ from gateway.mqtt.encode import make_publish
 
 
 def test_known_topics_are_still_counted_at_the_limit():
-    publishers = Publishers()
-    publishers.counts_of("press", "plc").by_topic = {str(number): 1 for number in range(TOPICS_MAX)}
-    counts = publishers.counts_of("press", "plc")
-    counts.add("0", make_publish("0"))
-    assert counts.by_topic["0"] == 2
+    counts = Publishers().counts_of("press", "plc")
+    for topic in (*map(str, range(TOPICS_MAX + 1)), "0"):
+        counts.add(topic, make_publish(topic))
+    assert (counts.by_topic["0"], len(counts.by_topic)) == (2, TOPICS_MAX)
