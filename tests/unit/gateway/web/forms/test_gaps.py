@@ -5,6 +5,11 @@ import pytest
 from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
 from gateway.manage.operations import history, report, resend
+from gateway.web.forms import gaps
+from gateway.web.forms.form import Content, Table
+from gateway.web.forms.handler import View
+from gateway.web.forms.paging import Paging
+from gateway.web.render import Pages
 from tests.unit.gateway.web.forms.scripted import Site, notes
 
 NOON = 1_769_860_800_000  # 2026-01-31 12:00 UTC
@@ -125,3 +130,13 @@ async def test_stopped_resend_names_the_switches_that_its_link_cannot_set(typed,
     view = await site_with(stopped_at=NOON + 4000, error="no room").open("/resend", {"to": "db"} | typed)
     text = view.content.notes[-1].text
     assert advice in text and text.count("For the rest") == len(typed)
+
+
+def test_preview_of_a_resend_stands_above_the_button():
+    form = gaps.FORMS[0]
+    view = View(Content(tables=[Table("What would change", ("Source",), [("meter",)])]), texts={})
+    frame = {"title": "", "user": "", "token": "", "was": "", "action": "", "made": None, "warnings": []}
+    frame |= {"form": form, "view": view, "sections": {}, "paging": Paging(form.path, {}, "", "")}
+    page = Pages().page("form", frame)
+    assert page.count("What would change") == 1
+    assert page.index("What would change") < page.index(">Resend</button>")
