@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.editing import Editing, edit_command
+from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import shown
 from gateway.common.errors import UsageError
 from gateway.manage.operations import replacement
@@ -29,4 +30,6 @@ def replace(
             raise UsageError(f"--field {given}: expected OLD=NEW, such as ai1=analog1")
         fields[former.strip()] = new.strip()
     replaced = cli.call(replacement.replace, name, topic, node, address, fields or None)
-    cli.say(shown(f"{replaced['name']}: its values continue the series of {replaced['series']}"), **replaced)
+    lines = [f"{replaced['name']}: its values continue the series of {replaced['series']}", *replaced["notes"]]
+    lines += [f"  {for_target(command)}" for command in replaced["resends"]]
+    cli.say("\n".join(map(shown, lines)), **replaced)

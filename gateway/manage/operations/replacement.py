@@ -5,6 +5,8 @@ from typing import Any, TypedDict
 
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
+from gateway.common.base.acl import covers
+from gateway.common.base.destinations import output_name
 from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import overlap
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
@@ -13,17 +15,20 @@ from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_tags import SourceTag, checked_source_tags, write_source_tags
 from gateway.common.settings.plc.tag_table import TagError
 from gateway.common.status.sources import SourceSummary
+from gateway.common.util.safe_csv import utc_text
 from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations import inputs, sources
 from gateway.manage.row_editor import SOURCES, Edit
-from gateway.manage.source_lookup import read_overview, require_source
+from gateway.manage.source_lookup import read_overview, require_source, traffic_rows
 
 
 class Replaced(TypedDict):
     name: str
     series: str  # the topic or GROUP/NODE under which its values are stored
+    notes: list[str]  # on the values that are not in these series
+    resends: list[str]  # the commands that add the new device's earlier values to the series
 
 
 @operation("POST", "/sources/replace", ADMIN, edits=True)
@@ -60,11 +65,39 @@ def replace(
     subject = {"topic": old.topic, "node": old.node, "series": old.series}
     row = {key: value for key, value in ({"name": old.name, "silence": "never"} | subject | keys).items() if value}
     new = SOURCES.parsed(row)
+    replaced = Replaced(name=source["name"], series=new.series or head_of(new.filter), notes=[], resends=[])
     if new.filter != old.filter:
         _check_move(gateway, source, old, new)
+        _note_other_values(gateway, old, new, replaced)
     edit = Edit(gateway)
     (edit.change(SOURCES, declared.name, keys) if declared else edit.add(SOURCES, row)).save()
-    return {"name": source["name"], "series": new.series or head_of(new.filter)}
+    return replaced
+
+
+def _note_other_values(gateway: Gateway, old: SourceRule, new: SourceRule, replaced: Replaced) -> None:
+    """Tell of the new device's earlier values, and of the former device's later values."""
+    former, kind = old.topic or old.node, "node" if old.node else "topic"
+    replaced["notes"].append(
+        f"If the former device still sends on {former}, its values are stored under its own {kind}, without the tags."
+    )
+    with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
+        starts = [
+            runs[0].first
+            for row in traffic_rows(gateway)
+            for sent, runs in row.runs().items()
+            if runs and covers(new.filter, sent) and not covers(old.filter, sent)
+        ]
+        if not starts:
+            return
+        since = utc_text(min(starts))[:19] + "Z"  # in whole seconds
+        queues = sources.queues_taking(gateway, gateway.settings, [old.filter, new.filter])
+        databases = list(dict.fromkeys(filter(None, map(output_name, queues))))
+        replaced["resends"] = [f"forebay resend {name} --since {since} --reread {new.name}" for name in databases]
+        advice = " To add them to the series, run:" if databases else ""
+        replaced["notes"].append(
+            f"The new device has sent since {since}. "
+            f"Its values until now are under its own {kind}, {new.topic or new.node}.{advice}"
+        )
 
 
 def _replace_plc(gateway: Gateway, name: str, input_name: str, address: str, has_more: bool) -> Replaced:
@@ -72,7 +105,8 @@ def _replace_plc(gateway: Gateway, name: str, input_name: str, address: str, has
     if has_more:
         raise UsageError(f"{name}: a PLC keeps its topic and its tags; give its new address, or edit a tag's address")
     inputs.set_.function(gateway, input_name, {"address": address})
-    return {"name": name, "series": next(row.topic for row in gateway.settings.input if row.name == input_name)}
+    series = next(row.topic for row in gateway.settings.input if row.name == input_name)
+    return Replaced(name=name, series=series, notes=[], resends=[])
 
 
 def _filter_of(topic: str, node: str) -> str:

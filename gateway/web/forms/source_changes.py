@@ -3,6 +3,8 @@
 from typing import Final
 
 from gateway.broker.services.report.sources import node_of
+from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
 from gateway.manage.operations import inputs, replacement, sessions, source_changes, sources
 from gateway.web.forms.fields import CHOICE, NUMBER, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link, row_named
@@ -10,6 +12,7 @@ from gateway.web.render import Values
 
 _KINDS: Final = (("topic", "An MQTT device"), ("node", "A Sparkplug node"), ("address", "A PLC"))
 _BY_MQTT: Final = "kind=topic|node"
+_TOPICS_NAMED: Final = 5
 
 
 async def _source(job: Job) -> Content:
@@ -28,11 +31,46 @@ async def _present_device(job: Job) -> Content:
     if source["input"]:
         address = row_named(await job.run(inputs.list_), source["input"], "input")["address"]
         return Content([Note(f"Its present address is {address}.")], values=values | {"kind": "address"})
-    declared = [row for row in (await job.run(sources.list_))["sources"] if row["name"] == source["declaration"]]
-    subject = declared[0] if declared and (declared[0]["topic"] or declared[0]["node"]) else sources.subject_of(source)
+    listed = await job.run(sources.list_, suggest=True)
     kind = "node" if any(map(node_of, source["topics"])) else "topic"
-    notes = [Note(f"Its present {kind} is {subject[kind]}.")] if subject.get(kind) else []
+    declared = next((row for row in listed["sources"] if row["name"] == source["declaration"] and row[kind]), None)
+    known = [node_of(topic) or topic for topic in source["topics"]]
+    present = [declared[kind]] if declared else known
+    verb = " is" if len(present) == 1 else "s are"
+    notes = [Note(f"Its present {kind}{verb} {first_few(present, _TOPICS_NAMED)}.")] if present else []
+    if declared:
+        series = declared["settings"].get("series")  # where its first device has sent
+        own = [*present, f"{series}/#"] if series else present
+        others = [topic for topic in known if not any(overlap(topic, filter) for filter in own)]
+    else:
+        others = known if len(known) > 1 else []
+    if latest := _last_used(others, listed["suggestions"]):
+        offered = _in_form_of(declared[kind], latest) if declared else latest
+        notes.append(Note(f"It has lately sent on {latest}. If that is the new device, enter {offered}."))
     return Content(notes, values=values | {"kind": kind})
+
+
+def _last_used(topics: list[str], undeclared: list[sources.Source]) -> str:
+    """Return the topic or node that has had the latest message, or "" if all have been quiet for a day."""
+    times = [
+        (sent["last_seen"] or 0, topic)
+        for topic in topics
+        for sent in undeclared
+        if overlap(topic, sent["topic"] or sent["node"] or "")
+    ]
+    return max(times)[1] if times else ""
+
+
+def _in_form_of(filter: str, topic: str) -> str:
+    """Beside the filter meters/SN1/#, the topic meters/SN2/data gives meters/SN2/#."""
+    if not filter.endswith("/#"):
+        return topic
+    return "/".join([*topic.removesuffix("/#").split("/")[: filter.count("/")], "#"])
+
+
+async def _replaced(_: Job, replaced: replacement.Replaced) -> Content:
+    notes = [Note(text) for text in (*replaced["notes"], *replaced["resends"])]
+    return Content(notes, links=[link("Show the source", "/source", name=replaced["name"])])
 
 
 def _replacement(job: Job) -> Values:
@@ -114,7 +152,7 @@ FORMS: Final = (
         arguments=_replacement,
         button="Continue the series",
         done="The new device continues the series of {name}.",
-        result=_renamed,
+        result=_replaced,
     ),
     Form(
         path="/sources/retire",
