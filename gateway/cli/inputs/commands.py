@@ -205,6 +205,8 @@ def browse(
             found = _browser(cli, name, keys, match, recursive or bool(match))(node)
         if match and not found:
             raise RefusedError(f"{plc}: {Choice(match).nothing_chosen()}")
+        if note := Choice(match or ()).unused_note([child["name"] for child in found]):
+            print_error(f"{plc}: note: {note}")
         tags = [tag_of(node) for node in found if node["is_variable"]]
     if csv:
         typer.echo(write_table(tags), nl=False)

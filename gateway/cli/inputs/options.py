@@ -132,13 +132,18 @@ class TagOptions:
         if self.match and not (self.tags or self.folder):
             raise UsageError("--match chooses among the tags of --tags or --folder: give one of them too")
         found = [] if self.tags is None else self.of_file(self.tags, keys, import_tags)
+        browsed: list[str] = []
         for folder in self.folder or ():
             prefix = f"{folder.strip('/').rpartition('/')[2]}/" if len(self.folder or ()) > 1 else ""
-            own = [tag_of(node, prefix) for node in browse(folder) if node["is_variable"]]
+            variables = [node for node in browse(folder) if node["is_variable"]]
+            browsed += [node["name"] for node in variables]
+            own = [tag_of(node, prefix) for node in variables]
             if not own:
                 why = Choice(self.match).nothing_chosen() if self.match else "it has no variables"
                 raise UsageError(f"--folder {folder}: {why}")
             found += own
+        if note := Choice(self.match or ()).unused_note(browsed):
+            print_error(f"note: {note}")
         if len(found) > TAGS_MAX:
             raise UsageError(f"these are {len(found)} tags, but an input can have {TAGS_MAX}: choose some with --match")
         try:

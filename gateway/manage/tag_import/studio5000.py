@@ -120,7 +120,7 @@ def _given_types(answers: Answers) -> Types:
 
 def _add_all(exported: list[ExportedTag], types: Types, choice: Choice, account: Account, is_l5x: bool) -> None:
     """Add the chosen values. Small tags come first when the room is shared out, so an array cannot crowd them out."""
-    counted = _counted(exported, types, account, is_l5x)
+    counted = _counted(exported, types, choice, account, is_l5x)
     if choice.patterns or account.is_list:
         room = SEARCHED_MAX if choice.patterns else account.tags_max
         too_many = f"with its values, there would be more than {room} to choose from"
@@ -141,28 +141,43 @@ def _add_all(exported: list[ExportedTag], types: Types, choice: Choice, account:
 
 
 def _counted(
-    exported: list[ExportedTag], types: Types, account: Account, is_l5x: bool
+    exported: list[ExportedTag], types: Types, choice: Choice, account: Account, is_l5x: bool
 ) -> list[tuple[ExportedTag, int]]:
     """Return each tag that can be read, with its type and the number of its values."""
     by_address = {one.declared.name.lower(): one for one in exported}
     counted: list[tuple[ExportedTag, int]] = []
+    left_out: list[tuple[ExportedTag, str]] = []
     for one in exported:
         try:
             if not one.is_accessible:
-                _remark(account, NOTE, one, "left out, as it has no External Access or is an InOut parameter")
+                left_out.append((one, "it has no External Access or is an InOut parameter"))
             else:
                 resolved = one._replace(declared=_resolved(one, by_address, types))
                 counted.append((resolved, types.count(resolved.declared)))
-                if resolved.declared.type == UNSTATED and one.alias_for.lower().endswith(".data"):
+                may_be_array = resolved.declared.type == UNSTATED and one.alias_for.lower().endswith(".data")
+                if may_be_array and choice.aims_at(one.declared.name):
                     _remark(account, NOTE, one, f"if {one.alias_for} is an array, only its first element is read")
         except UnknownTypeError as error:
             if is_l5x or one.declared.type.upper().startswith((*_WITHOUT_VALUES, "AB:", "AXIS_")):
-                _remark(account, NOTE, one, f"left out, as {error}")
+                left_out.append((one, str(error)))
             else:
                 _remark(account, UNREADABLE, one, f"{error}: {_HOW_TO_GET_MEMBERS}")
         except TagError as error:
             _remark(account, UNREADABLE, one, str(error))
+    _note_left_out(left_out, choice, account)
     return counted
+
+
+def _note_left_out(left_out: list[tuple[ExportedTag, str]], choice: Choice, account: Account) -> None:
+    """Give each tag's cause. The tags that were not chosen share one line."""
+    unchosen = 0
+    for one, cause in left_out:
+        if choice.aims_at(one.declared.name):
+            _remark(account, NOTE, one, f"left out, as {cause}")
+        else:
+            unchosen += 1
+    if unchosen:
+        account.remark(NOTE, "", f"other tags that cannot be read: {unchosen}; leave out --match to see why")
 
 
 def _remark(account: Account, kind: str, one: ExportedTag, cause: str) -> None:

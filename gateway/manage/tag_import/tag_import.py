@@ -62,6 +62,8 @@ def _imported(file: BinaryIO | bytes | str, answers: Answers, account: Account) 
         tags = [tag for _, tag in account.entries if choice.takes(tag.name)]
         if choice.patterns and not tags:
             raise TagError(choice.nothing_chosen())
+        if note := choice.unused_note([tag.name for tag in tags]):
+            account.remark(NOTE, "", note)
         _require_consent(account, answers)
         if len(tags) > account.tags_max:
             raise TagError(f"it gives {len(tags)} tags, but an input can have {TAGS_MAX}: choose fewer with --match")

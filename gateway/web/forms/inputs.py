@@ -243,6 +243,8 @@ async def _ask(job: Job) -> Content:
         notes += map(Note, filter(None, [poll_estimate(job.given["address"], tags)]))
     elif match and not probe["nodes"]:
         notes = [Note(f"In the PLC, {Choice(match).nothing_chosen()}.", bad=True)]
+    if unused := Choice(match or ()).unused_note([child["name"] for child in probe["nodes"]]):
+        notes.append(Note(f"In the PLC, {unused}.", bad=True))
     links = [
         _step("Add all below", node=node, path=path, add=""),
         *([_step("Back to the top", node="")] if node else []),

@@ -33,6 +33,17 @@ class Choice:
     def nothing_chosen(self) -> str:
         return f"no tag matches {' or '.join(map(repr, self.patterns))}"
 
+    def unused_note(self, chosen: Sequence[str]) -> str:
+        """Name the patterns that match none of the chosen names, as a mistyped pattern does. Or else return ""."""
+        unused = [pattern for pattern in self.patterns if not any(map(Choice([pattern]).takes, chosen))]
+        return Choice(unused).nothing_chosen() if unused and chosen else ""
+
+    def aims_at(self, name: str) -> bool:
+        """Tell whether a pattern names this tag, or some of its members or elements."""
+        stems = [re.sub(r"[.\[][^.]*$", "", pattern) for pattern in self.patterns]
+        is_named = any(name.lower() in pattern.lower() for pattern in self.patterns)
+        return self.takes(name) or is_named or any(Choice([stem]).takes(name) for stem in stems if stem.strip("*"))
+
 
 def _has_wildcards(pattern: str) -> bool:
     return "*" in pattern or "?" in pattern

@@ -260,3 +260,14 @@ def test_a_list_may_be_longer_than_an_input(monkeypatch):
 
 def test_a_pattern_also_chooses_in_an_ordinary_table():
     assert [tag.name for tag in imported("name,address\nOil,A\nWater,B\n", match=("OIL",)).tags] == ["Oil"]
+
+
+def test_a_pattern_that_matches_nothing_is_named():
+    file = l5x('<Tag Name="Speed" DataType="INT"/>')
+    assert imported(file, match=("Speed", "Presure*")).report() == ["note: no tag matches 'Presure*'"]
+
+
+def test_unreadable_tags_that_were_not_chosen_share_one_line():
+    hidden = "".join(f'<Tag Name="{name}" DataType="INT" ExternalAccess="None"/>' for name in ("Key", "Pin", "Speed2"))
+    chosen, others = imported(l5x(f'<Tag Name="Speed" DataType="INT"/>{hidden}'), match=("Speed*",)).report()
+    assert chosen.startswith("note: tag Speed2: left out") and "cannot be read: 2;" in others
