@@ -10,7 +10,7 @@ from gateway.common.base.topics import matches
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.status.values import LiveValues
+from gateway.common.status.values import LiveValue, LiveValues
 from gateway.common.util.times import utc_ms
 from gateway.manage import earlier_messages
 from gateway.manage.gateway import Gateway
@@ -46,6 +46,9 @@ class Watch:
         # These inputs are asked for the tags that are followed, which costs far less than reading their messages.
         self._large_inputs = {row.topic for row in self._inputs if len(row.tags) > values.values_max}
         self._last_answers: dict[str, bytes] = {}  # by topic
+        self._polled: dict[str, set[str]] = {}  # the names of the inputs' tags, by topic
+        for row in self._inputs:
+            self._polled.setdefault(row.topic, set()).update(tag.name for tag in row.tags)
 
     def read(self, seconds: float) -> LiveValues:
         if self._is_first and self._client is not None:
@@ -58,7 +61,16 @@ class Watch:
             self._take_earlier()
         else:
             self._ask_large_inputs()
-        return {"values": self._values.changes(), "more": self._values.has_more, "now": utc_ms()}
+        values = [value for value in self._values.changes() if not self._has_ended(value)]
+        return {"values": values, "more": self._values.has_more, "now": utc_ms()}
+
+    def _has_ended(self, value: LiveValue) -> bool:
+        """The last row of a PLC's removed tag looks like a failed read. Only the settings tell the two apart."""
+        names = self._polled.get(value["source"])
+        if names is None or not value["stored"] or (value["value"], value["quality"]) != ("null", "bad"):
+            return False
+        levels = value["name"].split("/")  # the elements of an array are below its tag
+        return names.isdisjoint("/".join(levels[:count]) for count in range(1, len(levels) + 1))
 
     def _is_wanted(self, topic: str) -> bool:
         return self._is_readable(topic) and self._is_of_source(topic)

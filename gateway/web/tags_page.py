@@ -13,6 +13,7 @@ from gateway.manage.draft import Change
 from gateway.manage.operation import DRY_RUN, IF_DIGEST
 from gateway.manage.operations import tags
 from gateway.manage.operations.tags import PAGE_ROWS, ListedTag, TagPage
+from gateway.manage.tag_editing.cells import headings_for
 from gateway.manage.tag_editing.edits import Fault
 from gateway.web.access import Visitor
 from gateway.web.api import respond
@@ -147,6 +148,7 @@ def _values(page: TagPage, place: Place, form: TagForm, attempt: Attempt) -> dic
             column: _HEADINGS.get(column, column.replace("_", " ").capitalize()) for column in page["columns"]
         },
         "shown": json.dumps([(row["tag"], {column: row["cells"][column] for column in columns}) for row in rows]),
+        "file_headings": json.dumps(headings_for(page["columns"])),
         "form": form,
         "new_rows": [*form.new_rows, {}][:NEW_ROWS_MAX],
         "new_rows_max": NEW_ROWS_MAX,

@@ -78,6 +78,7 @@ def test_tags_are_edited_as_a_table(browser, width, tmp_path):
         assert 'Zone0,40001,int16,0.5,,"3"" pipe"\nZone1,40002,int16,0.25,-1,"""A"" side"\n' in first
         assert first.endswith("Fan,40201,,,,\nPump,40202,,,,\n") and others == [first, first]
         press("Undo", "Nothing is saved yet")
+        assert page.get_by_role("button", name="Undo the change").count() == 0
         press("Yes, apply it", "is undone")
         assert tables() == [TAGS] * 3
 
@@ -86,13 +87,15 @@ def test_tags_are_edited_as_a_table(browser, width, tmp_path):
         page.get_by_label("The value for these rows").fill("°C")
         page.get_by_label("All 120 tags of this search").check()
         press("Save the changes", "The tags are saved")
-        paste("Name of Zone0", "Name\tUnit\nZone119\tK\n")
+        paste("Name of Zone0", "Name\tEinheit\nZone119\tK\n")
         press("Save the changes", "unit of Zone119 from °C to K")
         assert tables()[0].count("°C") == 119
 
         with Wire.connect(broker.port, "sensor") as sensor:
             sensor.publish_done("hall/sensor", b'{"ai1": 412, "rssi": -70}', qos=1, retain=True)
             page.goto(f"{address}/sources/tags?name=sensor")
+            page.locator(".sheet").evaluate("sheet => sheet.scrollLeft = sheet.scrollWidth")
+            assert cell("Name of ai1").bounding_box()["x"] >= page.locator(".sheet").bounding_box()["x"]
             paste("Name of ai1", "Pressure\t0,01\t\tbar\n")
             cell("Store of rssi").fill("no")
             press("Save the changes", "Nothing is saved yet")

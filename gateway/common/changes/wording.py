@@ -8,6 +8,7 @@ from typing import Any, Final
 from gateway.common.base.wording import first_few
 from gateway.common.changes.differences import CELL, KEY, ROW, SETTING, TAG, Difference, Path, key_at, tags_at
 from gateway.common.changes.snapshot import is_stand_in, public
+from gateway.common.settings.groups.source import has_only_tags
 from gateway.common.settings.row_kinds import Unset
 from gateway.common.settings.table import TABLE
 
@@ -30,15 +31,20 @@ def summary(differences: Sequence[Difference]) -> list[str]:
 
 
 def _with_first_tags(differences: Sequence[Difference]) -> Iterator[Difference]:
-    """A device's first tags come with a new source. They are what the change is about, so they are told too."""
+    """A device's first tags come with a new source. They are told too, or alone if it has nothing else."""
     for difference in differences:
-        yield difference
         path, row = difference["path"], difference["after"]
         is_new_source = len(path) == ROW and path[0] == "source" and difference["before"] is None
+        first_tags = []
         if is_new_source and isinstance(row, dict) and (tags := tags_at([*path, "tags"])):
             with contextlib.suppress(ValueError):
-                for tag in tags.cells(str(row.get("tags", ""))):
-                    yield Difference(path=[*path, "tags", tags.name_of(tag)], before=None, after=tag)
+                first_tags = [
+                    Difference(path=[*path, "tags", tags.name_of(tag)], before=None, after=tag)
+                    for tag in tags.cells(str(row.get("tags", "")))
+                ]
+        if not (first_tags and has_only_tags(row)):
+            yield difference
+        yield from first_tags
 
 
 def effects(differences: Sequence[Difference]) -> list[str]:

@@ -142,7 +142,9 @@ class Rows(Generic[R]):
     keys: Mapping[str, Key]
     unique = ""
     removal: Effect | None = None  # of a row, on the data
-    addition: Effect | None = None
+
+    def effect_of_adding(self, given: Mapping[str, object]) -> Effect | None:
+        return None
 
     def row(self, given: Mapping[str, object], at: str) -> R:
         """Parse one table with ``parse_table``, and check its keys against each other. Raises RowError."""

@@ -1,17 +1,21 @@
 """Read cells as people type them, and as spreadsheets copy and save them."""
 
+import re
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Final
 
+from gateway.common.settings.groups.source_tags import SOURCE_HEADINGS
 from gateway.common.settings.plc.scaling import number_of
-from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, decode, find_header
+from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, decode, find_header, plain
 from gateway.common.util.safe_csv import may_be_formula
 from gateway.manage.tag_editing.table import Cells
 from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.columns import ALL_HEADINGS, GERMAN_HEADINGS
 from gateway.manage.tag_import.large_file import BYTES_MAX
+from gateway.manage.tag_import.scales import NUMBER_COLUMNS, doubtful_numbers
 
-NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
+_HEADER_LINES_MAX: Final = 40
 ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
 
 
@@ -22,12 +26,21 @@ def plain_cell(column: str, typed: str, before: str) -> str:
     text = typed.strip()
     if column not in NUMBER_COLUMNS or not text:
         return text
-    text = text.replace("\N{MINUS SIGN}", "-")
+    text = number_text(text)
     try:
         number = number_of(column, text)
         return before if before and number == number_of(column, before) else text.replace(",", ".")
     except TagError:
         return text  # the table's check names the fault
+
+
+def number_text(typed: str) -> str:
+    return typed.strip().replace("\N{MINUS SIGN}", "-")
+
+
+def doubtful_among(rows: Iterable[Mapping[str, str]]) -> set[str]:
+    """Return the numbers of these rows that may have thousands, such as 1.000 beside 0,25."""
+    return doubtful_numbers({number_text(cells.get(column, "")) for cells in rows for column in NUMBER_COLUMNS})
 
 
 def composed(text: str) -> str:
@@ -47,6 +60,23 @@ def texts_of(file: bytes | str, say_guess: Callable[[str], None]) -> list[str]:
     if isinstance(file, str):
         return [file]
     return list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file, say_guess)]
+
+
+def headings_for(columns: Container[str]) -> dict[str, str]:
+    """Return the plain headings that a file can have for these columns, each with its column."""
+    return {heading: column for heading, column in (ALL_HEADINGS | SOURCE_HEADINGS).items() if column in columns}
+
+
+def with_own_headings(text: str, column_of: ColumnOf) -> str:
+    """Translate German headings. A table that also has other headings is a vendor's, and stays as it is."""
+    lines = text.split("\n", _HEADER_LINES_MAX)
+    for at, line in enumerate(lines[:_HEADER_LINES_MAX]):
+        translated = re.sub(r"\w+", lambda word: GERMAN_HEADINGS.get(plain(word[0]), word[0]), line)
+        if found := find_header(translated, lambda cells: _is_header(cells, column_of)):
+            if all(column_of(heading) is not None for heading in found[0] if heading):
+                lines[at] = translated
+            break
+    return "\n".join(lines)
 
 
 def columns_in(text: str, column_of: ColumnOf) -> list[str | None]:

@@ -33,7 +33,7 @@ from gateway.manage import machine_rows
 from gateway.manage.gateway import Gateway
 from gateway.manage.operations.sources import subject_of
 from gateway.manage.row_editor import SOURCES, Edit
-from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of
+from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
 from gateway.manage.value_watch import last_known
 
@@ -128,7 +128,7 @@ class DeviceTable:
         return [{"name": name, "is_identical": False} for name in sorted(names, key=_in_natural_order)[:_OTHERS_MAX]]
 
     def read_file(self, file: bytes | str) -> list[Cells]:
-        texts = texts_of(file, self.notes.append)
+        texts = [with_own_headings(text, source_column_of) for text in texts_of(file, self.notes.append)]
         return read_cells(next((text for text in texts if columns_in(text, source_column_of)), ""), source_column_of)
 
     def faults(self, rows: list[Row]) -> Iterator[CellFault]:

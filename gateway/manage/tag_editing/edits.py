@@ -5,8 +5,9 @@ from typing import Any, Final, NamedTuple, TypedDict, final
 
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError
-from gateway.manage.tag_editing.cells import composed, plain_cell
+from gateway.manage.tag_editing.cells import composed, doubtful_among, number_text, plain_cell
 from gateway.manage.tag_editing.table import Cells, MachineTable, Row, cells_of, positions_found
+from gateway.manage.tag_import.scales import NUMBER_COLUMNS, thousands_question
 
 FAULTS_MAX: Final = 200  # of one machine
 
@@ -69,6 +70,7 @@ class EditedTable:
             self._by_name.setdefault(composed(row.before["name"]), []).append(row)
         self._added: list[Row] = []
         self._removed: set[str] = set()
+        self._doubtful: set[str] = set()  # the numbers of the file, or of the edits, that may have thousands
 
     @property
     def rows(self) -> list[Row]:
@@ -85,6 +87,7 @@ class EditedTable:
         except TagError as error:
             self._refuse(None, None, "", f"the file cannot be used: {error}")
             return
+        self._doubtful = doubtful_among(loaded)
         seen: set[str] = set()
         by_key = {composed(key): row for key, row in self._by_key.items()} | self._by_key
         for cells in loaded:
@@ -107,6 +110,7 @@ class EditedTable:
             self._removed |= self._by_key.keys() - seen
 
     def apply(self, edits: Sequence[TagEdit]) -> None:
+        self._doubtful = doubtful_among(edit.cells for edit in edits)
         for position, edit in enumerate(edits):
             if not edit.tag and edit.search is None:
                 self._add(edit.cells, position)
@@ -187,6 +191,10 @@ class EditedTable:
                 changed[column] = plain_cell(column, typed, row.before[column])
         if changed != row.cells:
             row.cells, row.edit = changed, position
+        for column in NUMBER_COLUMNS:
+            number = number_text(cells.get(column, ""))
+            if number in self._doubtful and number != row.before.get(column):
+                self._refuse(row, position, column, thousands_question(column, number))
 
     def _refuse(self, row: Row | None, position: int | None, column: str, cause: str, names_tag: bool = True) -> None:
         text = f"{self.table.name}: {cause}"

@@ -12,7 +12,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.input_probe import poll_estimate
 from gateway.manage.operations.history_export import topic_selection
 from gateway.manage.row_editor import INPUTS, Edit
-from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of
+from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags
@@ -65,8 +65,9 @@ class PlcTable:
     def read_file(self, file: bytes | str) -> list[Cells]:
         """A table without addresses changes tags by their names. Any other file is imported, as a vendor's is."""
         stored = Edit(self._gateway).stored(INPUTS, self._row.name)
-        imported = import_tags(file, Answers().with_keys(stored))
-        text, columns = _first_table(file)
+        original, columns = _first_table(file)
+        text = with_own_headings(original, column_of)
+        imported = import_tags(file if text == original else text, Answers().with_keys(stored))
         if imported.error and columns and "address" not in columns:
             return read_cells(text, column_of)
         if imported.error:
@@ -133,7 +134,7 @@ def _first_table(file: bytes | str) -> tuple[str, list[str | None]]:
     """Return the text and the columns of a file that has some of our own headings."""
     with contextlib.suppress(TagError):  # the import says why it cannot be read
         for text in texts_of(file, lambda guess: None):
-            if columns := columns_in(text, column_of):
+            if columns := columns_in(with_own_headings(text, column_of), column_of):
                 return text, columns
     return "", []
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.settings.plc.modbus_doubts import SCALED_UNIT
-from gateway.common.settings.plc.tag_table import Tag, TagError, column_of, plain
+from gateway.common.settings.plc.tag_table import OWN_HEADINGS, Tag, TagError, column_of, plain
 from gateway.manage.tag_import.account import NOTE, UNREADABLE, Account
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.column_evidence import (
@@ -30,19 +30,29 @@ Named = Mapping[str, str]  # the user's roles, by the plain heading or by a posi
 # The headings that vendors use, beside our own. They are compared without any part in brackets.
 _VENDOR_HEADINGS: Final = {
     "name": "signal signalname parameter parametername variable variablename registername measurement",
-    "address": "logicaladdress logischeadresse adresse addr adr registeraddress registernumber modbusaddress "
+    "address": "logicaladdress logischeadresse addr adr registeraddress registernumber modbusaddress "
     "startaddress start",
     "table": "function functioncode functioncodes fc registertype",
-    "type": "datentyp dataformat",
+    "type": "dataformat",
     "scale": "multiplier resolution scalefactor sf",
-    "unit": "einheit",
     "length": "length len size quantity count cnt words registers numberofregisters",
-    IGNORED: "no no. index remark remarks kommentar path pfad range scope rangeofvalues read/write readwrite label "
+    IGNORED: "no no. index remark remarks path pfad range scope rangeofvalues read/write readwrite label "
     "hmivisible hmiaccessible hmiwriteable typeobjectid versionid startvalue retain setpoint supervision "
     "accessiblefromhmi/opcua accessiblefromhmi/opcua/webapi writablefromhmi/opcua writablefromhmi/opcua/webapi "
     "visibleinhmiengineering parameternumber hibyte lobyte belongstounit startwert",
 }
-_ROLE_OF_HEADING: Final = {word: role for role, words in _VENDOR_HEADINGS.items() for word in words.split()}
+GERMAN_HEADINGS: Final = {
+    "adresse": "address",
+    "typ": "type",
+    "datentyp": "type",
+    "faktor": "scale",
+    "skalierung": "scale",
+    "einheit": "unit",
+    "kommentar": IGNORED,
+}
+_ROLE_OF_HEADING: Final = GERMAN_HEADINGS | {
+    word: role for role, words in _VENDOR_HEADINGS.items() for word in words.split()
+}
 # Our headings whose misspelling would store wrong values
 _VALUE_HEADINGS: Final = ("scale", "factor", "offset", "type", "datatype", "unitid")
 _SIMILARITY: Final = 0.8  # "Scle" is above it, and "Stale" is not
@@ -64,6 +74,7 @@ _FALLBACK_HEADINGS: Final = {
     "bit": "bit bitnumber bitposition bitindex bitoffset",
 }
 _FALLBACK_ROLE: Final = {word: role for role, words in _FALLBACK_HEADINGS.items() for word in words.split()}
+ALL_HEADINGS: Final = _FALLBACK_ROLE | _ROLE_OF_HEADING | OWN_HEADINGS  # the role of each plain heading
 
 
 class Header(NamedTuple):

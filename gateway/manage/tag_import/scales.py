@@ -1,7 +1,7 @@
 """Combine the columns that scale a value, and question those that can be read in two ways."""
 
 import re
-from collections.abc import Container, Sequence
+from collections.abc import Collection, Container, Sequence
 from decimal import Decimal
 from typing import Final
 
@@ -20,14 +20,27 @@ _FACTOR: Final = re.compile(r"(?:x|1|raw|value)? ?(?P<operator>[*/x×÷]) ?(?P<n
 _UNIT_WITH_NUMBER: Final = re.compile(r"(?<![0-9])0[.,][0-9]|[*/x×] ?10+\)?$|^(1/|[*x×] ?)10|10\^")  # such as V/10
 _FINE_UNITS: Final = ("V", "A", "Hz", "%", "°C", "℃")  # devices count these in tenths, and rarely in tens
 _EXPONENT_MAX: Final = 20
-_NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
+NUMBER_COLUMNS: Final = ("scale", "offset", "deadband")
 _MAY_BE_THOUSANDS: Final = re.compile(r"-?[1-9][0-9]{0,2}\.000")  # such as 1.000
+_THREE_DECIMALS: Final = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")  # such as 2.500
+
+
+def thousands_question(column: str, cell: str) -> str:
+    return f"{column} {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0"
+
+
+def doubtful_numbers(numbers: Collection[str]) -> set[str]:
+    """Return the numbers whose point may separate thousands, judging by the others that were entered with them."""
+    if any("," in number for number in numbers):
+        return set(filter(_THREE_DECIMALS.fullmatch, numbers))
+    has_decimal_points = any("." in number and not _THREE_DECIMALS.fullmatch(number) for number in numbers)
+    return set() if has_decimal_points else set(filter(_MAY_BE_THOUSANDS.fullmatch, numbers))
 
 
 def large_number_of(column: str, cell: str) -> Decimal:
     """Read a cell that often has thousands, which a spreadsheet may write as 4.000. Raises TagError."""
-    if re.fullmatch(r"-?[1-9][0-9]{0,2}\.[0-9]{3}", cell):
-        raise TagError(f"{column} {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0")
+    if _THREE_DECIMALS.fullmatch(cell):
+        raise TagError(thousands_question(column, cell))
     return number_of(column, cell)
 
 
@@ -71,8 +84,8 @@ def _question_directions(heading: str, rows: Sequence[Row], account: Account) ->
 
 def question_thousands(rows: Sequence[Row], is_named: bool, account: Account) -> None:
     """Ask about a number such as 1.000, unless the file shows that the point is a decimal one."""
-    if any("," in row[column] for row in rows for column in _NUMBER_COLUMNS):
-        for column in _NUMBER_COLUMNS:
+    if any("," in row[column] for row in rows for column in NUMBER_COLUMNS):
+        for column in NUMBER_COLUMNS:
             _ask_about_thousands(rows, column, account)
         return
     doubtful_count = sum(bool(_MAY_BE_THOUSANDS.fullmatch(row["scale"])) for row in rows)
@@ -86,8 +99,7 @@ def _ask_about_thousands(rows: Sequence[Row], column: str, account: Account) -> 
     for row in rows:
         cell = row[column]
         if _MAY_BE_THOUSANDS.fullmatch(cell):
-            cause = f"{column} {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0"
-            account.remark_on_line(QUESTION, row.line, row["name"], cause)
+            account.remark_on_line(QUESTION, row.line, row["name"], thousands_question(column, cell))
 
 
 def with_scale(tag: Tag, row: Row, type_scale: str, names: Container[str] = ()) -> Tag:

@@ -98,10 +98,12 @@
     return rows;
   };
 
+  // The column of each heading that a file can have, which is compared without spaces and any part in brackets.
+  const fileHeadings = new Map(Object.entries(JSON.parse(form.dataset.fileHeadings)));
   const isHeader = (line) => {
-    const words = line.toLowerCase().split(/[\t;,]/).map((word) => word.replaceAll('"', "").trim());
-    const known = words.filter((word) => ["name", "address", "type", "scale", "offset", "unit", "store"].includes(word));
-    return known.length > 1 && (known.includes("name") || known.includes("address"));
+    const words = line.toLowerCase().split(/[\t;,]/).map((word) => word.replace(/["\s_-]|[([].*/g, ""));
+    const columns = new Set(words.map((word) => fileHeadings.get(word)).filter(Boolean));
+    return columns.size > 1 && (columns.has("name") || columns.has("address"));
   };
   const mergeAsFile = (text, rows) => {
     form.elements.file.value = text;

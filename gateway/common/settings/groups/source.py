@@ -9,7 +9,7 @@ from typing import Any, Final, final
 from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options, SourceOptions
-from gateway.common.settings.effects import REREADS, Edited, Effect
+from gateway.common.settings.effects import REREADS, RETAGS, Edited, Effect
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.pause import STOPS_POLLING, Moment
 from gateway.common.settings.groups.source_tags import SourceTag, SourceTags, tag_set_of
@@ -41,7 +41,7 @@ _MOVES_ITS_RULES: Final = Effect(
 )
 _GETS_RULES: Final = Effect(
     "Its values can then get other names, numbers or times, or be left out. Stored rows stay.",
-    lambda edited: edited.row.get("values") or edited.row.get("tags"),
+    lambda edited: edited.row.get("values"),
 )
 _CHOOSES_SERIES: Final = Effect("This decides which series its new values continue. Stored rows stay as they are.")
 
@@ -195,6 +195,12 @@ def name_for(subject: str, taken: Container[str]) -> str:
     return next(name for name in numbered if name not in taken)
 
 
+def has_only_tags(given: Mapping[str, object]) -> bool:
+    """Tell whether a row is there only to hold a machine's tags."""
+    naming = {"name", "label", "topic", "node", *LINKS}
+    return given.keys() - naming == {"tags", "silence"} and given["silence"] == "never"
+
+
 def default_silence(values: object, has_topics: bool = True) -> str:
     """Saying how a source is read or labelled does not by itself mean that it is expected."""
     return str(FIELDS["silence"].default) if has_topics and not values else "never"
@@ -206,7 +212,9 @@ class SourceRules(Rows[SourceRule]):
     keys = FIELDS
     unique = "name"
     removal = REREADS.when(_has_rules)
-    addition = _GETS_RULES
+
+    def effect_of_adding(self, given: Mapping[str, object]) -> Effect | None:
+        return RETAGS if given.get("tags") and not given.get("values") else _GETS_RULES
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
         has_topics = bool(given.get("topic") or given.get("node"))

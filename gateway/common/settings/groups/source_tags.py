@@ -19,7 +19,13 @@ from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, column_of,
 _CELL_CHARS_MAX: Final = 1024  # the payload reader's limit for a name
 _YES: Final = ("", "yes", "y", "true", "1", "x", "ja", "wahr")
 _NO: Final = ("no", "n", "false", "0", "nein", "falsch")
-_OWN_HEADINGS: Final = {"topic": "topic", "device": "topic", "store": "store", "field": "address", "metric": "address"}
+SOURCE_HEADINGS: Final = {
+    "topic": "topic",
+    "device": "topic",
+    "store": "store",
+    "field": "address",
+    "metric": "address",
+}
 
 
 class SourceTag(NamedTuple):
@@ -51,7 +57,7 @@ class CellError(TagError):
 
 def source_column_of(heading: str) -> str | None:
     """Return the field of ``SourceTag`` that a heading names: "" for comments, and None if it is unknown."""
-    column = _OWN_HEADINGS.get(plain(heading)) or column_of(heading)
+    column = SOURCE_HEADINGS.get(plain(heading)) or column_of(heading)
     return column if column == "" or column in SourceTag._fields else None
 
 

@@ -59,7 +59,7 @@ _OTHER_HEADINGS: Final = {
     "unit_id": "slave slaveid",
     "": "comment comments description note notes access r/w rw",
 }
-_COLUMNS: Final = {name.replace("_", ""): name for name in Tag._fields} | {
+OWN_HEADINGS: Final = {name.replace("_", ""): name for name in Tag._fields} | {
     heading: name for name, headings in _OTHER_HEADINGS.items() for heading in headings.split()
 }
 _SPACED_NODE_ID: Final = re.compile(r"(nsu?=[^;]+;)?s=.*\s")
@@ -149,7 +149,7 @@ def plain(word: str) -> str:
 
 def column_of(heading: str) -> str | None:
     """Return the field of ``Tag`` that a heading names: "" for comments, and None if it is unknown."""
-    return _COLUMNS.get(plain(heading))
+    return OWN_HEADINGS.get(plain(heading))
 
 
 def _is_header(cells: list[str]) -> bool:

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.common.errors import UsageError
+from gateway.common.settings.effects import RETAGS
 from gateway.manage import value_watch
 from gateway.manage.operations import acl, changes, tags
 from gateway.mqtt.encode import make_publish
@@ -176,7 +177,8 @@ def test_first_tags_of_an_undeclared_node_keep_its_name_and_are_told(tmp_path, m
     with monkeypatch.context() as undeclared:
         undeclared.setattr(tags, "read_overview", lambda _: {"sources": [node]})
         save(gateway, "G/N", {"tag": "force", "cells": {"unit": "kN"}})
-    assert "G-N: tag force added (unit kN)" in gateway.draft.change["lines"]
+    assert gateway.draft.change["lines"] == ["G-N: tag force added (unit kN)"]
+    assert gateway.draft.change["effects"] == [f"G-N: {RETAGS.text}"]
     assert gateway.settings.source[0].silence == 0
     assert [row["last"]["unit"] for row in tags.list_.function(gateway, "G/N")["rows"]] == ["kN"]
 
@@ -219,3 +221,50 @@ def test_downloaded_file_runs_no_formula_and_loads_as_no_change(tmp_path):
         data = b"".join(tags.export.function(gateway, name).chunks)
         assert b"\n=" not in data and b",=" not in data and b"\na;=" not in data
         assert not save(gateway, name, file_base64=base64.b64encode(data).decode())["is_changed"]
+
+
+@pytest.mark.parametrize(
+    ("typed", "beside", "is_questioned"),
+    [
+        ("1.000", "0,25", True),
+        ("2.500", "0,25", True),
+        ("1.000", "", True),
+        ("1.000", "0.25", False),
+        ("2.500", "", False),
+        ("0.001", "0,25", False),
+        ("1.0000", "0,25", False),
+    ],
+)
+@pytest.mark.parametrize("column", ["scale", "offset"])
+def test_point_that_may_separate_thousands_is_questioned(tmp_path, column, typed, beside, is_questioned):
+    gateway = meter(tmp_path, text=METER + plc("oven"))
+    for name, first, second in (("oven", "Zone0", "Zone1"), ("meter", "ai1", "ai2")):
+        expected = [(first, column)] if is_questioned else []
+        edits = {"tag": first, "cells": {column: typed}}, {"tag": second, "cells": {column: beside}}
+        assert blamed(gateway, name, *edits) == expected
+        assert blamed(gateway, name, text=f"name;{column}\n{first};{typed}\n{second};{beside}\n") == expected
+
+
+def test_thousands_are_questioned_unless_the_cell_is_as_it_was(tmp_path):
+    gateway = prepared(tmp_path, plc("oven", "name,address,scale\nA,40001,1.000\nB,40002,1\nC,40003,2\n"))
+    assert blamed(gateway, "oven", text="name;scale\nA;1.000\nC;0,25\n") == []
+    with pytest.raises(UsageError, match=r"'B': scale 1.000: write 1000 if these are thousands, or else 1.0000"):
+        save(gateway, "oven", text="name;scale\nB;1.000\nC;0,25\n")
+
+
+def test_german_headings_are_read_like_english_ones(tmp_path):
+    gateway = meter(tmp_path, text=METER + plc("oven"))
+    save(gateway, "oven", text="Name\tAdresse\tFaktor\tEinheit\r\nZone2\t40003\t10\tV\r\n")
+    save(gateway, "oven", text="Name;Einheit\nZone0;Einheit\n")
+    assert stored(gateway) == ["Zone0,40001,int16,0.1,Einheit", "Zone1,40002,int16,0.1", "Zone2,40003,int16,10,V"]
+    save(gateway, "meter", text="Name\tAdresse\tFaktor\tEinheit\nDruck\tai1\t0,25\tbar\n")
+    assert stored(gateway, "source") == ["Druck,ai1,0.25,bar"]
+
+
+def test_removed_tag_of_a_plc_is_no_live_value(tmp_path):
+    gateway = prepared(tmp_path, plc("oven"))
+    topic = gateway.settings.input[0].topic
+    metrics = [{"name": name, "value": None, "timestamp": T0, "quality": 0} for name in ("Gone", "Zone1", "Zone2/0")]
+    write_history(tmp_path, [[(topic, json.dumps({"metrics": metrics}).encode(), T0)]])
+    values = value_watch.last_known(gateway, topic, gateway.settings.source_options, 100)["values"]
+    assert [(value["name"], value["quality"]) for value in values] == [("Zone1", "bad"), ("Zone2/0", "bad")]
