@@ -101,6 +101,8 @@ WALK = [
     ("source resume kiln", "0", "the pause has ended"),
     ("source copy kiln kiln2 --topic line/kiln2/#", "0", "added as a copy of kiln"),
     ("source remove kiln2", "0", "kiln2: removed"),
+    ("source tags kiln --add Heat=ai1,unit=K", "0", "Heat"),
+    ("source replace kiln --topic line/kiln3/#", "0", "line/kiln"),
     ("source rename kiln furnace", "0", "renamed"),
     ("source retire furnace --yes", "0", "declaration: furnace"),
     ("sessions prune --yes", "0", "removed 0 sessions"),
