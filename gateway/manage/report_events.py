@@ -11,6 +11,7 @@ from functools import cache
 from typing import Final, TypeVar
 
 from gateway.broker.services.report.machines import Machines
+from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.broker.services.report.sources import ANY, of_node
 from gateway.broker.services.report.stops import RETURN_MS
 from gateway.common.base.wording import first_few
@@ -30,6 +31,7 @@ from gateway.common.status.report import (
     names_in,
     titles_in,
 )
+from gateway.manage.source_directory import QUIET_MS
 
 Row = GapRow | InterruptionRow | DoublesRow
 R = TypeVar("R", bound=Row)
@@ -62,8 +64,8 @@ def name_machines(rows: Iterable[Row], machines: Machines, labels: Mapping[str, 
             row["labels"] = own
 
 
-def assign_events(found: Report) -> None:
-    """Call it after ``name_machines``."""
+def assign_events(found: Report, silences_ms: Mapping[str, int] | None = None) -> None:
+    """Call it after ``name_machines``. ``silences_ms`` has the permitted silences, by the names of the machines."""
     restarts = [
         _new_event(GATEWAY_DOWN, row)
         for row in found["interruptions"]
@@ -79,15 +81,22 @@ def assign_events(found: Report) -> None:
         if gap["cause"] == REJECTED:
             for name in names_in(gap):
                 rejections.setdefault(name, []).append(event)
+    planned = [row for row in found["interruptions"] if row.get("planned")]
+    _assign_pauses(planned)
+    in_pauses: dict[tuple[str, str], list[InterruptionRow]] = {}
+    for row in planned:
+        in_pauses.setdefault((row["source"], row["cause"]), []).append(row)
     for row in found["interruptions"]:
         if row.get("planned"):
+            continue
+        if pause := _pause_after(row, in_pauses.get((row["source"], row["cause"]), []), silences_ms or {}):
+            row["event"] = pause
             continue
         # One connection can carry several machines, and one machine has a row for each topic.
         keys = [(row["cause"], row["from"], row["to"]), (row["cause"], *names_in(row))]
         is_over = not row["ongoing"] or row["source"] == ANY
         cause = (_restart_of(row, row["cause"], restarts) or _rejection_of(row, rejections)) if is_over else None
         row["event"] = (cause or _join(latest, row, keys)).id
-    _assign_pauses([row for row in found["interruptions"] if row.get("planned")])
     for doubles in found.get("possible_doubles", ()):
         restart = next((one for one in restarts if one.first <= doubles["from"] <= one.last + RETURN_MS), None)
         doubles["event"] = (restart or _join(latest, doubles, [tuple(names_in(doubles))])).id
@@ -106,6 +115,18 @@ def _assign_pauses(planned: list[InterruptionRow]) -> None:
             row["event"] = own[0]["event"] if own else _new_event(PAUSED, row).id
 
 
+def _pause_after(row: InterruptionRow, planned: list[InterruptionRow], silences_ms: Mapping[str, int]) -> str | None:
+    """Return the event of the pause for which a machine was switched off a moment early.
+
+    ``planned`` has the parts of the same source's interruptions that lie within pauses.
+    """
+    limit_ms = min((silences_ms.get(name) or QUIET_MS for name in names_in(row)), default=QUIET_MS)
+    end = row["to"] - PADDING_MS
+    if end - (row["from"] + PADDING_MS) >= limit_ms:
+        return None
+    return next((rest["event"] for rest in planned if rest["from"] + PADDING_MS == end), None)
+
+
 def _new_event(key: Hashable, row: Row) -> _Event:
     digest = hashlib.blake2b(repr((key, row["from"])).encode(), digest_size=5).hexdigest()
     return _Event(f"e{digest}", row["from"], row["to"])
@@ -114,7 +135,8 @@ def _new_event(key: Hashable, row: Row) -> _Event:
 def _restart_of(row: Row, cause: str, restarts: list[_Event]) -> _Event | None:
     if cause not in (*_OF_GATEWAY, *_AFTER_A_START):
         return None
-    for restart in restarts:
+    # A crash reaches back to the last save, which may be the previous restart. It ends with its own.
+    for restart in reversed(restarts) if cause == CRASH else restarts:
         overlaps = row["from"] <= restart.last and row["to"] >= restart.first
         is_close = row["from"] >= restart.first - RETURN_MS and row["to"] <= restart.last + RETURN_MS
         if overlaps and (cause in _OF_GATEWAY or is_close):

@@ -127,10 +127,16 @@ def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | 
     by_name = (source for source in added_first if source["name"] == name)
     by_part = (source for source in added_first if name in (source["login"], source["input"], source["declaration"]))
     by_label = (source for source in added_first if name and source.get("label") == name)
-    by_client = (source for source in added_first if any(row["client_id"] == name for row in source["clients"]))
+    by_client = (source for source in added_first if name in _client_names(source))
     clients = (source for source in added_first if source["kind"] == CLIENT)
     by_filter = (source for source in clients if set(map(topic_group, source["topics"])) == {name})
     return next(chain(by_name, by_part, by_label, by_client, by_filter), None)
+
+
+def _client_names(source: SourceSummary) -> set[str]:
+    """A client without a persistent session is not among the clients while it is off."""
+    names = {client["client_id"] for client in source["clients"]}
+    return names | {source["client_name"]} if "client_name" in source else names
 
 
 def by_traffic(source: SourceSummary) -> tuple[float, int, str]:
@@ -258,7 +264,7 @@ class _Directory:
     def _declared_as(
         self, machine: Machine, names: Machines, declared: Mapping[str | None, SourceSummary]
     ) -> SourceSummary | None:
-        """Return the declared source that has all of a machine's topics, or some of them and the machine's name."""
+        """Return the declared source that this client is, and give it all of the client's topics."""
         own = {topic: names.names_of(topic) for topic in machine.topics}
         distinct = {name for found in own.values() for name in found}
         source = declared.get(distinct.pop()) if len(distinct) == 1 else None
@@ -269,6 +275,7 @@ class _Directory:
             return None
         for topic in beyond:
             self._claim(source, topic)
+        source["client_name"] = machine.name
         return source
 
     def _new_machine(self, machine: Machine) -> SourceSummary:
@@ -397,7 +404,7 @@ def _subjects(source: SourceSummary) -> set[str]:
     names = {source["name"]}
     if source["kind"] not in ADDED:
         names.update(filter(None, map(node_of, source["topics"])))
-    names.update(client["client_id"] for client in source["clients"])
+    names.update(_client_names(source))
     if source["kind"] in ADDED:
         names.update(filter(None, (source["login"], source["input"], source["declaration"])))
     return names

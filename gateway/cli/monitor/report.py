@@ -313,7 +313,7 @@ def _interruption(event: list[InterruptionRow]) -> list[object]:
     is_ongoing = any(row["ongoing"] for row in event)
     causes = {row["cause"] for row in event}
     cause = GATEWAY_DOWN if GATEWAY_DOWN in causes else ", ".join(sorted(causes))
-    if event[0].get("planned"):
+    if any(row.get("planned") for row in event):
         cause = "paused (planned)"
     return [machines_text(event), first, "now" if is_ongoing else last, cause]
 

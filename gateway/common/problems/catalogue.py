@@ -28,7 +28,7 @@ from gateway.common.problems.findings import (
     PUBLISHER,
     WARNING,
 )
-from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Found, Link, Problem
+from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Found, Link, Problem
 from gateway.common.status.health import FAILING, OK
 
 SETTLE_S: Final = 300  # time to finish setting something up, or for a fault to pass
@@ -369,6 +369,12 @@ _HAS_DESTINATION: Final = (
     "the source {subject} no longer lacks a destination; if you need the messages that it sent meanwhile, resend that "
     "period, since they are not delivered otherwise"
 )
+_COLLECTED_OR_IGNORED: Final = (
+    "the topics of the source {subject} are now collected or ignored; if you need the messages that it sent meanwhile, "
+    "resend that period, since they are not delivered otherwise"
+)
+# It follows the step of TOPIC_UNCOLLECTED. Its subject is the login.
+IGNORE_SHARED_LOGIN: Final = "; for all machines that share its login: `forebay source ignore {arg}`"
 SOURCE_UNCOLLECTED: Final = Problem(
     name="source_uncollected",
     level=FAILING,
@@ -400,7 +406,7 @@ DEVICE_UNCOLLECTED: Final = Problem(
     "source ignore NAME`",
     ends="when a destination takes the messages, or the device has returned to its collected topics",
     begins="no destination takes [the data of a machine](monitoring.md#sources) that was added, or that keeps sending",
-    recovery=_HAS_DESTINATION,
+    recovery=_COLLECTED_OR_IGNORED,
     link=Link(
         "Show the source",
         "/source?name={subject}",
@@ -412,11 +418,11 @@ TOPIC_UNCOLLECTED: Final = Problem(
     message="the source {subject} keeps sending numbers that no destination collects ({topic})",
     step=DEVICE_UNCOLLECTED.step,
     general_step="add those topics to a destination, then resend the period; if nobody needs them: `forebay source "
-    "ignore NAME`",
+    "ignore NAME`. With a shared login as the name, that command ends the alarms of all its machines",
     ends="when a destination takes the messages, or they are ignored",
     begins="a machine keeps sending [numbers that no destination takes](monitoring.md#sources), beside its collected "
     "topics",
-    recovery=_HAS_DESTINATION,
+    recovery=_COLLECTED_OR_IGNORED,
     link=DEVICE_UNCOLLECTED.link,
 )
 DEVICE_MOVED: Final = Problem(
@@ -429,7 +435,7 @@ DEVICE_MOVED: Final = Problem(
     "source ignore NAME`",
     ends="when it takes the new topic or gives up the old one, or the device has returned",
     begins="a [device](monitoring.md#sources) has moved to a topic that one of its destinations does not take",
-    recovery=_HAS_DESTINATION,
+    recovery=_COLLECTED_OR_IGNORED,
     link=Link("Show the source", "/source?name={subject}", "Add that topic there. A resend then fills the gap."),
 )
 NOTHING_COLLECTED: Final = Problem(
@@ -1462,6 +1468,10 @@ UPLINK_HEARTBEAT: Final = _surveyed(
     "= 0`",
     begins="an uplink is connected, but its heartbeat does not come back",
     ends="when a heartbeat comes back",
+    link=EXPLAIN._replace(
+        text="On the remote broker, let this destination's user publish and subscribe to the heartbeat topic, and "
+        "check that broker's own bridge. A heartbeat interval of 0 turns the check off."
+    ),
     diagnosis=Diagnosis("{cause}: the remote broker may not be forwarding the messages it receives", where=COLLECTOR),
 )
 

@@ -74,6 +74,7 @@ class SourceSummary(TypedDict):
     topics: list[str]  # filters; a Sparkplug node is spBv1.0/GROUP/+/NODE/#
     uncollected: list[str]  # those of a device or an input that no destination takes, or that one has lost
     clients: list[ClientRow]  # the busiest first
+    client_name: NotRequired[str]  # of the client that a declared source is; its alarms may have that subject
     rate: float | None  # messages/s
     messages: int  # on its topics, in the last 24 hours
     last_seen: int | None

@@ -86,8 +86,9 @@ def report(
 def _add_events(gateway: Gateway, found: Report) -> None:
     rows: list[Row] = [*found["gaps"], *found["interruptions"], *found.get("possible_doubles", ())]
     if rows:
-        name_machines(rows, read_machines(gateway), current_settings(gateway).machines.labels())
-        assign_events(found)
+        settings = current_settings(gateway)
+        name_machines(rows, read_machines(gateway), settings.machines.labels())
+        assign_events(found, {rule.name: 1000 * rule.silence for rule in settings.source})
 
 
 def _qualify_proofs(gateway: Gateway, found: Report) -> None:

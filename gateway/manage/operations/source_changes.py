@@ -4,6 +4,7 @@ import time
 from typing import Final, TypedDict
 
 from gateway.broker.services.report.coverage import index_of
+from gateway.broker.services.report.machines import Machine
 from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
@@ -23,7 +24,7 @@ from gateway.manage.operations import certificates, sources, users
 from gateway.manage.operations.report import await_commit
 from gateway.manage.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.source_directory import find_source
-from gateway.manage.source_lookup import read_overview, require_source
+from gateway.manage.source_lookup import read_machines, read_overview, require_source
 
 DRAIN_S: Final = 30  # for the destinations to take a node's last messages
 
@@ -93,7 +94,7 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     """
     everyone = read_overview(gateway)["sources"]
     source = require_source(everyone, name)
-    request = _request(source, everyone)
+    request = _request(source, everyone, read_machines(gateway).carrier_of(source["name"]))
     removals = gateway.ask(commands.source_retire, dry_run=True, **request)
     _require_drained(source, removals)
     login = source["login"] if source["kind"] == DEVICE else None
@@ -140,8 +141,12 @@ class _Request(TypedDict):
     shared: list[str]
 
 
-def _request(source: SourceSummary, everyone: list[SourceSummary]) -> _Request:
-    """The broker knows the topics of a device itself, which may be too many for a request."""
+def _request(source: SourceSummary, everyone: list[SourceSummary], carrier: Machine | None) -> _Request:
+    """The broker knows the topics of a device itself, which may be too many for a request.
+
+    ``carrier`` is the client that is this machine. A login that it shares lists its topics too, but does not keep them.
+    """
+    carried = carrier.topics if carrier else {}
     index = index_of(source["topics"])
     # A login with several nodes keeps none of them from being retired, and a wider declaration no topic.
     others = [other for other in everyone if other is not source and other["kind"] not in (NODE, TOPICS)]
@@ -149,13 +154,17 @@ def _request(source: SourceSummary, everyone: list[SourceSummary]) -> _Request:
         topic
         for other in others
         for topic in other["topics"]
+        if not (other["kind"] == DEVICE and topic in carried)
         if source["kind"] != NODE and any(covers(own, topic) for own in index.overlapping(topic))
     }
     of_clients = {topic for client in source["clients"] for topic in client["topics"]}
+    client_ids = {client["client_id"] for client in source["clients"]}
+    if carrier is not None and carrier.client is not None:  # it may be off, and have no session
+        client_ids.add(carrier.client.client_id)
     return {
         "name": source["name"],
         "user": source["login"] or "",
-        "clients": [] if source["login"] else [client["client_id"] for client in source["clients"]],
+        "clients": [] if source["login"] else sorted(client_ids),
         "topics": sorted(of_clients) if source["kind"] == DEVICE else source["topics"],
         "shared": sorted(shared),
     }

@@ -7,9 +7,10 @@ from typing import Any, Final, TypedDict
 
 from gateway.broker.core.model.outcomes import HOUR_MS
 from gateway.broker.services.report.coverage import Coverage, as_declared, index_of
+from gateway.broker.services.report.known_sources import KnownSource, stored_sources
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
-from gateway.broker.services.report.traffic_summary import Seen, members, seen_in, topic_group
+from gateway.broker.services.report.traffic_summary import members, seen_in
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
 from gateway.common.base.source_tags import series_filter
@@ -40,7 +41,8 @@ from gateway.manage.machine_rows import link_of, says_nothing, with_keys
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
 from gateway.manage.row_editor import INPUTS, SOURCES, Edit
-from gateway.manage.source_lookup import look_up, read_overview, require_source, traffic_rows
+from gateway.manage.source_lookup import look_up, read_facts, read_machines, read_overview, require_source, traffic_rows
+from gateway.manage.source_proposals import Proposal, propose, value_filter
 
 SUGGESTIONS_MAX: Final = 200
 PAUSE_FACTOR: Final = 3  # a suggested silence is at least so many times the longest pause
@@ -108,7 +110,12 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
     ]
     known = {name for names in own.values() for name in names} | {row.topic for row in gateway.settings.input}
     others = {name: traffic for name, traffic in seen.items() if suggest and traffic.messages and name not in known}
-    return {"sources": declared, "suggestions": _suggestions(others, set(own))}
+    proposals = propose(others, known, _known(gateway), gateway.settings.expected_sources) if others else []
+    return {"sources": declared, "suggestions": _suggestions(proposals, set(own))}
+
+
+def _known(gateway: Gateway) -> dict[str, KnownSource]:
+    return stored_sources(read_facts(gateway)["known"])
 
 
 @operation("GET", "/sources/overview", READ_ONLY)
@@ -173,19 +180,15 @@ def ignore(gateway: Gateway, name: str) -> list[str]:
     is_declared = source["kind"] == EXPECTED
     if is_declared and len(source["topics"]) <= 1:  # its client sends nothing beside the declared topics
         raise UsageError(f"{name}: this source is expected; remove it instead")
-    return gateway.ask(commands.source_ignore, user="", name=source["name"])
+    return gateway.ask(commands.source_ignore, user="", name=source.get("client_name", source["name"]))
 
 
-def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
-    """Suggest a source for each machine. ``names`` are in use."""
-    machines: dict[str, list[Seen]] = {}
-    for source, traffic in seen.items():
-        if machine := topic_group(source):
-            machines.setdefault(machine, []).append(traffic)
+def _suggestions(proposals: list[Proposal], names: set[str]) -> list[Source]:
+    """``names`` are in use."""
     found: list[Source] = []
-    for source, own in sorted(machines.items())[:SUGGESTIONS_MAX]:
+    for source, own, device in sorted(proposals, key=lambda proposal: proposal.filter)[:SUGGESTIONS_MAX]:
         node = node_of(source)
-        name = name_for(node or source, names)
+        name = name_for(device or node or source, names)
         names.add(name)
         least_s = PAUSE_FACTOR * min(traffic.pause for traffic in own) / 1000
         found.append(
@@ -209,7 +212,7 @@ def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
     A device or an input of this name that has sent something needs neither `topic` nor `node`.
     """
     if not keys.get("topic") and not keys.get("node") and (source := look_up(gateway, name)):
-        keys |= subject_of(source)
+        keys |= _watched_subject(gateway, source)
     row = _checked({"name": name} | keys | {"values": keys.get("values") or None})
     edit, present = Edit(gateway), SOURCES.find(gateway.settings, name)
     if present is not None and not present.has_topics:  # it has only a label or a pause so far
@@ -236,6 +239,9 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
             return {"name": source["name"], "file": saved["file"], "running": saved["running"]}
         if source["login"]:
             return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
+        if chosen:
+            subject = {} if chosen.keys() & {"topic", "node"} else _watched_subject(gateway, source)
+            return add.function(gateway, declared_name(source), **{"silence": "never"} | subject | chosen)
     rule = _named(gateway, name)
     name = rule.name
     values = arguments.pop("values", None)
@@ -310,6 +316,18 @@ def subject_of(source: SourceSummary) -> dict[str, str]:
     if node_of(filter):
         return {"node": node_of(filter)}
     return {} if filter.startswith(("#", "spBv1.0/")) else {"topic": filter}
+
+
+def _watched_subject(gateway: Gateway, source: SourceSummary) -> dict[str, str]:
+    """Like ``subject_of``, but a client whose topics have no common level is declared by those with its values."""
+    if subject := subject_of(source):
+        return subject
+    machines = read_machines(gateway)
+    carrier = machines.carrier_of(source["name"])
+    if carrier is None or any(map(node_of, carrier.topics)):
+        return {}
+    filter = value_filter(carrier, seen_in(traffic_rows(gateway), 0, NEVER), machines)
+    return {"topic": filter} if filter else {}
 
 
 def declared_name(source: SourceSummary) -> str:

@@ -439,6 +439,7 @@ def test_new_filter_that_matches_no_source_is_pointed_out(site):
 def test_source_that_a_link_names_gets_the_suggested_name_and_silence(site):
     with site.device() as wire:
         wire.publish_done("yard", b"1")
+        wire.publish_done("yard", b"2")
     wait_for(lambda: site.admin.get("/sources/add?topic=yard").fields["name"] == "yard", "no name is suggested")
     done(site.admin.submit("/sources/add?topic=yard"))
     assert site.row("source", "yard")["topic"] == "yard"

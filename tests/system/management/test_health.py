@@ -37,7 +37,8 @@ def test_every_view_shows_the_same_health_also_after_a_restart(gateway, forebay)
         assert gateway.page().get("/readyz").status == 200
 
     shows_everywhere("ok")
-    publish("line4/press/count")
+    for _ in range(2):  # a single message is taken for a test
+        publish("line4/press/count")
     assert codes() == [], "it is a plain broker so far"
     (suggested,) = run("source list --suggest").splitlines()[1:]
     assert suggested.endswith("source add line4-press --topic 'line4/press/#' --silence 5m")
@@ -46,7 +47,7 @@ def test_every_view_shows_the_same_health_also_after_a_restart(gateway, forebay)
     assert "Plant/Oven" in run("config export")
     wait_for(lambda: "source_silent" in run("alarms"), "the silence raises an alarm")
     gateway.broker.sigterm()
-    assert json.loads(forebay("source", "list", "--json", *local).out)["sources"][0]["messages"] == 1
+    assert json.loads(forebay("source", "list", "--json", *local).out)["sources"][0]["messages"] == 2
     gateway.broker.start()
     gateway.page().wait()
     shows_everywhere("failing")

@@ -9,7 +9,7 @@ destinations that now take the machine, which a resend fills. Times are UTC ms.
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple, final
 
@@ -27,7 +27,7 @@ from gateway.broker.services.report.sources import node_of, topics_text
 from gateway.common.base.acl import covers
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
-from gateway.common.problems.problem import Found
+from gateway.common.problems.problem import Found, filled, parameters
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.table import Settings
 from gateway.common.util.safe_csv import utc_text
@@ -60,6 +60,7 @@ class AddedSources:
         self.known = self._topics.known
         self.lost_since: dict[str, int] = {}  # by topic, as of the last check
         self._lost: dict[str, dict[str, KnownTopic]] = {}  # by the machine's name, without inputs and declared sources
+        self._shared_logins: dict[str, str] = {}  # of those machines, if other clients use their login too
         self._of_moves: list[Found] = []
         self._started = context.turn.now()  # monotonic
         self._rules: list[SourceRule] = []
@@ -128,6 +129,7 @@ class AddedSources:
         yield from self._topics.sweep()
         yield from self._read_samples()
         self.lost_since, self._lost, self._of_moves = {}, {}, []
+        self._shared_logins = {}
         self._port.publishers.wanted = set()
         work = 0
         for key, source in list(self.known.items()):
@@ -165,6 +167,8 @@ class AddedSources:
             if is_device(machine.key):
                 is_further_node = topic.is_beside and node_of(name)
                 self._lost.setdefault(is_further_node or machine.name, {})[name] = topic
+                if not machine.is_login and not is_not_added(machine.key):
+                    self._shared_logins[machine.name] = machine.key
         if not source.moves:
             return
         if not is_paused and self._moves.judge(source, machine, self._context.utc()):
@@ -265,7 +269,11 @@ class AddedSources:
     def check(self, is_reported: Callable[[str], bool]) -> list[Found]:
         """Return the problems of machines. ``is_reported`` tells whether a declared source's problem covers a topic."""
         self.save(self._context.turn.now())
-        uncollected = [_problem(name, lost) for name, lost in self._lost.items() if not all(map(is_reported, lost))]
+        uncollected = [
+            _problem(name, lost, self._shared_logins.get(name, ""))
+            for name, lost in self._lost.items()
+            if not all(map(is_reported, lost))
+        ]
         return uncollected + self._of_moves
 
     def _problem_of_moves(self, name: str, moved: dict[str, dict[str, Move]]) -> Found:
@@ -337,13 +345,14 @@ class AddedSources:
         self._topics.write(login)
 
     def names(self) -> dict[str, str]:
-        """Return the names of the sources that were renamed, by login."""
-        return {login: source.name for login, source in self.known.items() if source.name and not source.retired}
+        """Return the names of the sources that were renamed, by login, and of the declared ones, by their client."""
+        renamed = {login: source.name for login, source in self.known.items() if source.name and not source.retired}
+        return (self.machines().declared_names if self._lost else {}) | renamed
 
-    def retire(self, login: str, name: str, filters: list[str]) -> None:
+    def retire(self, login: str, name: str, filters: list[str], client_ids: Container[str] = ()) -> None:
         """Keep only its name and topics, by which the history still finds its values."""
         self._port.publishers.certificates.pop(login, None)
-        self._topics.retire(login, name, filters)
+        self._topics.retire(login, name, filters, client_ids)
 
     def save(self, due_by: float) -> None:
         """Store the changes that are due by that monotonic time."""
@@ -353,9 +362,12 @@ class AddedSources:
             self._topics.keep(CERTIFICATES_KEY, json.dumps(self._saved_certificates))
 
 
-def _problem(name: str, lost: dict[str, KnownTopic]) -> Found:
+def _problem(name: str, lost: dict[str, KnownTopic], shared_login: str) -> Found:
     """A machine has one problem. A Sparkplug node beside its client's collected topics is a machine of its own."""
     failing = {topic: known for topic, known in lost.items() if not known.is_beside or node_of(topic)}
     problem, named = (catalogue.DEVICE_UNCOLLECTED, failing) if failing else (catalogue.TOPIC_UNCOLLECTED, lost)
     start = utc_text(min(topic.missed_since for topic in named.values()))
-    return problem.found(name, topic=topics_text(list(named), TOPICS_NAMED), start=start)
+    found = problem.found(name, topic=topics_text(list(named), TOPICS_NAMED), start=start)
+    if shared_login and not failing:
+        return found._replace(step=found.step + filled(catalogue.IGNORE_SHARED_LOGIN, parameters(shared_login, {})))
+    return found

@@ -4,7 +4,7 @@ A device or an input is stored under its login, and any other client or node und
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import TopicCounts
@@ -353,13 +353,15 @@ class KnownTopics:
         elif names:
             self.save_within(key, 0)
 
-    def retire(self, login: str, name: str, filters: list[str]) -> None:
+    def retire(self, login: str, name: str, filters: list[str], client_ids: Container[str]) -> None:
         """Keep only its name and topics, by which the history still finds its values."""
         now, key = self._context.utc(), login or RETIRED_PREFIX + name
         for other, source in list(self.known.items()):
             for machine in machines_in(other, source):
                 is_within = all(any(covers(filter, topic) for filter in filters) for topic in machine.topics)
-                if not machine.is_login and (machine.name == name or (is_not_added(other) and is_within)):
+                is_its_client = machine.client is not None and machine.client.client_id in client_ids
+                is_gone = machine.name == name or (is_within and (is_not_added(other) or is_its_client))
+                if is_gone and not machine.is_login:
                     self._remove_topics(other, list(machine.topics))
         self.known[key] = KnownSource(name, "", now, {filter: KnownTopic(now, now) for filter in filters})
         self.write(key)

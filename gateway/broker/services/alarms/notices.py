@@ -36,11 +36,15 @@ class Notice(NamedTuple):
 
 
 def notices(changes: Sequence[News], active: Sequence[AlarmRow]) -> Iterator[Notice]:
-    """If there are too many changes, the sources with the same alarm and state share a notice."""
+    """If there are too many changes, the sources with the same alarm and state share a notice.
+
+    Uncollected side topics always do, since all devices of one make have them.
+    """
     is_mass = len(changes) * max(len(changes), len(active)) > LISTED_MAX
     groups: dict[tuple[Key, str], list[News]] = {}
     for news in changes:
-        key = Key(news.key.alarm, "") if is_mass and news.key.alarm in _OF_SOURCES else news.key
+        is_shared = news.key.alarm == catalogue.TOPIC_UNCOLLECTED.alarm or (is_mass and news.key.alarm in _OF_SOURCES)
+        key = Key(news.key.alarm, "") if is_shared else news.key
         groups.setdefault((key, news.state), []).append(news)
     gateway, ending = socket.gethostname(), f', "active": {json.dumps(active)}}}'.encode()
     for (key, state), (first, *more) in groups.items():

@@ -4,12 +4,12 @@ A pause silences what a machine causes by being off, or by being switched off an
 have arrived, and no fault of the gateway or of a destination.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
 
 from gateway.broker.services.report.coverage import FilterIndex
 from gateway.broker.services.report.known_sources import KnownSource
-from gateway.broker.services.report.machines import machines_in
+from gateway.broker.services.report.machines import Machines, machines_in
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.sources import ANY, node_of
 from gateway.common.base.acl import covers
@@ -51,10 +51,7 @@ class Pauses:
         self._has_learned = True
         by_name = _topics_by_name(known) if any(machine.source.seen_as for machine in paused) else {}
         for machine in paused:
-            for filter in _filters_of(machine, known, by_name):
-                if filter not in self._by_filter:
-                    self._index.add(filter, filter)
-                self._by_filter[filter] = max(machine.pause.until, self._by_filter.get(filter, 0))
+            self._add(_filters_of(machine, known, by_name), machine.pause.until)
 
     def until(self, name: str, topic: str = "") -> int:
         """Return the end of the latest pause of the machine with this name or topic. It may have passed."""
@@ -65,6 +62,19 @@ class Pauses:
         if found.problem.alarm not in QUIET_ALARMS:
             return False
         return now < self.until(found.subject, found.fields.get("topic", ""))
+
+    def learn_clients(self, names: Callable[[], Machines], now: int) -> None:
+        """Add the further topics of the paused machines that are one client."""
+        for machine in self._paused:
+            if now < machine.pause.until and (carrier := names().carrier_of(machine.source.name)):
+                further = [topic for topic in carrier.topics if self.until("", topic) < machine.pause.until]
+                self._add(further, machine.pause.until)
+
+    def _add(self, filters: Iterable[str], until: int) -> None:
+        for filter in filters:
+            if filter not in self._by_filter:
+                self._index.add(filter, filter)
+            self._by_filter[filter] = max(until, self._by_filter.get(filter, 0))
 
     def record(self, recorder: Recorder, now: int) -> None:
         ends = self._by_filter | {ANY: self._plant_until}

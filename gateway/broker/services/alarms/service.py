@@ -308,6 +308,7 @@ class Alarms(Service):
         if self._added is not None:
             yield from self._added.listen()
             self._pauses.learn(self._added.known, self.context.utc())
+            self._pauses.learn_clients(self._added.machines, self.context.utc())
             yield from self._added.judge(self._pauses)
         if recorder is not None:
             self._pauses.record(recorder, self.context.utc())

@@ -89,11 +89,11 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     for topic in retained:
         port.forget_retained(topic, now)
     removals["nodes"] = [node for node in nodes if port.forget_node(node, now)]
-    added.retire(login, name, [*given, *learnt])
+    added.retire(login, name, [*given, *learnt], client_ids)
     context.end_series(list(dict.fromkeys(own)), _texts(request, "shared"))
     if context.recorder is not None:
         index = index_of(topic for topic in own if not shared.overlaps(topic))
-        context.recorder.source_retired({session.client_id for session in sessions}, index.overlaps)
+        context.recorder.source_retired(client_ids | {session.client_id for session in sessions}, index.overlaps)
         context.recorder.commit()
     return removals
 

@@ -2,6 +2,7 @@
 
 A topic belongs to its declared source, its input or its Sparkplug node, and otherwise to the client that publishes it.
 A device has the name of its login, unless several clients share that login: each is then a machine of its own.
+Such a client, or one that was not added, is the declared source that it carries, if it carries only one.
 
 ``alarms/clients.py`` learns which client has which topics, and ``known_sources`` stores that.
 """
@@ -144,15 +145,20 @@ class Machines:
 
     def __init__(self, rules: Iterable[SourceRule], known: Mapping[str, KnownSource]) -> None:
         self._in_use, self._retired, self._declared = _Names(), _Names(), _Names()
+        self.declared_names: dict[str, str] = {}  # of the clients that are a declared source, by their own names
         self._topics: dict[str, list[str]] = {}  # by the name of a machine in use
         self._siblings: dict[str, set[str]] = {}  # the answers of ``siblings_of``
         self.side_topics: set[str] = set()
         self._nodes = {topic for source in known.values() for topic in source.topics if node_of(topic)}
+        self._carriers: dict[str, Machine] = {}  # the clients that are one machine, by its name
+        clients: list[Machine] = []
         for key, source in known.items():
             if key == NO_LOGIN:
                 continue
             for machine in machines_in(key, source):
                 self.side_topics.update(machine.side_topics())
+                if machine.client is not None and not machine.is_login and not source.retired:
+                    clients.append(machine)
                 for topic in machine.topics:
                     name = machine.name_of(topic)
                     if source.retired:
@@ -160,12 +166,33 @@ class Machines:
                     else:
                         self._in_use.add(topic, name)
                         self._topics.setdefault(name, []).append(topic)
+        filters: dict[str, str] = {}
         for rule in rules:
             if rule.node:
                 self._nodes.add(rule.filter)
             is_group = len(self._in_use.of(rule.filter)) > 1  # as for the options of many machines
             if not is_group:
                 self._declared.add(rule.filter, _name_of_rule(rule, known))
+                filters[_name_of_rule(rule, known)] = rule.filter
+        for machine in clients:
+            self._add_carrier(machine, filters)
+
+    def _add_carrier(self, machine: Machine, filters: Mapping[str, str]) -> None:
+        """Give all topics of a client to its only declared source. ``filters`` are those of the declared sources."""
+        declared = {topic: self._declared.around(topic) for topic in machine.topics}
+        names = {name for found in declared.values() for name in found}
+        further = [topic for topic, found in declared.items() if not found]
+        if not names:
+            self._carriers.setdefault(machine.name, machine)
+        elif len(names) == 1:
+            (name,) = names
+            if not any(_is_of_another(topic, machine.topics[topic], filters[name]) for topic in further):
+                self._carriers[name] = machine
+                self.declared_names[machine.name] = name
+
+    def carrier_of(self, name: str) -> Machine | None:
+        """Return the client that is this machine and nothing else, unless the machine has a login of its own."""
+        return self._carriers.get(name)
 
     def names_of(self, source: str) -> list[str]:
         """Return the machines that a source may stand for. There are none for ANY, or if none is known."""
@@ -173,11 +200,15 @@ class Machines:
             return []
         if source.startswith(UNKNOWN_TOPIC):
             return [source.removeprefix(UNKNOWN_TOPIC)]
-        names = self._declared.around(source) or self._declared.of(source) | self._in_use.of(source)
+        names = self._declared.around(source) or self._declared.of(source) | self._clients_of(source)
         names = names or self._retired.of(source)
         if not names and node_of(source):
             return [node_of(source)]
         return sorted(names)
+
+    def _clients_of(self, source: str) -> set[str]:
+        """Name the clients of a source. A client that is a declared source has that name."""
+        return {self.declared_names.get(name, name) for name in self._in_use.of(source)}
 
     def has_node(self, node: str) -> bool:
         """Tell whether a client has published as the node with this filter, or a source declares it."""
@@ -192,6 +223,12 @@ class Machines:
             of_client = (other for name in self._in_use.of(topic) for other in self._topics[name])
             self._siblings[topic] = {topic, *(other for other in of_client if self.names_of(other) == own)}
         return self._siblings[topic]
+
+
+def _is_of_another(name: str, topic: KnownTopic, filter: str) -> bool:
+    """Tell whether a client's topic shows it to be a hub, like zigbee2mqtt/yard beside a declared zigbee2mqtt/hall."""
+    parent = filter.removesuffix("/#").rpartition("/")[0]
+    return bool(node_of(name)) or (topic.was_collected and bool(parent) and name.startswith(parent + "/"))
 
 
 def _name_of_rule(rule: SourceRule, known: Mapping[str, KnownSource]) -> str:

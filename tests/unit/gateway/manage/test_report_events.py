@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.common.problems import catalogue
 from gateway.manage.doctor.gaps import QUIET_MS, Present, check
 from gateway.manage.gap_ids import is_named
@@ -62,3 +63,23 @@ def test_the_health_says_whether_a_loss_has_ended(age_ms, problems, outlook):
     rows = [gap("evicted", "mes", "line/oven", messages=5, machines=["oven"])]
     (found,) = check(rows, [], True, present=Present(START + age_ms, problems))
     assert found.text.endswith(f"{outlook}. The messages are from oven")
+
+
+def test_a_crash_soon_after_a_clean_restart_belongs_to_its_own_restart():
+    later = {"first": START + 40_000, "last": START + 70_000}
+    restarts = [interruption("#", cause="gateway_down"), interruption("#", cause="gateway_down", **later)]
+    clean, down = gap("gateway_down"), gap("gateway_down", **later)
+    crashes = [gap("crash", last=later["last"]), gap("crash", "mes", **later)]
+    assert events([clean, *crashes, down], restarts) == [[clean, restarts[0]], [*crashes, down, restarts[1]]]
+
+
+@pytest.mark.parametrize(("early_ms", "silence_ms", "count"), [(5000, 50_000, 1), (50_000, 50_000, 2), (90_000, 0, 1)])
+def test_a_machine_that_stops_just_before_a_pause_belongs_to_it(early_ms, silence_ms, count):
+    within = {"first": START - PADDING_MS, "last": HOUR, "planned": True}
+    rows = [
+        interruption("a", START - early_ms - PADDING_MS, START + PADDING_MS, machines=["plug"]),
+        interruption("#", cause="paused", **within),
+        interruption("a", machines=["plug"], **within),
+    ]
+    assign_events({"gaps": [], "interruptions": rows}, {"plug": silence_ms})
+    assert len(by_event(rows)) == count

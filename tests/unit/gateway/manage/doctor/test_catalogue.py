@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.broker.services.nodes.birthless import RETURN_MS
 from gateway.cli.monitor import problem_reference
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.settings.table import TABLE
@@ -62,6 +63,8 @@ async def test_row_keeps_the_three_rules(name, plant):
 
     # Rule 2: it ends with its cause.
     cure()
+    if name == "node_without_birth":  # after the gateway's start, a node has this long to return
+        plant.step(RETURN_MS)
     for _ in range(STEPS_MAX):
         health = plant.step(max(5000, 100 * problem.quiet_s))
         if notices("recovered"):

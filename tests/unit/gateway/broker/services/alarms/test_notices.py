@@ -43,3 +43,8 @@ def test_few_changes_have_a_notice_each_with_its_time_and_next_step(monkeypatch)
     assert first["id"] != second["id"]
     assert (second["time"], second["level"], second["next_step"]) == (1234, alarm.problem.level, alarm.step)
     assert second["text"] == f"{second['gateway']}: alarm: b. Next step: {alarm.step}"
+
+
+def test_side_topics_of_one_check_share_a_notice() -> None:
+    changes = [News(Key(catalogue.TOPIC_UNCOLLECTED.alarm, name), "alarm", name) for name in "abc"]
+    assert [json.loads(one.document)["subjects"] for one in notices(changes, [])] == [["a", "b", "c"]]
