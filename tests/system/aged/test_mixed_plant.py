@@ -289,3 +289,24 @@ def test_other_kinds_of_device_are_told_apart(virtual_gateway, make, names, filt
     plant.plug_in(new)
     (alarm,) = plant.run(7)
     assert alarm.startswith(f"no destination collects the source {new} ")
+
+
+@only_new
+def test_a_declared_plug_behind_a_shared_login_is_one_machine_until_it_is_retired(gateway_folder):
+    with VirtualGateway(gateway_folder) as gateway:
+        set_up(gateway, READINGS)
+        plant = Plant(gateway, READINGS, DEVICES)
+        plant.run(6)
+        gateway.run("source add pump --topic 'tele/plug2/#' --silence 1m")
+        plant.run(1)
+        plant.wires.pop("plug2").close()
+        plant.run(2)
+        states = {source["name"]: source["state"] for source in gateway.json("source list")["all"]}
+        assert (states["pump"], "plug2" in states) == ("silent", False)
+
+        gateway.run("source retire pump --yes")
+        assert plant.run(1) == []
+        assert [row for row in gateway.json("report")["interruptions"] if row["ongoing"]] == []
+        assert not {"pump", "plug2"} & {source["name"] for source in gateway.json("source list")["all"]}
+        suggested = [row["topic"] for row in gateway.json("source list --suggest")["suggestions"]]
+        assert [topic for topic in suggested if topic and "plug" in topic] == ["tele/plug1/#"]
