@@ -9,9 +9,10 @@ from tests.support.process.status_page import Page
 class Seen(HTMLParser):
     """A page: its text, its elements, and the fields of its last form as a browser would send them."""
 
-    def __init__(self, status, html):
+    def __init__(self, status, html, location=""):
         super().__init__()
-        self.status, self.html = status, html
+        self.status, self.html, self.location = status, html, location
+        self.confirmation = None  # the value of the button that answers a question
         self.fields, self.buttons, self.links = {}, {}, []
         self.action = self.invalid = None
         self.text = self.fault = self.printed = ""
@@ -31,6 +32,8 @@ class Seen(HTMLParser):
             self.fields, self.action = {}, given.get("action")
         elif tag == "button":
             self._button = [given.get("value"), ""]
+            if name == "confirmed":
+                self.confirmation = given["value"]
         elif tag == "a":
             self.links.append(given["href"])
         elif tag == "select":
@@ -66,20 +69,27 @@ class Seen(HTMLParser):
 class WebUser:
     def __init__(self, page: Page, user: str, password: str) -> None:
         self._page = Page(page.port)
-        assert self.submit("/login", {"user": user, "password": password}).status == 303
+        form = self.get("/login")
+        assert self.post(form.action, form.fields | {"user": user, "password": password}).status == 303
 
     def get(self, path):
         return self._ask("GET", path, None)
 
     def submit(self, path, typed=None, page=None):
-        """Open a form, unless ``page`` has it, type into it and send it. None unticks a box."""
+        """Open a form, unless ``page`` has it, type into it and send it. None unticks a box.
+
+        A question is answered with yes. After a save, the result is the page on which the browser ends.
+        """
         page = page or self.get(path)
         assert page.action and (typed or {}).keys() <= {*page.fields, "preview"}, page.text
-        return self.post(page.action, page.fields | (typed or {}))
+        seen = self.post(page.action, page.fields | (typed or {}))
+        if seen.confirmation:
+            seen = self.post(seen.action, seen.fields | {"confirmed": seen.confirmation})
+        return self.get(seen.location) if seen.status == 303 else seen
 
     def post(self, path, fields):
         return self._ask("POST", path, urllib.parse.urlencode({k: v for k, v in fields.items() if v is not None}))
 
     def _ask(self, method, path, body):
         answer = self._page.ask(method, path, body)
-        return Seen(answer.status, answer.text)
+        return Seen(answer.status, answer.text, answer.headers.get("location", ""))

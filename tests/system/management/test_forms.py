@@ -120,7 +120,8 @@ def site(tmp_path_factory):
 
 def done(page):
     assert page.status == 200 and not page.fault, page.text
-    assert not COMMAND_LINE.search(page.text), page.text
+    result = page.text.partition("All changes")[0]  # the page of the changed thing follows
+    assert not COMMAND_LINE.search(result), result
     return page
 
 
@@ -211,7 +212,7 @@ def test_an_admin_tests_adds_and_removes_an_output(site):
     typed |= {"topics": "rows/#", "user": "plc", "password": "database secret"}
     assert site.operator.get("/outputs/add").status == 403
     assert "Connection refused" in site.admin.submit("/outputs/add", typed | {"preview": "test="}).text
-    assert site.admin.submit("/outputs/add", typed).status == 303
+    done(site.admin.submit("/outputs/add", typed))
     page = site.admin.get("/destination?name=rows")
     assert page.printed.startswith("SELECT"), page.html
     assert "CREATE TABLE" in site.admin.get("/outputs/sql?name=rows").printed
@@ -424,7 +425,8 @@ def test_preview_applies_the_option_that_settles_a_doubt(site):
 
 def test_new_filter_that_matches_no_source_is_pointed_out(site):
     with site.device() as wire:
-        wire.publish_done("hall/press/force", b"1")
+        for force in (b"1", b"2"):  # a single message is taken for a test
+            wire.publish_done("hall/press/force", force)
     wait_for(lambda: "hall/press" in site.admin.get("/sources/add").text, "the source is not recorded")
     topics = "hall/#\n$share/g/hall/+/force\nuns/G/#\nHall/#"
     assert "arrived on Hall/# in" in done(site.admin.submit("/collectors/add", {"name": "case", "topics": topics})).text
