@@ -152,7 +152,7 @@ def test_backlog_for_nobody_is_a_gap_whose_steps_bring_it_back(site):
 def test_advice_for_a_refused_version_works_in_both_directions(site):
     site.add("--out line4/# --in orders/# --set version=5")
     site.until(lambda row: "3.1.1" in (row["error"] or ""))
-    site.run(site.run("uplink test central", codes=(1,)).rpartition(": forebay ")[2])
+    site.run(site.run("uplink test central", codes=(1,)).rpartition(": forebay ")[2].splitlines()[0])
     site.run("uplink test central")
     site.until(lambda row: row["has_progressed"])
     with Wire.connect(site.gateway.port, "hmi") as hmi, Wire.connect(site.central.port, "erp") as erp:
