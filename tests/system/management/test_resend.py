@@ -435,12 +435,14 @@ def test_messages_without_names_count_once_however_often_they_are_resent(site):
         text='[[collector]]\nname = "historian"\ntopics = ["spBv1.0/g/#"]\nvalues = true\nsparkplug_values = true\n'
     )
     historian, node = site.connect("historian", "spBv1.0/g/#"), site.connect("node")
-    for seq in range(4):
+    birth = Pb(timestamp=utc_ms(), seq=0, metrics=[Pb.Metric(name="known", alias=1, datatype=3, int_value=0)])
+    node.publish_done("spBv1.0/g/NBIRTH/n", birth.SerializeToString(), qos=1)  # without it, the data would wait
+    for seq in range(1, 5):
         data = Pb(timestamp=utc_ms(), seq=seq, metrics=[Pb.Metric(alias=7, int_value=seq)])
-        node.publish_done("spBv1.0/g/NDATA/unborn", data.SerializeToString(), qos=1)
-    historian.take(4)
+        node.publish_done("spBv1.0/g/NDATA/n", data.SerializeToString(), qos=1)
+    historian.take(5)
     assert gaps() == [("refused", 4)]
     for _ in range(2):
         assert site.resend("historian", code=1)["unnamed"] == 4
-        historian.take(4)
+        historian.take(5)
         assert gaps() == [("refused", 4)]
