@@ -51,7 +51,8 @@ def test_the_report_notes_possible_doubles_without_an_alarm(gateway_folder):
         assert (report["verdict"], report["gaps"]) == ("complete", [])
         assert problems_of(gateway) <= health | {"disk_budget"}  # any traffic outgrows the small quota
         assert gateway.json("report --source oven")["possible_doubles"] == []
-        assert re.search(r"Possible doubles\n.*\npress .* 2\n", gateway.run(f"report --since {since}").out)
+        table = gateway.run(f"report --since {since}").out.partition("Possible doubles")[2]
+        assert re.match(r"\n.*\nplc .* 2\n", table), table  # the machine is known by its client
         assert "possible_doubles,,press," in gateway.run(f"report --since {since} --csv").out
 
 

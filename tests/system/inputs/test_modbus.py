@@ -27,7 +27,8 @@ def test_each_table_type_and_word_order_reaches_the_historian_and_only_reads_are
     rows += ["oven;30008;int16;;0,1;-1;°C", "before;40050", "missing;40051", "after;40052", "beyond;input:100"]
     (plant.folder / "tags.csv").write_bytes("\r\n".join(rows).encode("cp1252"))
     added = plant.run(f"input add plc {modbus.address} --tags tags.csv")
-    assert "illegal address (exception 2)" in added.out.splitlines()[2]
+    first_row = added.out.partition(" quality ")[2].splitlines()[1]
+    assert "illegal address (exception 2)" in first_row
     expected = {name: value for kind, (_, value) in NUMBERS.items() for name in (kind, f"low {kind}")}
     expected |= {"text": "Oven 1", "bit": True, "coil": True, "switch": True, "off": False, "oven": 20.5}
     expected |= {"before": 49, "missing": "bad", "after": 51, "beyond": "bad"}
