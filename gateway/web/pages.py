@@ -132,13 +132,13 @@ class PageHandlers:
     def __init__(self, state: PageState) -> None:
         self._state = state
 
-    def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> Values:
-        """Return the template values common to all pages."""
+    def frame(self, visitor: Visitor, title: str, here: str, takes_result: bool = True, **more: Any) -> Values:
+        """Return the template values common to all pages. The result of the visitor's last save is shown only once."""
         return {
             "title": title,
             "lead": "",
             "notice": "",
-            "result": self._state.results.take(visitor.session),
+            "result": self._state.results.take(visitor.session) if takes_result else None,
             "above": "",
             "below": "",
             "here": here,

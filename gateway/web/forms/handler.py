@@ -77,6 +77,7 @@ class FormPages:
                 visitor,
                 form.title.format(name=job.name),
                 here,
+                takes_result=request.method == "GET",  # an earlier preview may be answered just after a save
                 help_for=form.path,
                 form=form,
                 view=view,

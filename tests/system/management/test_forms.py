@@ -603,6 +603,15 @@ def test_the_tags_of_a_packed_l5x_file_are_listed_and_chosen(site):
     assert site.admin.submit("/inputs/remove?name=line", {}).status == 200
 
 
+def test_a_late_preview_does_not_take_the_result_of_a_save(site):
+    form = site.admin.get("/inputs/add")
+    typed = form.fields | {"name": "late", "address": "modbus://127.0.0.1:9", "tags": "name,address\na,40001"}
+    saved = site.admin.post(form.action, typed)
+    assert "is added" not in site.admin.post(form.action, typed | {"preview": "list="}).text
+    assert "Source late is added" in site.admin.get(saved.location).text
+    done(site.admin.submit("/inputs/remove?name=late"))
+
+
 def test_a_workbook_is_imported_once_its_unreadable_lines_are_skipped(site):
     book, file = openpyxl.Workbook(), io.BytesIO()
     for row in (["Signal", "Address", "Type"], ["Speed", 40001, "N"], ["Odd", 40002, "X"], ["Far", "40003-4", "N"]):
