@@ -16,6 +16,7 @@ from gateway.manage import settings_edit
 from gateway.manage.catalog import catalog
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import changes, collectors, config, inputs, outputs, source_changes, uplinks, users
+from tests.support.process.harness import free_port
 from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 
 OPERATOR = Caller("the user olaf", "operator", "olaf")
@@ -240,9 +241,14 @@ def test_every_operation_that_saves_has_a_dry_run():
             assert operation.edits, operation.name
 
 
+def own_listener():
+    """A rollback checks that its ports are free, and a developer's gateway may have the default port."""
+    return f'listen = ["127.0.0.1:{free_port()}"]\n'
+
+
 def broken_after_a_change(tmp_path, typo="sys_interval = 45s", text=""):
     """Return a new command's gateway, and the last valid text."""
-    gateway = prepared(tmp_path, text)
+    gateway = prepared(tmp_path, own_listener() + text)
     run(gateway, config.change, set={"mqtt.max_inflight": 5})
     valid = gateway.settings_file.read_text()
     gateway.settings_file.write_text(f"{typo}\n{valid}")
@@ -259,7 +265,7 @@ def test_rollback_of_an_invalid_file_takes_back_only_the_faulty_edit(tmp_path, t
 
 
 def test_rollback_of_an_invalid_file_keeps_an_edit_that_the_broker_has_loaded(tmp_path):
-    gateway = prepared(tmp_path, "# by hand")
+    gateway = prepared(tmp_path, own_listener() + "# by hand")
     valid = gateway.settings_file.read_text()
     records.note_loaded(gateway.settings)
     gateway.settings_file.write_text("a = 45s")
