@@ -81,6 +81,8 @@ class Delivery:
         self._held: list[Message] = []
         self._retry_at = 0.0  # of the held messages
         self._accepts_others = False  # the server has stored values since the first of them was refused
+        self._was_overtaken = False  # another connection has stored live values while some of them were being refused
+        self._live_batches = 0  # of which values were stored
         self._refusal: Failure | None = None  # the server's reason, while messages are held
         self._column_limit: Failure | None = None  # while it keeps the search for refused values from ending
         self._locked: list[Message] = []
@@ -159,12 +161,15 @@ class Delivery:
             points = sum(len(message.points) for message in self._held)
             is_crowded = points >= 2 * self._batch_points or self._held_bytes() > HELD_BYTES_MAX
             has_only_copies = all(message.original for message in self._held)  # whose end a repair awaits
-            if (is_crowded or (has_only_copies and self._watch.is_repairing)) and await writer.accepts_others():
+            must_ask = is_crowded or self._was_overtaken or (has_only_copies and self._watch.is_repairing)
+            self._was_overtaken = False
+            if must_ask and await writer.accepts_others():
                 self._accepts_others, self._retry_at = True, 0
             else:  # see whether the server has changed its mind
                 await self._store(writer, [self._held.pop(0)])
         if self._accepts_others:
             held, self._held, self._accepts_others = self._held, [], False
+            self._was_overtaken = False
             await self._store(writer, held, is_last_chance=True)
 
     async def _write(self, writer: Writer, batch: list[Message], is_resent: bool) -> Refusals:
@@ -185,6 +190,7 @@ class Delivery:
     async def _store(self, writer: Writer, batch: list[Message], is_last_chance: bool = False) -> None:
         """Acknowledge, reject or hold each message."""
         is_resent = all(message.original for message in batch)
+        live_batches = self._live_batches
         while True:  # a repair leaves out unacknowledged messages, so after a loss their stored part is written again
             losses = self._watch.losses
             batch = [message.after(losses) for message in batch]
@@ -207,6 +213,11 @@ class Delivery:
         # A resend can succeed because its rows exist, which says nothing about new values.
         if stored and self._held and (not is_resent or all(message.original for message in self._held)):
             self._accepts_others = True
+        # The other values may be from before the server began to refuse everything, so they only justify a question.
+        if refusals and self._held and live_batches != self._live_batches:
+            self._was_overtaken = True
+        if stored and not is_resent:
+            self._live_batches += 1
 
     def _count(self, points: list[bytes]) -> int:
         """Return the number of their values."""

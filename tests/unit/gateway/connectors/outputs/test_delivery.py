@@ -98,6 +98,21 @@ def test_a_refused_burst_frees_the_window_if_the_server_takes_other_values(outpu
     assert len(output.broker.refused) == (0 if refuses_all else 100)
 
 
+@pytest.mark.parametrize("refuses_all", [False, True])
+def test_a_good_value_that_overtakes_a_refused_message_frees_it_if_the_server_still_takes_values(output, refuses_all):
+    output.store("a")
+    output.database.refuses = ("bad", "wrong", "void")
+    output.broker.deliver(*output.database.refuses * 2)
+    output.wait(0.001)
+    output.broker.deliver("a")
+    output.wait(0.005)
+    assert (output.broker.acknowledged, output.broker.writing["error"]) == ([1, 3], None)
+    if refuses_all:
+        output.database.refuses += ("a",)
+    output.wait()
+    assert list(output.broker.refused) == ([] if refuses_all else [2])
+
+
 @pytest.mark.parametrize("error", [TooLargeError, UnavailableError])
 def test_a_failing_batch_shrinks_and_the_size_is_remembered(rig, error):
     broker, database, wait = rig
