@@ -1,7 +1,8 @@
 """The broker's side of a process that polls all PLCs of one protocol. ``connectors.inputs.shared`` is the other side.
 
 Each input is a member, which is started and stopped by an order on the process's standard input. A member gets a strike
-if the process dies in its code, and for each second that its code blocks the others. Times are monotonic ms.
+if the process dies in its code, for each second that its code blocks the others, and if it hangs while they go on.
+Times are monotonic ms.
 """
 
 import asyncio
@@ -48,7 +49,7 @@ class Member:
         self._shared.add(self)
 
     def kill(self, reason: str) -> None:
-        self._shared.process.kill(reason)
+        self._shared.kill_for(self, reason)
 
     async def stop(self, number: int) -> None:
         await self._shared.remove(self, is_removed=number == signal.SIGUSR1)
@@ -71,6 +72,7 @@ class SharedProcess:
         self._members: dict[int, Member] = {}  # by number
         self._leaving: dict[int, asyncio.Event] = {}  # by number; set when the member has closed its connections
         self._last_step, self._looked_at = Step(NOBODY, 0), 0
+        self._is_working = False  # it has taken steps between the last two looks
         name = f"the process of the {reader.partition('.')[0]} inputs"
         self.process = ChildProcess(
             name, COMMAND, log, self._greeting, descriptors=[self._marker.descriptor], on_exit=self._on_exit
@@ -112,9 +114,16 @@ class SharedProcess:
         if self._now() - self._looked_at < BLOCK_MS:
             return
         step = self._marker.read()
-        if step == self._last_step:
+        self._is_working = step != self._last_step
+        if not self._is_working:
             self._strike(step.member)
         self._last_step, self._looked_at = step, self._now()
+
+    def kill_for(self, member: Member, reason: str) -> None:
+        """End the process because a member is silent. If the whole process stands still, the member is not to blame."""
+        if self._is_working:
+            self._strike(member.number)
+        self.process.kill(reason)
 
     def _strike(self, number: int) -> None:
         if number in self._members and len(self._members) > 1:

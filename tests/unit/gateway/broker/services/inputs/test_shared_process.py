@@ -10,7 +10,8 @@ import pytest
 
 from gateway.broker.services.inputs import service, shared_process
 from gateway.broker.services.inputs.shared_process import STRIKES, STRIKES_WITHIN_MS, Member
-from gateway.broker.services.inputs.step_marker import StepMarker
+from gateway.broker.services.inputs.step_marker import NOBODY, StepMarker
+from gateway.broker.services.supervisor import HUNG_MS
 from gateway.common.settings.table import Settings
 from gateway.common.util.log import Log
 from tests.unit.gateway.connectors.inputs.running import row_of
@@ -123,6 +124,19 @@ async def test_a_busy_input_stays_and_a_blocking_input_goes(plant):
     for _ in range(STRIKES):
         await plant.check()
     assert (plant.alone(), plant.processes[0].error) == (["1"], "input 1 blocked it")
+
+
+@pytest.mark.parametrize("others_go_on", [True, False])
+async def test_an_input_that_keeps_hanging_in_a_wait_goes_unless_the_whole_process_hangs(plant, others_go_on):
+    await plant.crash_in("0", 1)  # after which no input is starting
+    for _ in range(2 * STRIKES):
+        plant.now += HUNG_MS // 2
+        if others_go_on:
+            plant.processes[0].marker.write(NOBODY)
+            for name in "02":
+                plant.inputs.reporter({"name": name})
+        await plant.check()
+    assert (plant.alone(), plant.processes[0].error) == (["1"] if others_go_on else [], "it did not respond")
 
 
 async def test_the_number_of_isolated_inputs_is_limited(plant, monkeypatch):
