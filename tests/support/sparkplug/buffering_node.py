@@ -13,9 +13,11 @@ class BufferingNode:
     """``connect`` returns a function that publishes at QoS 1, and one that breaks the connection."""
 
     def __init__(self, name, connect, clock):
-        self._connect, self._clock, self._buffered_at, self._last_buffered_at = connect, clock, 0, 0
+        self._connect, self._buffered_at, self._last_buffered_at = connect, 0, 0
+        self.clock_ahead_ms = 0
+        self._clock = lambda: clock() + self.clock_ahead_ms
         publish, self.disconnect = connect()
-        self.source = Source(name, publish, lambda: self._buffered_at or clock())
+        self.source = Source(name, publish, lambda: self._buffered_at or self._clock())
         self._is_in_sequence = True
 
     @classmethod

@@ -170,6 +170,7 @@ class Node:
         self.early_at: i64 = 0  # UTC ms of the first message of ``unborn_connection``
         self.unborn_heard_utc: i64 = 0  # and of its last message
         self.buffer_heard_utc: i64 = 0  # and of its last message from a buffer, or else ``early_at``
+        self.buffer_skew: i64 = 0  # like ``skew``, but raised by the messages of ``unborn_connection`` that were ahead
         self.awaits_first_births: bool = False  # ``unborn_connection`` has sent QoS 1 data of a source without a birth
         self.first_births_until: i64 = 0  # UTC ms; that connection has sent its NBIRTH, and DBIRTHs may follow
         self.needs_birth: bool = False  # since the last birth, it has sent aliases on a connection without a birth
@@ -303,13 +304,18 @@ class Node:
     def note_data_without_birth(self, connection: BaseConnection | None, scan: Scan, now: i64, utc_offset: i64) -> bool:
         """Return True only for the first such message since the last birth."""
         self.unborn_heard_utc = now + utc_offset
+        skew = self.skew if self.birth_timestamp > 0 else utc_offset
         if not self.reported_early_data or self.unborn_connection is not connection:
             self.unborn_connection = connection
             self.early_at = self.buffer_heard_utc = self.unborn_heard_utc
+            self.buffer_skew = skew
             self.awaits_first_births = False
             self.first_births_until = 0
-        skew = self.skew if self.birth_timestamp > 0 else utc_offset
-        if scan.historical or 0 < scan.timestamp < now + skew - BUFFERED_MS:
+        # If the node's clock was set forward, its buffer does not look old. But only a buffer keeps gaining time.
+        has_gained = scan.timestamp > 0 and scan.timestamp - now - BUFFERED_MS > self.buffer_skew
+        if has_gained:
+            self.buffer_skew = scan.timestamp - now
+        if scan.historical or has_gained or 0 < scan.timestamp < now + skew - BUFFERED_MS:
             self.buffer_heard_utc = self.unborn_heard_utc
         is_first = not self.reported_early_data
         self.reported_early_data = True

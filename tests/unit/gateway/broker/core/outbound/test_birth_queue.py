@@ -128,6 +128,25 @@ def test_live_data_without_a_birth_is_stored_unnamed_at_the_limit(plant):
     assert plant.values(5000) == [UNNAMED] * 2
 
 
+def test_buffer_of_a_node_whose_clock_was_set_forward_waits_while_it_arrives(plant):
+    node, buffered = plant.node(), []
+    for _ in range(3):
+        node.clock_ahead_ms += 3_600_000
+        buffered += node.buffer(1)
+        assert plant.values(BIRTH_OVERDUE_MS - 5000) == []
+    assert sorted(node.births() + buffered) == sorted(plant.values())
+
+
+def test_live_data_of_a_node_whose_clock_was_set_forward_is_no_buffer(plant):
+    node = plant.node()
+    node.clock_ahead_ms = 3_600_000
+    node.buffer(1)
+    node.source.data()
+    assert plant.values(BIRTH_OVERDUE_MS - 5000) == []
+    node.source.data()
+    assert plant.values(5000) == [UNNAMED] * 3
+
+
 def test_buffer_of_a_node_that_stays_away_is_stored_unnamed_at_the_limit(plant):
     node = plant.node()
     node.buffer(1)
