@@ -45,6 +45,13 @@ class LineWriter:
         self._out.write(number)
         self._out.write(frame.after)
 
+    def add_number(self, frame: Frame, number: float, utc_ms: i64) -> None:
+        """Like ``add_text`` with the ``spelled`` number, but without making that text."""
+        self._begin(frame, utc_ms)
+        if not _write_short(self._out, number):
+            self._out.write(repr(number))
+        self._out.write(frame.after)
+
     def finish(self) -> bytes:
         self._out.write(self._ending)
         return self._out.getvalue().encode()
@@ -65,26 +72,31 @@ class LineWriter:
 
 
 def spelled(number: float) -> str:
-    """Return ``repr(number)``. Compiled, this is many times faster for a number with few decimal places.
+    """Return ``repr(number)``. Compiled, this is many times faster for a number with few decimal places."""
+    out = StringWriter()
+    return out.getvalue() if _write_short(out, number) else repr(number)
+
+
+def _write_short(out: StringWriter, number: float) -> bool:
+    """Write a number that has few decimal places. For any other number, write nothing and return False.
 
     No two decimals of up to 15 digits are the same float, so a decimal that gives the number is the one of ``repr``.
     """
     size = abs(number)
     if size < 0.001:
-        return repr(number)
+        return False
     scale = 10.0
     places: i64 = 1
     while places <= _PLACES_MAX and size * scale < 1e15:
         digits: i64 = int(size * scale + 0.5)
         if float(digits) / scale == size:
-            out = StringWriter()
             if number < 0.0:
                 out.append(_MINUS)
             _write_digits(out, digits, places)
-            return out.getvalue()
+            return True
         scale *= 10.0
         places += 1
-    return repr(number)
+    return False
 
 
 def _write_digits(out: StringWriter, digits: i64, places: i64) -> None:

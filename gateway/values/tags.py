@@ -11,7 +11,7 @@ from gateway.common.base.source_tags import NO_ADDRESSES, TagRule, TopicTags
 from gateway.common.base.topics import overlap
 from gateway.values.field_points import FieldPoints, number_frame, whole_frame
 from gateway.values.forms import Points, prepare_points
-from gateway.values.line_writer import Frame, LineWriter, spelled
+from gateway.values.line_writer import Frame, LineWriter
 from gateway.values.model import BAD, FrameTagging, Value
 from gateway.values.sparkplug_metrics import Layout
 
@@ -126,12 +126,13 @@ class Tagging(FrameTagging):
         tagged, scaling = known.frame, known.scaling
         if tagged is None:
             return True
-        if scaling is not None:
-            scaled = scaling.scaled_text(number)
-            if scaled is None:
-                return False
-            number = spelled(scaled)
-        writer.add_text(tagged, number, utc_ms)
+        if scaling is None:
+            writer.add_text(tagged, number, utc_ms)
+            return True
+        scaled = scaling.scaled_text(number)
+        if scaled is None:
+            return False
+        writer.add_number(tagged, scaled, utc_ms)
         return True
 
     def _is_name_taken(self, known: _TaggedFrame) -> bool:

@@ -9,13 +9,19 @@ from decimal import Decimal
 from math import isfinite
 from typing import Final, final
 
+from mypy_extensions import i64
+
 from gateway.common.base.topics import matches
 
 SPARKPLUG: Final = "spBv1.0/"
 CACHED_TOPICS_MAX: Final = 10_000
 CACHED_CHARS_MAX: Final = 256  # of one topic
-_EXACT_MAX: Final = 0x20_0000_0000_0000  # a float has every whole number up to it
-_POWERS_OF_TEN: Final = [int("1" + "0" * zeros) for zeros in range(18)]
+_EXACT_LIMIT: Final = 9007199254740992.0  # a float has every whole number below it
+_SHORT_CHARS: Final = 15  # the digits of so long a number are below that limit
+_POINT: Final = 0x2E
+_MINUS: Final = 0x2D
+_ZERO: Final = 0x30
+_NINE: Final = 0x39
 _WILDCARDS: Final = ("+", "#")
 NO_ADDRESSES: Final[frozenset[str]] = frozenset()
 
@@ -35,12 +41,12 @@ class TagRule:
         self.is_scaled: bool = scale != 1 or offset != 0
         self._scale = scale
         self._offset = offset
-        # The same line as a fraction, which needs no Decimal for a number of few digits.
+        # The same line as a fraction of whole numbers, which needs no Decimal for a number of few digits.
         scale_numerator, scale_denominator = scale.as_integer_ratio()
         offset_numerator, offset_denominator = offset.as_integer_ratio()
-        self._factor: int = scale_numerator * offset_denominator
-        self._summand: int = offset_numerator * scale_denominator
-        self._divisor: int = scale_denominator * offset_denominator
+        self._factor: float = _whole(scale_numerator * offset_denominator)
+        self._summand: float = _whole(offset_numerator * scale_denominator)
+        self._divisor: float = _whole(scale_denominator * offset_denominator)
 
     def scaled(self, raw: int | float) -> float | None:
         """Calculate in decimals, so that 12.3 times 0.1 is 1.23. Return None if the result is no finite number."""
@@ -48,15 +54,37 @@ class TagRule:
 
     def scaled_text(self, number: str) -> float | None:
         """Like ``scaled``, for a finite number as ``repr`` spells it."""
-        if len(number) < len(_POWERS_OF_TEN) and "e" not in number:
-            point = number.find(".")
-            power = 1 if point < 0 else _POWERS_OF_TEN[len(number) - point - 1]
-            numerator = int(number.replace(".", "")) * self._factor + self._summand * power
-            divisor = self._divisor * power
-            if abs(numerator) <= _EXACT_MAX and divisor <= _EXACT_MAX:
-                return numerator / divisor
+        size: i64 = len(number)
+        if size > _SHORT_CHARS:
+            return self._scaled_as_decimal(number)
+        digits = 0.0  # the number is ``digits / power``
+        power = 1.0
+        is_fraction = False
+        for at in range(size):
+            char: i64 = ord(number[at])
+            if _ZERO <= char <= _NINE:
+                digits = digits * 10.0 + float(char - _ZERO)
+                if is_fraction:
+                    power *= 10.0
+            elif char == _POINT:
+                is_fraction = True
+            elif char != _MINUS:  # an exponent
+                return self._scaled_as_decimal(number)
+        if ord(number[0]) == _MINUS:
+            digits = -digits
+        product, summand, divisor = digits * self._factor, power * self._summand, power * self._divisor
+        if abs(product) + abs(summand) < _EXACT_LIMIT and divisor < _EXACT_LIMIT:
+            return (product + summand) / divisor
+        return self._scaled_as_decimal(number)
+
+    def _scaled_as_decimal(self, number: str) -> float | None:
         result = float(Decimal(number) * self._scale + self._offset)
         return result if isfinite(result) else None
+
+
+def _whole(number: int) -> float:
+    """A number that no float holds exactly becomes the limit, so that a result which depends on it is not used."""
+    return float(number) if abs(number) < _EXACT_LIMIT else _EXACT_LIMIT
 
 
 @final

@@ -221,7 +221,9 @@ def _take_or_begin(
         reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
     tagging: Tagging | None = None
     if tags is not None:
-        layout = layout_of(core, tags.topic) if is_named else None
+        layout = reading.layout if isinstance(reading, MetricReading) else None
+        if layout is not None and tags.topic != topic:
+            layout = layout_of(core, tags.topic)
         tagging = Tagging(tags, layout, None if permissions is None else permissions.unreadable)
     if points is not None and tagging is not None:
         points = TaggedPoints(points, tagging, connection.stamping.stamp.as_fields)

@@ -1,3 +1,5 @@
+from decimal import Decimal
+
 import pytest
 
 from gateway.common.installation.settings_gate import new_keys
@@ -65,6 +67,15 @@ def test_unusable_table_is_refused(table, cause, monkeypatch):
 )
 def test_scale_calculates_in_decimals(scale, offset, raw, expected):
     assert rule_of(SourceTag("P", "a", scale=scale, offset=offset)).scaled(raw) == expected
+
+
+@pytest.mark.parametrize("scale", ["0.1", "-3", "0.000123456789", "1e-20", "1e18", "27648.5"])
+@pytest.mark.parametrize("offset", ["0", "-273.15", "1e17"])
+def test_short_and_long_numbers_are_scaled_alike(scale, offset):
+    rule = rule_of(SourceTag("P", "a", scale=scale, offset=offset))
+    for raw in (0, -0.0, 1, -7, 0.001, -12.35, 1e-05, 4e22, 999999999999999, -1234567.891234, 0.1 + 0.2, 2**53 + 1):
+        expected = float(Decimal(repr(raw)) * Decimal(scale) + Decimal(offset))
+        assert repr(rule.scaled(raw)) == repr(expected), raw
 
 
 @pytest.mark.parametrize(
