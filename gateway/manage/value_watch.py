@@ -16,6 +16,7 @@ from gateway.manage import earlier_messages
 from gateway.manage.gateway import Gateway
 from gateway.manage.operations.history_export import topic_selection
 from gateway.manage.operations.topics import Monitor, client_of
+from gateway.manage.value_labels import SourceLabels
 from gateway.mqtt.packets import Publish
 from sparkplug.topic import CERTIFICATES
 
@@ -37,7 +38,9 @@ class Watch:
         filter: str,
         is_of_source: Callable[[str], bool],
         values: "LastValues",
+        labels: SourceLabels | None = None,
     ) -> None:
+        self._labels = labels
         self._gateway, self._client, self._filter, self._values = gateway, client, filter, values
         self._is_of_source = is_of_source
         self._is_readable = topic_selection(gateway, filter)
@@ -62,7 +65,8 @@ class Watch:
         else:
             self._ask_large_inputs()
         values = [value for value in self._values.changes() if not self._has_ended(value)]
-        return {"values": values, "more": self._values.has_more, "now": utc_ms()}
+        labels = self._labels.of(value["source"] for value in values) if self._labels else {}
+        return {"values": values, "labels": labels, "more": self._values.has_more, "now": utc_ms()}
 
     def _has_ended(self, value: LiveValue) -> bool:
         """The last row of a PLC's removed tag looks like a failed read. Only the settings tell the two apart."""
@@ -118,7 +122,7 @@ def watching(gateway: Gateway, filter: str, is_of_source: Callable[[str], bool],
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     values = LastValues(gateway.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
     with client_of(gateway, filter, retain_as_published=False) as client:  # so that the flag marks a stored message
-        yield Watch(gateway, client, filter, is_of_source, values)
+        yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway))
 
 
 def last_known(gateway: Gateway, filter: str, sources: SourceOptions, most: int) -> LiveValues:

@@ -17,5 +17,6 @@ class LiveValue(TypedDict):
 
 class LiveValues(TypedDict):
     values: list[LiveValue]
+    labels: dict[str, str]  # of the machines that have one, by the ``source`` of these values
     more: bool  # there are other tags, which are not followed
     now: int

@@ -10,6 +10,7 @@
   const byName = new Intl.Collator(undefined, { numeric: true }).compare;
   const showAll = document.getElementById("all");
   const known = new Map();
+  const labels = new Map();
   // A browser takes long to lay out a thousand rows.
   let most = 100;
   let drawn = [];
@@ -41,7 +42,8 @@
       if (metric.source !== body?.dataset.source) {
         body = add(table, "tbody");
         body.dataset.source = metric.source;
-        add(add(body, "tr"), "th", { scope: "rowgroup", colSpan: 6, textContent: metric.source });
+        const title = labels.has(metric.source) ? `${labels.get(metric.source)} (${metric.source})` : metric.source;
+        add(add(body, "tr"), "th", { scope: "rowgroup", colSpan: 6, textContent: title });
       }
       metric.row = add(body, "tr");
       const heading = add(metric.row, "th", { scope: "row" });
@@ -102,6 +104,7 @@
   };
 
   const take = (answer) => {
+    for (const [source, label] of Object.entries(answer.labels)) labels.set(source, label);
     for (const metric of answer.values) {
       const key = JSON.stringify([metric.source, metric.name]);
       const before = known.get(key) ?? { trend: [] };

@@ -36,6 +36,26 @@ def test_watch_of_a_data_topic_starts_with_the_birth_of_only_that_node(tmp_path,
         assert [(value["source"], value["stored"]) for value in watch.read(1)["values"]] == [("g/press", True)]
 
 
+def test_each_source_has_the_label_of_its_machine(tmp_path, monkeypatch):
+    settings = """
+        input = [{name = "oven", address = "modbus://127.0.0.1", tags = "name,address\\na,40001"}]
+        source = [
+            {name = "oven", input = "oven", label = "Härteofen 1"},
+            {name = "press", topic = "a/press/#", label = "Presse"},
+            {name = "robot", node = "g/robot", label = "Roboter"},
+            {name = "meter", topic = "a/new", series = "a/old", label = "Zähler"},
+            {name = "saw", topic = "a/saw"},
+        ]
+    """
+    packets = [make_publish(topic, b"1") for topic in ("inputs/oven", "a/press/force", "a/new", "a/saw", "a/other")]
+    packets.append(make_publish("spBv1.0/g/NBIRTH/robot", spb.nbirth(0, 0, T0, spb.metric("force", 5))))
+    client = SimpleNamespace(packets=lambda _: packets)
+    monkeypatch.setattr(value_watch, "client_of", lambda *_, **options: nullcontext(client))
+    with value_watch.watching(prepared(tmp_path, settings), "#", bool, "") as watch:
+        labels = watch.read(1)["labels"]
+    assert labels == {"inputs/oven": "Härteofen 1", "a/press/force": "Presse", "g/robot": "Roboter", "a/old": "Zähler"}
+
+
 def test_search_gets_past_more_topics_and_fields_than_are_followed(tmp_path, monkeypatch):
     wide = json.dumps({f"field{number}": number for number in range(1100)}).encode()
     packets = [*(make_publish(f"a/{number}", b"1") for number in range(1100)), make_publish("a/wide", wide)]
