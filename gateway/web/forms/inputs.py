@@ -48,9 +48,10 @@ _MATCH: Final = Field(
     "match",
     "Choose tags",
     LINES,
-    "To take only some tags of the PLC or of a vendor's file: a text, or a pattern such as *.Position, on each line.",
+    "To take only some tags of the PLC or of a file: a text, or a pattern such as *.Position, on each line.",
     is_saved=False,
 )
+_HAS_BROWSED: Final = Field("has_browsed", "Tags were added from the PLC", HIDDEN, is_saved=False)
 _OWN_HEADER: Final = "name,address"
 _ROWS_LISTED: Final = 2000
 _LAYOUT_TITLE: Final = "Layout of a vendor's file"
@@ -81,6 +82,7 @@ _KEY_FIELDS: Final = key_fields(
     "address",
     _TAGS,
     _MATCH,
+    _HAS_BROWSED,
     "interval",
     "deadband",
     "security",
@@ -142,15 +144,21 @@ def _field_with_tags(job: Job) -> str:
     return _TAG_FILE.name if job.given.get(_TAG_FILE.name) else _TAGS.name
 
 
+def _are_chosen_already(job: Job, field: str) -> bool:
+    """Tell whether the form's patterns are meant for the PLC, so that they must not narrow the tags in this field."""
+    if field == _TAG_FILE.name or not job.given[field].startswith(_OWN_HEADER):
+        return False
+    is_browsing = "node" in urllib.parse.parse_qs(job.step, keep_blank_values=True)
+    return is_browsing or bool(job.given[_HAS_BROWSED.name])
+
+
 async def _converted(job: Job, only_list: bool = False) -> ImportedTags:
     source = _field_with_tags(job)
     text = job.given[source]
     file = fields.file_arguments(text)
     keys = fields.filled(job.given, "address", "first_address", "word_order", "unit_id")
     options = fields.filled(job.given, *(field.name for field in _LAYOUT))
-    if (
-        only_list or source == _TAG_FILE.name or not text.startswith(_OWN_HEADER)
-    ):  # the form's own tags are chosen already
+    if not _are_chosen_already(job, source):
         options["match"] = job.given["match"]
     imported: ImportedTags = await job.run(inputs.import_, input=keys, only_list=only_list, **file, **options)
     job.remarks += map(_with_labels, imported["report"])
@@ -239,6 +247,7 @@ async def _ask(job: Job) -> Content:
         ]
         tags = _with_tags(job.given["tags"], chosen, path)
         filled |= {"tags": write_table(tags).strip(), _TAG_FILE.name: ""}  # a file's tags are among them now
+        filled[_HAS_BROWSED.name] = "yes"
         notes = [Note(below["error"], bad=True) if below["error"] else Note(f"Tags in the form: {len(tags)}.")]
         notes += map(Note, filter(None, [poll_estimate(job.given["address"], tags)]))
     elif match and not probe["nodes"]:

@@ -54,3 +54,17 @@ async def test_file_is_merged_unless_it_is_to_replace_the_tags(switch, saved):
     await site.open("/inputs/edit", {"tag_file": "name,address", "match": "Fan", "replace_tags": switch}, name="kiln")
     assert site.calls(inputs.import_)[0]["match"] == ["Fan"]
     assert site.calls(inputs.set_) == [{"name": "kiln", "changes": {"tags": saved}}]
+
+
+async def test_patterns_narrow_a_file_in_our_own_layout_but_not_the_tags_that_were_browsed():
+    own = "name,address\nTemp,i=1\n"
+    imported = {"report": [], "error": None, "tags": own, "poll_estimate": ""}
+    browsed = {"error": None, "nodes": [{"name": "Fan", "address": "i=2", "is_variable": True}]}
+    site = Site((inputs.import_, imported), (inputs.browse, browsed), (inputs.add, {"topic": "inputs/kiln"}))
+    typed = {"name": "kiln", "address": "opc.tcp://127.0.0.1", "tags": own, "match": "Fan"}
+    await site.open("/inputs/add", typed)
+    assert site.calls(inputs.import_)[-1]["match"] == ["Fan"]
+    view = await site.open("/inputs/add", typed | {"preview": "node=&add="})
+    assert "match" not in site.calls(inputs.import_)[-1]
+    await site.open("/inputs/add", view.texts)
+    assert "Fan" in site.calls(inputs.import_)[-1]["text"] and "match" not in site.calls(inputs.import_)[-1]
