@@ -35,6 +35,7 @@ _BAD_FILL: Final = PatternFill("solid", fgColor="FFC7CE")
 _UNCERTAIN_FILL: Final = PatternFill("solid", fgColor="FFEB9C")
 _LEGEND: Final = (
     "A red cell has bad quality. It holds text, so that sums and averages leave it out.",
+    "The last cell of a tag is red too if the tag was removed or renamed, or its machine was removed.",
     "A yellow cell has uncertain quality.",
     "An empty cell means that this message had no value of the tag.",
     "The values of one message share a row if their times lie within a second. The row has the first of these times.",
