@@ -541,7 +541,8 @@ class Core:
             checkpoint.advanced += 1
             if checkpoint.advanced - checkpoint.scheduled >= session.policy.checkpoint_acks:
                 checkpoint.scheduled = checkpoint.advanced
-                checkpoint.due = max(now, checkpoint.due + CHECKPOINT_MS)
+                if checkpoint.due <= now:  # otherwise the checkpoint that is scheduled takes these too
+                    checkpoint.due = max(now, checkpoint.due + CHECKPOINT_MS)
                 self.dirty_session(session)
                 self.commit_by(checkpoint.due)
                 return

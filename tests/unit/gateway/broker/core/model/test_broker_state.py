@@ -168,3 +168,13 @@ def test_each_checkpoint_needs_its_own_acknowledgements_and_keeps_its_distance()
     for due in (0, 500, 500, 500 + CHECKPOINT_MS):
         state.cursor_advanced(session.backlog, 500)
         assert session.checkpoint.due == due
+
+
+def test_checkpoints_keep_up_with_a_fast_drain():
+    state = bare_core()
+    session = persistent_session(state)
+    session.policy.checkpoint_acks = 2
+    for now in range(500, 600):
+        for _ in range(10):
+            state.cursor_advanced(session.backlog, now)
+        assert now <= session.checkpoint.due <= now + CHECKPOINT_MS
