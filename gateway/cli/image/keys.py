@@ -23,7 +23,7 @@ SigningOption = Annotated[
         "--signing", help="Folder of the signing keys (default: $FOREBAY_SIGNING or ~/.local/share/forebay/signing)."
     ),
 ]
-OutOption = Annotated[Path, typer.Option("--out", help="Output folder of images, where 0.6.0 kept its keys.")]
+OutOption = Annotated[Path, typer.Option("--out", help="Output folder of images. Keys in it are taken over.")]
 
 
 @app.command()

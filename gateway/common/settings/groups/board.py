@@ -33,8 +33,8 @@ class BoardSettings:
         AutoBoolean(),
         AUTO,
         "Reduce flash wear without pacing: hold a PUBACK for up to 0.5 s while that does not slow its publisher, and "
-        'give Sparkplug the crash window of plain QoS 0. "auto" = if the store was created after 0.5.0 (without a '
-        "board, after 0.7.0) and no commit window, commit interval or pacing is set.",
+        'give Sparkplug the crash window of plain QoS 0. "auto" = on for a new gateway, unless a commit window, '
+        "commit interval or pacing is set; an update leaves it as it was.",
     )
     store_accepted_life_years: int = setting(
         "store.accepted_life_years",

@@ -381,7 +381,7 @@ class InputRow:
         Choice(AUTO, BASIC, OP, PG),
         Unset(),
         "The CPU's connection to use; `auto` tries `basic`, `op` and `pg`. "
-        "Default: `auto`, but `pg` for a source that ran before 0.6.0.",
+        "Default: `auto` for a new source; an update leaves it as it was.",
         only_for=FOR_S7,
         since="0.6.0",
     )

@@ -25,7 +25,7 @@ class StoreSettings:
         "store.format",
         Choice("auto", "compatible", "compressed"),
         "auto",
-        'When a store switches to the newest format, which 0.1.0 and 0.2.0 cannot open. "auto": a new store at once, '
+        'When a store switches to the newest format, which can prevent a rollback. "auto": a new store at once, '
         'an existing one when the update is confirmed or, without an appliance, after 10 minutes; "compressed" does '
         'not wait those minutes; "compatible": never. A store never switches back.',
     )
