@@ -23,6 +23,7 @@ from tests.bench.workloads import FOREBAY
 from tests.support.process.harness import Broker
 
 ROW_OF = {row.name: row for row in ROWS if {"cpu_us", "rate"} & set(row.shown)}
+FIRST_LOOK_S = 5.5  # within which the alarms get to know new machines, which is no cost of each message
 CPU_ROWS = "json,tls,spb,spb-declared,spb-away"
 
 
@@ -109,6 +110,7 @@ def measure_start(contestants: Sequence[Contestant], row: Row, plan: Plan) -> li
         for load in loads:
             load.run(warm_s)
             load.confirm()
+        time.sleep(FIRST_LOOK_S)
         meters = [Meter(broker, load) for (broker, _), load in zip(started, loads, strict=True)]
         for _ in range(plan.rounds):
             for meter in meters:

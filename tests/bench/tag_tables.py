@@ -1,7 +1,8 @@
 """Measure what a source's tag table costs the broker, on the way to a database. Exits with 1 on a miss.
 
 One gateway's sources have no table, and another's name and scale every value. With --beside, a third runs another
-build. All get the same messages in alternating rounds. Only the broker's process is counted.
+build. All get the same messages in short turns, so that a change in the machine's speed affects each. Only the broker's
+process is counted.
 """
 
 import argparse
@@ -23,6 +24,7 @@ from tests.support.sparkplug import spb_bytes as spb
 from tests.system.outputs.site import OutputGateway
 
 DEVICES, VALUES = 20, 20
+TURN = 500  # messages
 TABLE = "name,address,scale,offset,unit\n" + "".join(f"Zone{at},ai{at},0.1,-40,bar\n" for at in range(VALUES))
 WITH_TABLE_MAX, WITHOUT_TABLE_MAX = 1.3, 1.05
 
@@ -69,20 +71,30 @@ def start(stack, build, declarations):
     return site, database, site.wire("devices")
 
 
-def cpu_us_for(site, wire, messages):
-    """Return the CPU time of the broker for each message, without that of the output."""
+def broker_cpu_s(site):
+    """Leave out the output, which is its child."""
+    return cpu_s(site.broker.pid) - cpu_s(site.status()["pid"])
 
-    def used_s():
-        return cpu_s(site.broker.pid) - cpu_s(site.status()["pid"])
 
-    before = used_s()
+def send(wire, messages):
+    """Each device waits for its PUBACK."""
     for start in range(0, len(messages), DEVICES):
         for topic, payload in (window := messages[start : start + DEVICES]):
             wire.publish(topic, payload if isinstance(payload, bytes) else json.dumps(payload).encode(), 1)
         for _ in window:
             wire.recv_packet()
-    site.drains()
-    return 1e6 * (used_s() - before) / len(messages)
+
+
+def run_round(gateways, messages):
+    """Return each broker's CPU time for a message, in µs."""
+    sites = [site for site, _, _ in gateways]
+    before = [broker_cpu_s(site) for site in sites]
+    for start in range(0, len(messages), TURN):
+        for _, _, wire in gateways:
+            send(wire, messages[start : start + TURN])
+    for site in sites:
+        site.drains()
+    return [1e6 * (broker_cpu_s(site) - used_s) / len(messages) for site, used_s in zip(sites, before, strict=True)]
 
 
 def measure(is_sparkplug, options):
@@ -91,13 +103,11 @@ def measure(is_sparkplug, options):
     contestants = [(options.build, ""), (options.build, TABLE), *([(options.beside, "")] if options.beside else [])]
     with contextlib.ExitStack() as stack:
         gateways = [start(stack, build, line.declarations(table)) for build, table in contestants]
-        rounds = []
-        for _ in range(1 + options.rounds):  # the first warms up
-            messages = line.messages(options.messages)
-            rounds.append([cpu_us_for(site, wire, messages) for site, _, wire in gateways])
+        run_round(gateways, line.messages(options.messages))  # to warm up
+        rounds = [run_round(gateways, line.messages(options.messages)) for _ in range(options.rounds)]
         for _, database, _ in gateways:
             assert stored_values(database) == line.sent * VALUES
-    return rounds[1:]
+    return rounds
 
 
 def main(arguments):
