@@ -18,7 +18,9 @@ GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycl
 DESCRIPTORS: Final = 65_536  # initial size of the descriptor table, 8 bytes each
 # By default glibc frees each iteration's buffers to the kernel and faults them in again, halving the fan-out rate.
 # Blocks larger than two reads use mmap, because a small block above them would pin them in the heap.
-MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
+HEAP_BLOCK_BYTES: Final = 512 << 10
+KEPT_BYTES: Final = 16 << 20
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -52,9 +54,14 @@ def settle() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
+    reuse_memory(HEAP_BLOCK_BYTES, KEPT_BYTES)
+
+
+def reuse_memory(block_bytes: int, kept_bytes: int) -> None:
+    """Take blocks of up to ``block_bytes`` from the heap, and from now on keep so much of it when they are freed."""
     with contextlib.suppress(AttributeError):  # another C library
-        for parameter, size in MALLOC_BYTES.items():
-            LIBC.mallopt(parameter, size)
+        LIBC.mallopt(_M_MMAP_THRESHOLD, block_bytes)
+        LIBC.mallopt(_M_TRIM_THRESHOLD, kept_bytes)
         LIBC.malloc_trim(0)
 
 

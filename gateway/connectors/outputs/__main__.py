@@ -18,9 +18,10 @@ from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.net.small_client import ClientError
 from gateway.broker.services.outputs.job import Job
 from gateway.common.system.child_process import yield_to_broker
-from gateway.common.system.process import loop_factory
+from gateway.common.system.process import loop_factory, reuse_memory
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.database_types import open_connections
+from gateway.connectors.outputs.inbox import BATCH_BYTES
 from gateway.connectors.outputs.runner import run
 
 
@@ -59,6 +60,7 @@ def main() -> None:
         return
     yield_to_broker()
     gc.freeze()  # otherwise the messages of a backlog start collections that walk all modules
+    reuse_memory(BATCH_BYTES, 2 * BATCH_BYTES)  # otherwise the kernel provides new pages for each copy of a batch
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(_run(job, job.control_socket))
 
