@@ -15,10 +15,10 @@ help:  ## show this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 21
 
 run: .venv/.installed  ## install into .venv and start a local gateway with its web UI, data in ./var
-	@grep -q compiled .venv/.installed || echo "forebay: running without the optimised core; 'make compile' takes 5 to 17 minutes and halves the CPU time per message" >&2
+	@grep -q compiled .venv/.installed || .venv/bin/python tools/compile_memory.py advise
 	@exec .venv/bin/forebay run --local --data-dir var
 
-compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc, and takes 5 to 17 minutes
+compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc and 3 GiB of memory, and takes 5 to 17 minutes
 	@grep -q compiled .venv/.installed || tools/setup compile
 
 draft: .venv/.installed  ## compile the core without optimisation, only for the slow tests; keeps a current result of make compile
