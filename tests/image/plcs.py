@@ -59,24 +59,31 @@ def add_outputs(laptop, name, postgresql, influxdb):
 def check_rows(laptop, name, databases, expected):
     """Check that each poll of the tags in ``expected`` has become one right row in each database.
 
-    ``expected`` maps a source and a name to their value. Their inputs were added after the outputs, and are removed.
+    ``expected`` maps a source and a name to their value. Their inputs were added after the outputs, and are removed,
+    which ends each series with a null.
     """
 
     def rows(database):
-        return sorted(row for row in database.rows() if (row.source, row.name) in expected)
+        found = [row for row in database.rows() if (row.source, row.name) in expected]
+        return sorted(found, key=lambda row: (row.source, row.name, row.time_ms))
 
-    def has_polls(database):
-        keys = [(row.source, row.name) for row in rows(database)]
-        return all(keys.count(key) >= POLLS for key in expected)
+    def values(database, key):
+        return [row.value for row in rows(database) if (row.source, row.name) == key]
 
-    end = time.monotonic() + WAIT_S
-    while not all(map(has_polls, databases)):
-        assert time.monotonic() < end, laptop.attempt(f"--gateway {name} status").stdout
-        time.sleep(1)
+    def wait_until_each_series(is_ready):
+        end = time.monotonic() + WAIT_S
+        while not all(is_ready(values(database, key)) for database in databases for key in expected):
+            assert time.monotonic() < end, laptop.attempt(f"--gateway {name} status").stdout
+            time.sleep(1)
+
+    wait_until_each_series(lambda found: len(found) >= POLLS)
     for source in {source for source, _ in expected}:
         laptop.run(f"--gateway {name} input remove {source.removeprefix('inputs/')}")
+    wait_until_each_series(lambda found: found[-1] is None)
     laptop.until(f"--gateway {name} output list", lambda outputs: not any(row["queued"] for row in outputs))
     first, second = map(rows, databases)
     assert first == second
     assert len({(row.source, row.name, row.time_ms) for row in first}) == len(first)
-    assert {(row.source, row.name, row.value) for row in first} == {(*key, value) for key, value in expected.items()}
+    for key, value in expected.items():
+        *polls, last = values(databases[0], key)
+        assert (set(polls), last) == ({value}, None), key

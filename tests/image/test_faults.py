@@ -40,6 +40,7 @@ IN_GUEST: Final = (
     "tests/support/appliance/faults.py",
     "tests/support/mqtt/wire.py",
     "tests/support/mqtt/wire_format.py",
+    "tests/support/process/waiting.py",
 )
 FAULTS: Final = (
     f"cd /etc/agent && python3 -m tests.support.appliance.faults --data /var --user {USER} --password '{PASSWORD}' "
