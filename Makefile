@@ -44,14 +44,14 @@ test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all sl
 keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
 	@tools/image keys
 
-image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
+image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter check test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; TASK=check boots it; TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
-container: $(if $(filter test,$(TASK)),.venv/.peers .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman
+container: $(if $(filter test,$(TASK)),.venv/.peers) $(if $(filter core test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=check runs its demo; TASK=core runs the tests of the compiled core in it; TASK=test tests it with podman
 	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
 
-package:  ## build the Debian package of DEBIAN (bookworm, trixie) and ARCH (amd64, arm64) into build/deb
-	@tools/package $(or $(DEBIAN),trixie) $(or $(ARCH),$$(dpkg --print-architecture))
+package:  ## build the Debian package of DEBIAN (bookworm, trixie) and ARCH (amd64, arm64) into build/deb; TASK=check installs it in a clean Debian and runs its demo
+	@tools/package $(or $(TASK),build) $(or $(DEBIAN),trixie) $(or $(ARCH),$$(dpkg --print-architecture))
 
 # TAG, if it is set, must match the version.
 RELEASE = PYTHONPATH='$(CURDIR)' build/release/bin/python tools/release.py
@@ -59,10 +59,10 @@ RELEASE = PYTHONPATH='$(CURDIR)' build/release/bin/python tools/release.py
 release-plan: build/release/.installed  ## list the parts of a release
 	@$(RELEASE) plan
 
-release-part: build/release/.installed  ## build the part PART of a release into dist/parts; WHEEL=FILE repairs a compiled wheel instead of running cibuildwheel
+release-part: build/release/.installed  ## build the part PART of a release into dist/parts, and start it; WHEEL=FILE repairs a compiled wheel instead of running cibuildwheel
 	@$(RELEASE) part --part '$(PART)' $(if $(WHEEL),--wheel '$(WHEEL)')
 
-release: build/release/.installed  ## join the parts in dist/, with third-party sources and signed checksums; fails if a file is missing, unless PARTIAL=1
+release: build/release/.installed  ## join the parts in dist/, with third-party sources and signed checksums; fails if a part other than a preview is missing, unless PARTIAL=1
 	@$(RELEASE) assemble $(if $(PARTIAL),--partial)
 
 publish: build/release/.installed  ## upload the complete release of TAG to GitHub, and its container to CONTAINER_REGISTRY

@@ -1,5 +1,15 @@
 # Sourced by the build scripts, from the top of the tree.
+version=$(sed -n 's/^__version__.*"\(.*\)".*/\1/p' gateway/__init__.py)
+kind=compiled
+[ -z "${FOREBAY_INTERPRETED:-}" ] || kind=interpreted
+# What a package or a container must pass, as a script for sh -e
+DEMO="forebay --version | grep -F '($kind)' || { echo 'forebay: this build is not $kind' >&2; exit 1; }; forebay demo"
+
 say() { echo "forebay: $*" >&2; }
+
+helper() { PYTHONPATH=. /usr/bin/python3 -B -c "$@"; }
+
+need_root() { [ "$(id -u)" = 0 ] || { say "$1 needs root" && exit 1; }; }
 
 need() {  # need PROGRAM:PACKAGE...
     missing=
@@ -12,10 +22,21 @@ need() {  # need PROGRAM:PACKAGE...
     tools/apt $missing
 }
 
+debian_sources() {  # debian_sources RELEASE: print a sources.list with this machine's mirrors
+    helper 'import pathlib, sys; from gateway.appliance.image.apt_sources import find
+for source in find(pathlib.Path("/etc/apt"), suite=sys.argv[1]): print(source.line())' "$1"
+}
+
+allow_programs_of() {  # allow_programs_of ARCH: let qemu-user run them, if they are not this machine's
+    [ "$1" = "$(dpkg --print-architecture)" ] || need qemu-aarch64-static:qemu-user-static arch-test:arch-test
+    helper 'import sys; from gateway.appliance.image.emulation import allow; allow(sys.argv[1])' "$1"
+}
+
 package_for() {  # package_for ARCH [RELEASE]: print the path of the Debian package, which is built unless FOREBAY_DEB names it
     release=${2:-trixie}
     need mmdebstrap:mmdebstrap /usr/bin/python3:python3
     /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need ensurepip:python3-venv
+    [ -n "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] || /usr/bin/python3 tools/compile_memory.py require || exit
     compiles=  # for another release than this machine's, a chroot has the compiler
     if [ -z "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] && grep -q "^VERSION_CODENAME=$release" /etc/os-release; then
         compiles=yes

@@ -1,7 +1,7 @@
 """Build and publish a release. The make targets call this; docs/advanced/release.md describes them.
 
 plan      check the tag, and print the parts as the workflow's job lists
-part      build one part into dist/parts
+part      build one part into dist/parts, and start it
 assemble  join the parts in dist/forebay-VERSION, with signed checksums (the default)
 publish   upload that folder
 """
@@ -66,10 +66,11 @@ def _run(options: argparse.Namespace) -> None:
 
 
 def _print_plan() -> None:
-    """Print NAME=JSON for each job of the workflow, in the format of $GITHUB_OUTPUT."""
+    """Print NAME=JSON for each job of the workflow, and for the parts that may fail, as $GITHUB_OUTPUT takes it."""
     jobs = {"python": ("python", "wheel"), "debian": ("deb", "container", "image")}
     for job, kinds in jobs.items():
         print(f"{job}={json.dumps([part.name for part in contents.parts() if part.kind in kinds])}")
+    print(f"previews={json.dumps([part.name for part in contents.parts() if part.is_preview])}")
 
 
 @contextmanager

@@ -23,6 +23,7 @@ jobs:
     outputs:
       python: ${{ steps.plan.outputs.python }}
       debian: ${{ steps.plan.outputs.debian }}
+      previews: ${{ steps.plan.outputs.previews }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -36,7 +37,7 @@ jobs:
     uses: ./.github/workflows/ci.yml
 
   python:
-    name: Build ${{ matrix.part }}
+    name: Build and start ${{ matrix.part }}
     needs: plan
     strategy:
       fail-fast: false
@@ -58,14 +59,15 @@ jobs:
           if-no-files-found: error
 
   debian:
-    name: Build ${{ matrix.part }}
+    name: Build and start ${{ matrix.part }}
     needs: plan
     strategy:
       fail-fast: false
       matrix:
         part: ${{ fromJSON(needs.plan.outputs.debian) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 200
+    continue-on-error: ${{ contains(fromJSON(needs.plan.outputs.previews), matrix.part) }}
     environment: release
     # The builds need Debian's tools, and mount file systems in their chroots.
     container:
@@ -81,6 +83,7 @@ jobs:
         with:
           persist-credentials: false
       - run: make release-part
+        timeout-minutes: 180 # a step that runs out of time fails, but a job is cancelled, and would stop the release
         env:
           PART: ${{ matrix.part }}
           STORAGE_DRIVER: vfs # buildah cannot use overlays inside a container

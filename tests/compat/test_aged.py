@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from tests.compat.release import Gateway, extract
+from tests.compat.aged import open_with, what_it_holds
+from tests.compat.release import extract
 from tests.compat.scenario import put
 from tests.support.aged import life
 from tests.support.process.harness import gateway_root
@@ -24,22 +25,6 @@ def aged_by_release(version, tmp_path):
     ageing = [sys.executable, "-m", "tests.support.aged", folder]
     subprocess.run(ageing, cwd=source, env=os.environ | {"PYTHONPATH": str(source)}, check=True)
     return folder
-
-
-def open_with(root, folder):
-    return Gateway(root, folder, authority="data/ca/ca.crt")
-
-
-def what_it_holds(gateway):
-    def run(command):
-        return gateway.cli(f"{command} -c forebay.toml")
-
-    return {
-        "values": run("history export --since 200d --until 1d --format csv --topic spBv1.0/works/#").splitlines(),
-        "messages": run("history export --since 200d --until 1d --topic works/#").splitlines(),
-        "holes": json.loads(run("history show --json"))["holes"],
-        "dead letters": gateway.control(cmd="session", client_id=life.DEAD_LETTER_QUEUE)["result"]["queue_messages"],
-    }
 
 
 def test_aged_gateway_is_whole_after_an_update_and_after_its_rollback(released, aged_by_release):

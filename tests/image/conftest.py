@@ -13,6 +13,8 @@ import pytest
 from tests.image.machine import KINDS, Machine, machine
 from tests.system.netspace import Namespace, possible
 
+BUILD = "interpreted" if os.environ.get("FOREBAY_INTERPRETED") else "compiled"
+
 
 class Built(NamedTuple):
     """A built image. ``image`` is the compressed file."""

@@ -82,6 +82,15 @@ def boot(gateway: Machine) -> str:
     return gateway.wait_for(READY, since)
 
 
+def shut_down(gateway: Machine, since: int) -> None:
+    """Shut down from the console."""
+    gateway.wait_for(READY, since)
+    gateway.type("r\n")
+    gateway.wait_for("reboot? y/N", since)
+    gateway.type("y\n")
+    gateway.wait(BOOT_S)
+
+
 def fingerprint_on(console: str) -> str:
     return str(re.findall(r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}", console)[-1])
 

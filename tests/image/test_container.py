@@ -1,12 +1,12 @@
 """The container archive ``FOREBAY_ARCHIVE`` under podman, used only as its documentation describes."""
 
 import json
-import os
 import re
 import ssl
 
 import pytest
 
+from tests.image.conftest import BUILD
 from tests.image.laptop import Laptop, fingerprint_on
 from tests.image.plcs import S7_AREAS, S7_VALUES, add_outputs, check_rows, read_plcs, read_s7
 from tests.image.podman import ARCHIVE, IS_NATIVE, NAME, Container, podman
@@ -18,7 +18,6 @@ from tests.support.peers.plc import Libmodbus, NodeOpcua, Snap7
 pytestmark = pytest.mark.timeout(3600)
 PASSWORD = "correct horse"
 MESSAGES = 5000
-BUILD = "interpreted" if os.environ.get("FOREBAY_INTERPRETED") else "compiled"
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ import time
 import pytest
 
 from tests.image.conftest import Built
-from tests.image.laptop import READY, allow_ssh, boot, setup_code_on, ssh
-from tests.image.machine import BOOT_S, MIB, Machine
+from tests.image.laptop import allow_ssh, boot, setup_code_on, shut_down, ssh
+from tests.image.machine import MIB, Machine
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import WireError
@@ -62,15 +62,6 @@ def partitions(gateway: Machine) -> str:
     return subprocess.run(
         ["/sbin/sfdisk", "--dump", str(gateway.disk)], capture_output=True, text=True, check=True
     ).stdout
-
-
-def shut_down(gateway: Machine, since: int) -> None:
-    """Shut down from the console."""
-    gateway.wait_for(READY, since)
-    gateway.type("r\n")
-    gateway.wait_for("reboot? y/N", since)
-    gateway.type("y\n")
-    gateway.wait(BOOT_S)
 
 
 def test_image_size_is_within_the_limit(built: Built) -> None:

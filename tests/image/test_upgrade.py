@@ -2,7 +2,7 @@
 settings and address throughout.
 
 ``FOREBAY_OLD_IMAGE`` names the image to start from: 0.5.0 or later, with the file name from its build, and trusting the
-same keys. The default is this build's.
+same keys. The default is this build's. ``make image TASK=upgrade FROM=COMMIT`` builds such an image.
 The tests are steps: each continues where the previous one ended.
 """
 
@@ -19,6 +19,7 @@ from gateway.appliance.image.keys import create_signing
 from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
+from tests.image.publishers import check_that_the_gateways_user_cannot_add_a_ca
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 
@@ -210,4 +211,14 @@ def test_a_bundle_of_another_publisher_is_installed_only_once_its_ca_is_trusted(
     site.follow_reboot()
     status = site.laptop.until("--gateway line update status", lambda status: len(status["ended"]) > 2)
     assert (status["slot"], status["ended"][-1]["outcome"]) == ("a", "confirmed"), status
+    assert len(json.loads(site.cli("update trusted --json"))) == 2
+
+
+def test_once_the_publishers_are_locked_neither_an_admin_nor_the_gateways_user_adds_a_ca(site: Site) -> None:
+    assert json.loads(site.cli("update status --json"))["publishers_locked"] is False
+    site.cli("update lock --yes")
+    latecomer = create_signing(site.laptop.folder / "latecomer")
+    refused = site.laptop.attempt(f"--gateway line update trust {latecomer.authority} --yes")
+    assert refused.returncode and "the publishers of updates are locked" in refused.stderr, refused
+    check_that_the_gateways_user_cannot_add_a_ca(site.gateway)
     assert len(json.loads(site.cli("update trusted --json"))) == 2

@@ -42,7 +42,7 @@ def assemble(output: Path, parts_folder: Path, images: Path, is_partial: bool) -
         if path.stat().st_size > FILE_BYTES_MAX:
             raise BuildError(f"{path.name}: GitHub takes only files under 2 GiB")
     _sign(folder, signing)
-    missing = missing_in(folder, contents.expected_files())
+    missing = missing_in(folder, contents.expected_files(folder))
     if missing and not is_partial:
         raise BuildError(f"the release lacks {', '.join(missing)}")
     shutil.rmtree(output, ignore_errors=True)
@@ -52,24 +52,32 @@ def assemble(output: Path, parts_folder: Path, images: Path, is_partial: bool) -
 
 
 def _ready_parts(parts_folder: Path, is_partial: bool) -> list[Part]:
-    """Return the parts that are complete and were built from the current sources."""
+    """Return the parts that can be released. Raises BuildError if a part is missing that the release needs."""
     ready, faults, revision = [], [], repository.revision()
     for part in contents.parts():
-        folder = parts_folder / part.name
-        if not (folder / REVISION).is_file():
-            faults.append(f"{part.name}: not built")
-        elif missing := missing_in(folder, part.files):
-            faults.append(f"{part.name}: lacks {', '.join(missing)}")
-        elif (folder / REVISION).read_text() != revision:
-            faults.append(f"{part.name}: built from other sources")
-        else:
+        fault = _fault_of(part, parts_folder / part.name, revision)
+        if not fault:
             ready.append(part)
+        elif part.is_preview:
+            tell(f"the release goes without the preview {part.name}: {fault}")
+        else:
+            faults.append(f"{part.name}: {fault}")
     report = "\n  ".join(["these parts are missing; build each with make release-part PART=NAME", *faults])
     if faults and not (is_partial and ready):
         raise BuildError(report)
     if faults:
         tell(report)
     return ready
+
+
+def _fault_of(part: Part, folder: Path, revision: str) -> str:
+    if not (folder / REVISION).is_file():
+        return "not built, or it has failed its check"
+    if missing := missing_in(folder, part.files):
+        return f"lacks {', '.join(missing)}"
+    if (folder / REVISION).read_text() != revision:
+        return "built from other sources"
+    return ""
 
 
 def _add_own_files(folder: Path) -> None:

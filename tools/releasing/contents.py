@@ -14,6 +14,7 @@ from gateway.appliance.image.plan import ARCHITECTURES, boards
 ROOT: Final = Path(__file__).resolve().parents[2]
 STEM: Final = f"forebay-{__version__}"
 PYTHONS: Final = ("cp311", "cp312", "cp313", "cp314")
+PREVIEW_BOARDS: Final = ("rpi5",)  # a release may lack their images
 PURE_WHEEL: Final = f"{STEM}-py3-none-any.whl"
 MANUAL: Final = f"{STEM}-manual.zip"  # the site in the wheel
 BILL: Final = ".cdx.json"
@@ -42,6 +43,10 @@ class Part(NamedTuple):
     def name(self) -> str:
         return "-".join(word for word in (self.kind, self.variant, self.architecture) if word)
 
+    @property
+    def is_preview(self) -> bool:
+        return self.kind == "image" and self.variant in PREVIEW_BOARDS
+
 
 def parts() -> list[Part]:
     found = [Part("python", (f"{STEM}.tar.gz", PURE_WHEEL, MANUAL))]
@@ -60,8 +65,15 @@ def parts() -> list[Part]:
     return found
 
 
-def expected_files() -> list[str]:
-    return [pattern for part in parts() for pattern in part.files] + list(ADDED)
+def absent_previews(folder: Path) -> list[Part]:
+    """Return the previews of which a release folder has no file at all."""
+    return [part for part in parts() if part.is_preview and missing_in(folder, part.files) == list(part.files)]
+
+
+def expected_files(folder: Path) -> list[str]:
+    """Return the patterns that a release folder needs. It may lack a preview, but only as a whole."""
+    absent = absent_previews(folder)
+    return [pattern for part in parts() if part not in absent for pattern in part.files] + list(ADDED)
 
 
 def missing_in(folder: Path, patterns: Iterable[str]) -> list[str]:

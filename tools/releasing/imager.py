@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from gateway.appliance.image.manifest import SUFFIX, Manifest
 from tools.releasing import repository
-from tools.releasing.contents import ICON, STEM
+from tools.releasing.contents import ICON, PREVIEW_BOARDS, STEM
 
 
 class Device(NamedTuple):
@@ -16,13 +16,12 @@ class Device(NamedTuple):
     name: str
     tag: str
     board: str
-    is_preview: bool = False
 
 
 DEVICES: Final = (
     Device("Raspberry Pi 4 and Compute Module 4", "pi4-64bit", "rpi"),
     Device("Raspberry Pi 3 and Zero 2 W", "pi3-64bit", "rpi"),
-    Device("Raspberry Pi 5", "pi5-64bit", "rpi5", is_preview=True),
+    Device("Raspberry Pi 5", "pi5-64bit", "rpi5"),
 )
 
 
@@ -40,7 +39,7 @@ def _entry(folder: Path, board: str) -> dict[str, object]:
     manifest: Manifest = json.loads((folder / f"{STEM}-{board}{SUFFIX}").read_text())
     download = next(file for file in manifest["files"] if file["name"] == f"{STEM}-{board}.img.xz")
     devices = [device for device in DEVICES if device.board == board]
-    preview = " (preview)" if any(device.is_preview for device in devices) else ""
+    preview = " (preview)" if board in PREVIEW_BOARDS else ""
     return {
         "name": f"Forebay {manifest['version']}{preview}",
         "description": "MQTT gateway. After writing, enter its settings in forebay.toml on the card.",

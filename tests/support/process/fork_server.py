@@ -14,6 +14,7 @@ Tests that depend on those carry the marker ``no_fork``.
 import atexit
 import contextlib
 import ctypes
+import functools
 import inspect
 import json
 import os
@@ -87,6 +88,7 @@ def _fork(given: dict[str, Any]) -> int:
         or any(Path(path, "gateway/__init__.py").exists() for path in first_path)
         or any(_changes_start(Path(path)) for path in env.get("PYTHONPATH", "").split(os.pathsep) if path)
         or _namespaces("thread-self") != _HOME
+        or not _can_adopt()
     ):
         return 0
     request = json.dumps({"words": words, "env": env, "folder": str(folder), "first_path": first_path}).encode()
@@ -169,6 +171,12 @@ def _stop(key: str) -> None:
 def _stop_all() -> None:
     for key in list(_servers):
         _stop(key)
+
+
+@functools.cache
+def _can_adopt() -> bool:
+    """qemu-user refuses the call of ``_adopting``."""
+    return bool(ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) == 0)
 
 
 @contextlib.contextmanager

@@ -1,5 +1,6 @@
 """``make release`` on stand-ins for the built parts, and the apt wrapper of the build scripts."""
 
+import functools
 import json
 import os
 import shutil
@@ -8,24 +9,26 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from cyclonedx.model.component import ComponentType
 
 from gateway import __version__
 from gateway.appliance.image import sbom
 from gateway.appliance.image.keys import create_signing
 from gateway.appliance.image.manifest import describe, digest
-from gateway.appliance.image.plan import BuildError, read_plan
+from gateway.appliance.image.plan import BuildError, boards, read_plan
 from gateway.appliance.image.signing import sign
 
 ROOT = Path(__file__).parents[3]
 sys.path.append(str(ROOT))  # tools is not installed
 
-from tools.releasing import assembly, contents, publishing, repository, sources  # noqa: E402
+from tools.releasing import assembly, building, contents, publishing, repository, sources  # noqa: E402
 from tools.releasing.contents import STEM  # noqa: E402
 
 pytestmark = pytest.mark.slow
 
 DOWNLOADS = f"https://git.example/Some/Where/releases/download/v{__version__}"
+CHANGELOG = f"## {__version__}\n\n- New\n"
 SHIPPED = [
     sbom.Part("libc6", "2.41", "pkg:deb/debian/libc6@2.41", sources=("glibc=2.41",)),
     sbom.Part("psycopg_binary", "3.3", "pkg:pypi/psycopg-binary@3.3", "LGPL-3.0-only"),
@@ -67,7 +70,8 @@ def assemble(parts, is_partial=False):
 def test_complete_release_passes_the_documented_check(parts):
     out = assemble(parts)
     names = {path.name for path in out.iterdir()}
-    assert names == {pattern.replace("*", "_2_28") for pattern in contents.expected_files()}
+    assert names == {pattern.replace("*", "_2_28") for pattern in contents.expected_files(out)}
+    assert f"{STEM}-rpi5.img.xz" in names and "missing" not in publishing.release_notes(out, CHANGELOG, "name")
     listed = {row.split()[1] for row in (out / "SHA256SUMS").read_text().splitlines()}
     assert listed == names - {"SHA256SUMS", "SHA256SUMS.sig"}
     assert f"registry.example/some/where:{__version__}" in (out / "compose.yaml").read_text()
@@ -116,6 +120,81 @@ def test_release_without_a_file_fails_and_a_partial_one_is_not_published(parts, 
     assert cause in capsys.readouterr().err
     with pytest.raises(BuildError, match=f"lacks .*{STEM}-rpi.raucb"):
         publishing.publish(out, "")
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [shutil.rmtree, lambda part: (part / "revision").unlink(), lambda part: (part / f"{STEM}-rpi5.raucb").unlink()],
+    ids=["no folder", "failed its check", "lacks a file"],
+)
+def test_release_goes_without_a_failed_preview_and_says_so(parts, spoil, capfd):
+    spoil(parts / "image-rpi5")
+    out = assemble(parts)
+    assert "goes without the preview image-rpi5" in capfd.readouterr().err
+    assert list(out.glob("*rpi5*")) == [] and "pi5" not in (out / contents.IMAGER_LIST).read_text()
+    publishing.require_complete(out)
+    notes = publishing.release_notes(out, CHANGELOG, "name")
+    assert notes.startswith("**The preview image `rpi5` is missing") and "\n\n- New\n\n" in notes
+
+
+@pytest.mark.parametrize("pattern", [f"{STEM}-rpi5.raucb", "*rpi5*"])
+def test_preview_that_is_removed_after_signing_stops_the_publication(parts, pattern):
+    out = assemble(parts)
+    for path in out.glob(pattern):
+        path.unlink()
+    with pytest.raises(BuildError):
+        publishing.require_complete(out)
+
+
+def test_plan_gives_each_part_one_job_and_lets_only_previews_fail():
+    env = {**os.environ, "PYTHONPATH": str(ROOT)}
+    lines = subprocess.check_output(
+        [sys.executable, ROOT / "tools/release.py", "plan"], env=env, text=True
+    ).splitlines()
+    plan = {name: json.loads(value) for name, value in (line.split("=") for line in lines)}
+    assert sorted(plan["python"] + plan["debian"]) == sorted(part.name for part in contents.parts())
+    described = [
+        board for board in boards(ROOT / "images") if "preview" in read_plan(ROOT / "images", board).description
+    ]
+    assert plan["previews"] == [f"image-{board}" for board in described] == ["image-rpi5"]
+    jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+    assert set(jobs["plan"]["outputs"]) == set(plan)
+    assert [name for name, job in jobs.items() if "outputs.previews" in job.get("continue-on-error", "")] == ["debian"]
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("deb-bookworm-arm64", ["package TASK=check DEBIAN=bookworm ARCH=arm64"]),
+        ("container-amd64", ["container TASK=check ARCH=amd64"]),
+        ("container-arm64", ["container TASK=check ARCH=arm64", "container TASK=core ARCH=arm64"]),
+        ("image-rpi", ["image TASK=check BOARD=rpi"]),
+    ],
+)
+def test_each_kind_of_part_is_started(name, expected):
+    (part,) = (part for part in contents.parts() if part.name == name)
+    assert [" ".join(arguments) for arguments in building.checks_of(part)] == expected
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_part_is_released_only_if_it_passes_its_check(parts, tmp_path, monkeypatch, status):
+    """Scripts stand in for the image's build, which has left its files, and for make."""
+    (part,) = (part for part in contents.parts() if part.name == "image-rpi")
+    shutil.copytree(parts / part.name, tmp_path / "images/rpi")
+    (tmp_path / "tools").mkdir()
+    for script, code in (("tools/image", 0), ("make", status)):
+        (tmp_path / script).write_text(f"#!/bin/sh\nexit {code}\n")
+        (tmp_path / script).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setattr(building, "run", functools.partial(building.run, cwd=tmp_path))
+    if status == 0:
+        building.build_part(part, parts, tmp_path / "images", None)
+        assert (assemble(parts) / f"{STEM}-rpi.img.xz").is_file()
+    else:
+        with pytest.raises(BuildError, match="make image TASK=check BOARD=rpi"):
+            building.build_part(part, parts, tmp_path / "images", None)
+        with pytest.raises(BuildError, match="image-rpi: not built, or it has failed its check"):
+            assemble(parts)
 
 
 def test_image_of_another_ca_fails_the_release(parts, tmp_path, monkeypatch):

@@ -1,0 +1,44 @@
+"""The boot check of a release: the image boots, runs the expected build, and keeps a message over a restart.
+
+The tests are steps: each continues where the previous one ended.
+"""
+
+import pytest
+
+from tests.image.conftest import BUILD
+from tests.image.laptop import allow_ssh, boot, shut_down, ssh
+from tests.image.machine import BOOT_S, Machine
+from tests.image.publishers import check_that_the_gateways_user_cannot_add_a_ca
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+
+pytestmark = pytest.mark.timeout(3600)
+PASSWORD = "correct horse"
+USER = f'\n[[user]]\nname = "admin"\nrole = "admin"\npassword = "{PASSWORD}"\n'
+
+
+def connect(gateway: Machine, client_id: str, present: int) -> Wire:
+    port = gateway.ports[1883]
+    return Wire.connect(
+        port, client_id, clean=False, username="admin", password=PASSWORD, timeout=BOOT_S, present=present
+    )
+
+
+def test_image_boots_and_keeps_a_message_over_a_restart(gateway: Machine) -> None:
+    allow_ssh(gateway)
+    gateway.write("forebay.toml", gateway.read("forebay.toml") + USER.encode())
+    gateway.grow(4 << 30)
+    boot(gateway)
+    with connect(gateway, "collector", present=0) as collector:
+        collector.subscribe("line/#", qos=1)
+    with connect(gateway, "plc", present=0) as plc:
+        plc.publish_done("line/1", b"before the restart", qos=1)
+    assert f"({BUILD})" in ssh(gateway, "journalctl -b -u forebay.service")
+    shut_down(gateway, 0)
+    boot(gateway)
+    with connect(gateway, "collector", present=1) as collector:
+        assert collector.wait_for(mqtt.PUBLISH, BOOT_S)["payload"] == b"before the restart"
+
+
+def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> None:
+    check_that_the_gateways_user_cannot_add_a_ca(gateway)
