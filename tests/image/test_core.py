@@ -48,7 +48,9 @@ def test_a_data_folder_of_another_architecture_opens_whole(tmp_path):
     assert len(record["holds"]["values"]) > life.NODES * life.TAGS
     life.copy(original, tmp_path)
     with open_with(gateway_root(), tmp_path) as gateway:
-        assert what_it_holds(gateway) == record["holds"]
+        holds = what_it_holds(gateway)
+        *holds["holes"], of_the_kill = holds["holes"]
+        assert holds == record["holds"] and of_the_kill["cause"] == "crash"
         with Wire.connect(gateway.broker.port, life.FORGOTTEN, clean=False, present=1, timeout=ANSWER_S) as panel:
             for payload in (b"running", *LAST_PAYLOADS):
                 packet = panel.wait_for(mqtt.PUBLISH, ANSWER_S)
