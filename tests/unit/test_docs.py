@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from typer.main import get_command
 
+from gateway import __version__
 from gateway.cli import command_reference
 from gateway.cli.main import app
 from gateway.common.problems.catalogue import PROBLEMS
@@ -21,6 +22,8 @@ PAGES = [REPO / "README.md", REPO / "CHANGELOG.md", REPO / "SECURITY.md", *sorte
 GUIDE = [page for page in DOCS.rglob("*.md") if page.parent.name not in ("reference", "design", "advanced", "docs")]
 GUIDE.append(DOCS / "what-happens.md")
 FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "tools")
+WITH_EARLIER_RELEASES = ("CHANGELOG.md", "upgrade-notes.md", "store-format.md", "history-format.md", "benchmarks.md")
+FOR_DEVELOPERS = ("contributing.md", "architecture.md")  # they say how to stay compatible, but name no release
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 
 
@@ -53,6 +56,25 @@ def test_paths_mentioned_in_the_docs_exist(page: Path) -> None:
         module = name.replace(".", "/")
         paths.append(f"{module}/__main__.py" if (REPO / module).is_dir() else f"{module}.py")
     assert [path for path in paths if not (REPO / path.rstrip(".")).exists()] == []
+
+
+def test_the_manual_describes_only_this_release() -> None:
+    """Earlier releases belong in the upgrade notes, the changelog, the formats and a reference's "Since"."""
+    releases = set(re.findall(r"(?m)^## (\d+\.\d+\.\d+)", (REPO / "CHANGELOG.md").read_text()))
+    assert {"0.1.0", "0.7.0"} <= releases
+    numbers = [*releases - {__version__}, f"before {__version__}"]
+    found = []
+    for page in PAGES:
+        if page.name in WITH_EARLIER_RELEASES:
+            continue
+        text = page.read_text().replace("\n", " ")
+        if page.parent.name == "reference":
+            text = re.sub(r"Since [\d.]+", "", text)
+        phrases = [] if page.name in FOR_DEVELOPERS else ["earlier release", "Earlier release", "older release"]
+        present = [words for words in numbers + phrases if words in text]
+        # An IP address can contain a release's number.
+        found += [(page.name, words) for words in present if re.search(rf"(?<![\d.]){re.escape(words)}(?!\.?\d)", text)]
+    assert found == []
 
 
 def test_commands_and_options_mentioned_in_the_docs_exist() -> None:
