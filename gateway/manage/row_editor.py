@@ -5,7 +5,7 @@ An operation collects all its changes in one ``Edit``, and saves that once. It h
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Protocol, TypeVar, final
+from typing import Any, Final, Generic, Protocol, TypedDict, TypeVar, final
 
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import message
@@ -17,7 +17,7 @@ from gateway.common.settings.groups.mapping import mapping_of
 from gateway.common.settings.groups.output import Outputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.groups.uplink import Uplinks
-from gateway.common.settings.rows import Row, with_keys, with_own_keys, with_rows, without_rows
+from gateway.common.settings.rows import Row, with_keys, with_rows, without_rows
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import Settings
 from gateway.manage import settings_edit
@@ -76,6 +76,12 @@ COLLECTORS: Final = RowKind("collector", Collectors().row)
 UPLINKS: Final = RowKind("uplink", Uplinks().row)
 
 
+class ChangedRow(TypedDict):
+    name: str
+    file: str
+    running: bool
+
+
 @final
 class Edit:
     """The next text of the settings file. It begins with the file, and with new values for the plain ``settings``."""
@@ -119,7 +125,7 @@ class Edit:
 
     def change_each(self, kind: RowKind[_Named], keys: Mapping[str, Row]) -> "Edit":
         """Give stored rows their own keys, by their names. One pass is far quicker than a ``change`` of each."""
-        self.text = with_own_keys(self._path, self.text, kind.table, lambda row: keys.get(row.get("name", ""), {}))
+        self.text = with_keys(self._path, self.text, kind.table, lambda row: keys.get(row.get("name", ""), {}))
         return self
 
     def note_shared_name(self, kind: RowKind[_Named], name: str) -> None:
@@ -138,7 +144,7 @@ class Edit:
         return self
 
     def change_rows(self, table: str, picked: Callable[[Row], bool], keys: Row) -> "Edit":
-        self.text = with_keys(self._path, self.text, table, picked, keys)
+        self.text = with_keys(self._path, self.text, table, lambda row: keys if picked(row) else {})
         return self
 
     def remove_rows(self, tables: Mapping[str, Callable[[Row], bool]]) -> "Edit":
@@ -166,6 +172,11 @@ class Edit:
                 raise RefusedError(fault)
             self._gateway.warn(fault)
         return saved
+
+    def save_row(self, name: str) -> ChangedRow:
+        """Save, and return the usual result of an operation on the row ``name``."""
+        saved = self.save()
+        return {"name": name, "file": saved["file"], "running": saved["running"]}
 
 
 def refuse_backlog(name: str, count: int, remedy: str) -> None:

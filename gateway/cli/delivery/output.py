@@ -23,6 +23,7 @@ from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, TYPES
 from gateway.common.settings.groups.values import Given
 from gateway.common.status.outputs import FAILING, output_text
 from gateway.manage.operations import outputs
+from gateway.manage.row_editor import ChangedRow
 
 app = typer.Typer(help="Add databases as destinations: InfluxDB and PostgreSQL.", no_args_is_help=True)
 
@@ -250,7 +251,7 @@ def _keys(
         yield keys | paths
 
 
-def _report(cli: Invocation, done: str, changed: outputs.ChangedOutput) -> None:
+def _report(cli: Invocation, done: str, changed: ChangedRow) -> None:
     """Print a change, and whether the database can be written to."""
     name = changed["name"]
     when = "" if changed["running"] else "; it applies from the gateway's next start"

@@ -53,13 +53,8 @@ def without_rows(path: Path, text: str, tables: Mapping[str, Callable[[Row], boo
     return _changed(path, text, wanted, take_out)
 
 
-def with_keys(path: Path, text: str, table: str, picked: Callable[[Row], bool], keys: Row) -> str:
-    """Set keys in the rows of a table that the function picks; None removes a key. Raises SettingsError."""
-    return with_own_keys(path, text, table, lambda row: keys if picked(row) else {})
-
-
-def with_own_keys(path: Path, text: str, table: str, keys_for: Callable[[Row], Row]) -> str:
-    """Like ``with_keys``, with other keys for each row."""
+def with_keys(path: Path, text: str, table: str, keys_for: Callable[[Row], Row]) -> str:
+    """Set the keys that the function gives for each row of a table; None removes a key. Raises SettingsError."""
     wanted = parse(text.encode(), str(path))
 
     def update(document: Any) -> None:

@@ -23,7 +23,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machine_rows import says_nothing
 from gateway.manage.masked import complaint, with_input_password
 from gateway.manage.operation import operation
-from gateway.manage.row_editor import INPUTS, SOURCES, Edit
+from gateway.manage.row_editor import INPUTS, SOURCES, ChangedRow, Edit
 from gateway.manage.source_lookup import look_up, read_titles, renamed_to
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags, list_tags
@@ -44,11 +44,8 @@ class ShownInput(Input):
     settings: dict[str, Any]  # the keys of its [[input]] that differ from their defaults; the password is masked
 
 
-class ChangedInput(TypedDict):
-    name: str
+class ChangedInput(ChangedRow):
     topic: str
-    file: str
-    running: bool
 
 
 class ImportRemark(TypedDict):
@@ -314,7 +311,7 @@ def _for_file(given: dict[str, Any], row: InputRow) -> dict[str, Any]:
 
 
 def _save(gateway: Gateway, row: InputRow, edit: Edit) -> ChangedInput:
-    saved = edit.save()
+    changed = edit.save_row(row.name)
     if problem := missing_memory(gateway.settings.input, gateway.settings.output):
         gateway.warn(problem)
-    return {"name": row.name, "topic": row.topic, "file": saved["file"], "running": saved["running"]}
+    return {**changed, "topic": row.topic}

@@ -80,11 +80,7 @@ def _check_topics(name: str, topics: list[str], user_exists: bool) -> None:
         text = "{name} is a new user: expected the topics that it sends"
         raise UsageError(message("topics_needed", text, about="topics", advice=", as in --topic 'plant/#'", name=name))
     for topic in topics:
-        try:
-            is_valid = check_filter(topic, 0) and not topic.startswith("$")
-        except ValueError:
-            is_valid = False
-        if not is_valid:
+        if not check_filter(topic, 0) or topic.startswith("$"):
             raise UsageError(invalid("topic", topic, "a topic filter such as plant/#"))
 
 

@@ -16,7 +16,7 @@ from gateway.common.status.sparkplug import MappingStatus
 from gateway.common.system.clock import read_clocks
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.row_editor import MAPPINGS, Edit
+from gateway.manage.row_editor import MAPPINGS, ChangedRow, Edit
 
 STALE_AFTER: Final = "1d"
 _AGE: Final = Duration(ms=True)
@@ -31,12 +31,6 @@ class ShownMapping(TypedDict):
     name: str
     settings: dict[str, Any]  # the keys of its [[mapping]] that differ from their defaults
     status: MappingStatus | None  # of the service; its list of mappings has only this one
-
-
-class AddedMapping(TypedDict):
-    name: str
-    file: str
-    running: bool
 
 
 class ForgottenMetrics(TypedDict):
@@ -82,7 +76,7 @@ def show(gateway: Gateway, name: str) -> ShownMapping:
 
 
 @operation("POST", "/mappings", ADMIN, edits=True)
-def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
+def add(gateway: Gateway, mapping: dict[str, Any]) -> ChangedRow:
     """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on.
 
     Here, `values` is true by default.
@@ -90,7 +84,7 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     settings, row = gateway.settings, _parsed(mapping)
     edit = Edit(gateway).add(MAPPINGS, row.as_table())
     _require_free(gateway, row)
-    saved = edit.save()
+    added = edit.save_row(row.name)
     for other in settings.mapping:
         if overlap(other.topic, row.topic):
             gateway.warn(f"messages that also match {other.topic} go only to the earlier mapping {other.name}")
@@ -100,18 +94,17 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     denials = (rule for rule in access.rules if not rule.allow and rule.access & READ)
     if settings.acl or any(overlap(rule.topic, row.topic) or "%" in rule.topic for rule in denials):
         gateway.warn(f"clients that may read the Sparkplug topics get these values, even if denied {row.topic}")
-    return {"name": row.name, "file": saved["file"], "running": saved["running"]}
+    return added
 
 
 @operation("POST", "/mappings/set", ADMIN, edits=True)
-def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> AddedMapping:
+def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> ChangedRow:
     """Change the given keys of a mapping, except its name. Null restores a key's default."""
     edit = Edit(gateway)
     if "name" in mapping:
         raise UsageError(f"{name}: a mapping cannot be renamed")
     _require_free(gateway, MAPPINGS.parsed(edit.merged(MAPPINGS, name, mapping)))
-    saved = edit.change(MAPPINGS, name, mapping).save()
-    return {"name": name, "file": saved["file"], "running": saved["running"]}
+    return edit.change(MAPPINGS, name, mapping).save_row(name)
 
 
 @operation("DELETE", "/mappings", ADMIN, edits=True)

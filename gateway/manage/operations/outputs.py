@@ -25,7 +25,7 @@ from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.masked import complaint
 from gateway.manage.operation import operation
-from gateway.manage.row_editor import OUTPUTS, Edit, refuse_backlog
+from gateway.manage.row_editor import OUTPUTS, ChangedRow, Edit, refuse_backlog
 
 PAUSE_S: Final = 30.0  # for an output's process to end
 STORE_S: Final = 5.0  # for a working output to store the messages that are under way
@@ -49,13 +49,7 @@ class ShownOutput(Output):
     layout: str  # what scripts and backups must know about its view; "" = it creates none
 
 
-class ChangedOutput(TypedDict):
-    name: str
-    file: str
-    running: bool
-
-
-class RemovedOutput(ChangedOutput):
+class RemovedOutput(ChangedRow):
     discarded: int  # queued messages and dead letters
 
 
@@ -101,7 +95,7 @@ def show(gateway: Gateway, name: str) -> ShownOutput:
 
 
 @operation("POST", "/outputs", ADMIN, edits=True)
-def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
+def add(gateway: Gateway, output: dict[str, Any]) -> ChangedRow:
     """Add an output, which has the keys of an `[[output]]` table. The database need not be reachable."""
     output = _with_new_defaults(output)
     row = _usable(output)
@@ -115,7 +109,7 @@ def add(gateway: Gateway, output: dict[str, Any]) -> ChangedOutput:
 
 
 @operation("POST", "/outputs/set", ADMIN, edits=True)
-def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
+def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedRow:
     """Change keys of an output; null restores a default. Its queue stays, and so does a secret given as `***`."""
     edit, changes = Edit(gateway), _without_masks(changes)
     if changes.get("name", name) != name:
@@ -127,7 +121,7 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedOutput:
 
 
 @operation("POST", "/outputs/pause", ADMIN, slow=True, edits=True)
-def pause(gateway: Gateway, name: str) -> ChangedOutput:
+def pause(gateway: Gateway, name: str) -> ChangedRow:
     """Disconnect an output from its database, as for a restore. Its messages are queued, also after a restart."""
     changed, deadline = set_.function(gateway, name, {"paused": True}), time.monotonic() + PAUSE_S
     while (status := show.function(gateway, name)["status"]) and status["state"] != PAUSED:
@@ -138,7 +132,7 @@ def pause(gateway: Gateway, name: str) -> ChangedOutput:
 
 
 @operation("POST", "/outputs/resume", ADMIN, edits=True)
-def resume(gateway: Gateway, name: str) -> ChangedOutput:
+def resume(gateway: Gateway, name: str) -> ChangedRow:
     """End an output's pause. It compares the database, and writes again what that has lost."""
     return set_.function(gateway, name, {"paused": None})
 
@@ -256,8 +250,8 @@ def _stored(gateway: Gateway, client_id: str) -> int:
         raise RefusedError(f"the queue of {client_id} cannot be read: {error}") from None
 
 
-def _save(gateway: Gateway, row: OutputRow, edit: Edit) -> ChangedOutput:
-    saved = edit.save()
+def _save(gateway: Gateway, row: OutputRow, edit: Edit) -> ChangedRow:
+    changed = edit.save_row(row.name)
     if problem := missing_memory(gateway.settings.input, gateway.settings.output):
         gateway.warn(problem)
-    return {"name": row.name, "file": saved["file"], "running": saved["running"]}
+    return changed

@@ -40,7 +40,7 @@ from gateway.manage.key_arguments import key_arguments
 from gateway.manage.machine_rows import link_of, says_nothing, with_keys
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
-from gateway.manage.row_editor import INPUTS, SOURCES, Edit
+from gateway.manage.row_editor import INPUTS, SOURCES, ChangedRow, Edit
 from gateway.manage.source_lookup import look_up, read_facts, read_machines, read_overview, require_source, traffic_rows
 from gateway.manage.source_proposals import Proposal, propose, value_filter
 
@@ -76,12 +76,6 @@ class DeclaredSource(Source):
 class SourceList(TypedDict):
     sources: list[DeclaredSource]
     suggestions: list[Source]
-
-
-class ChangedSource(TypedDict):
-    name: str
-    file: str
-    running: bool
 
 
 @operation("GET", "/sources", READ_ONLY)
@@ -205,7 +199,7 @@ def _suggestions(proposals: list[Proposal], names: set[str]) -> list[Source]:
 
 
 @operation("POST", "/sources", ADMIN, keys=[*_NEW_KEYS, _VALUES], edits=True)
-def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
+def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedRow:
     """Expect messages on a `topic` filter or from a Sparkplug `node` (GROUP/NODE), at most `silence` apart.
 
     `values` has the options with which its payloads are read. With them, `silence` defaults to never.
@@ -221,22 +215,19 @@ def add(gateway: Gateway, /, name: str, **keys: Any) -> ChangedSource:
         edit.add(SOURCES, row)
     if "working_hours" in row:
         _drop_hours_of_input(edit, next((one for one in gateway.settings.input if one.topic == row.get("topic")), None))
-    saved = edit.save()
-    return {"name": name, "file": saved["file"], "running": saved["running"]}
+    return edit.save_row(name)
 
 
 @operation("POST", "/sources/set", ADMIN, keys=[*key_arguments(_KEYS, changes=True), _VALUES], edits=True)
-def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
+def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
     """Change what is given of a source. An empty `topic` or `node` is removed. `values` replaces all its options."""
     source = look_up(gateway, name)
     if _declaration(gateway, name) is None and source is not None:
         chosen = {key: value for key, value in arguments.items() if value}
         if chosen.keys() == {"label"}:
-            saved = with_keys(Edit(gateway), gateway, source, chosen).save()
-            return {"name": source["name"], "file": saved["file"], "running": saved["running"]}
+            return with_keys(Edit(gateway), gateway, source, chosen).save_row(source["name"])
         if source["input"] and chosen.keys() == {"working_hours"}:
-            saved = Edit(gateway).change(INPUTS, source["input"], chosen).save()
-            return {"name": source["name"], "file": saved["file"], "running": saved["running"]}
+            return Edit(gateway).change(INPUTS, source["input"], chosen).save_row(source["name"])
         if source["login"]:
             return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
         if chosen:
@@ -263,8 +254,7 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedSource:
         edit.change(SOURCES, name, keys)
     if "working_hours" in keys and machine is not None:
         _drop_hours_of_input(edit, machine.input)
-    saved = edit.save()
-    return {"name": name, "file": saved["file"], "running": saved["running"]}
+    return edit.save_row(name)
 
 
 def _completion(rule: SourceRule, source: SourceSummary, keys: dict[str, Any]) -> dict[str, str]:
@@ -283,7 +273,7 @@ def _drop_hours_of_input(edit: Edit, row: InputRow | None) -> None:
 
 
 @operation("POST", "/sources/fix", ADMIN, edits=True)
-def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
+def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedRow:
     """Add reading options to the source of a topic, such as the `fix` of doctor. Without such a source, add one."""
     rules = gateway.settings.source
     for rule in rules:
@@ -293,7 +283,7 @@ def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedSource:
 
 
 @operation("DELETE", "/sources", ADMIN, edits=True)
-def remove(gateway: Gateway, name: str) -> ChangedSource:
+def remove(gateway: Gateway, name: str) -> ChangedRow:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions.
 
     Its tags, series, label and pause stay.
@@ -306,8 +296,7 @@ def remove(gateway: Gateway, name: str) -> ChangedSource:
         edit.change(SOURCES, name, keys | {"topic": None, "node": None})
     else:
         edit.remove(SOURCES, name)
-    saved = edit.save()
-    return {"name": name, "file": saved["file"], "running": saved["running"]}
+    return edit.save_row(name)
 
 
 def subject_of(source: SourceSummary) -> dict[str, str]:

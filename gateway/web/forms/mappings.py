@@ -146,7 +146,6 @@ FORMS: Final = (
             ),
             Field("source", "Only this node or device", hint="GROUP/NODE or GROUP/NODE/DEVICE."),
         ),
-        arguments=lambda job: {"name": job.name} | filled(job.given),
         button="Forget the metrics",
         done="Mapping {name} has no stale metrics now.",
         result=_forgotten,

@@ -8,8 +8,8 @@ from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.output import FIELDS, FOR_INFLUXDB, SECRETS, TYPES
 from gateway.common.util.units import count
 from gateway.manage.operations import outputs
-from gateway.manage.operations.outputs import ChangedOutput, OutputTest
-from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError
+from gateway.manage.operations.outputs import OutputTest
+from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError, filled
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, uploads
 from gateway.web.forms.key_fields import file_keys, key_fields, stored_secrets
 from gateway.web.render import Values
@@ -47,7 +47,7 @@ def _keys(values: Values) -> Values:
 
 
 def _table(job: Job) -> Values:
-    return {key: value for key, value in _keys(job.given).items() if value is not None}
+    return filled(_keys(job.given))
 
 
 def _changes(job: Job) -> Values:
@@ -95,7 +95,7 @@ def _page_of(job: Job) -> str:
     return path_of(OUTPUT, job.name)
 
 
-async def _added(job: Job, _: ChangedOutput) -> Content:
+async def _added(job: Job, _: object) -> Content:
     return Content(links=[Link("See its state", _page_of(job))])
 
 

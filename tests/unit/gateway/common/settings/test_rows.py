@@ -65,5 +65,5 @@ def test_invalid_toml_gives_a_one_line_error() -> None:
 
 def test_only_the_picked_rows_are_changed_or_removed():
     text = with_rows(PATH, "", {"t": [{"n": n, "old": 1} for n in range(3)]})
-    text = with_keys(PATH, text, "t", lambda row: row["n"] == 2, {"old": None, "new": False})
+    text = with_keys(PATH, text, "t", lambda row: {"old": None, "new": False} if row["n"] == 2 else {})
     assert tomllib.loads(without_rows(PATH, text, {"t": lambda row: "old" in row})) == {"t": [{"n": 2, "new": False}]}
