@@ -306,26 +306,13 @@ class Exposition(Collector):
         yield dropped
 
     def _inputs(self) -> Iterator[Metric]:
-        rows = self._status.get("inputs", [])
-        for kind, name, help, value_of in INPUT_METRICS if rows else ():
-            family = kind(f"{PREFIX}input_{name}", help, labels=["input"])
-            for row in rows:
-                family.add_metric([row["name"]], value_of(row))
-            yield family
-        deliveries = {row["name"]: row["delivery"] for row in rows if "delivery" in row}
-        for kind, name, help, figure_of in INPUT_DELIVERY_METRICS if deliveries else ():
-            family = kind(f"{PREFIX}input_{name}", help, labels=["input"])
-            for input_name, delivery in deliveries.items():
-                family.add_metric([input_name], figure_of(delivery))
-            yield family
+        rows = {row["name"]: row for row in self._status.get("inputs", [])}
+        yield from _by_name("input", INPUT_METRICS, rows)
+        deliveries = {name: row["delivery"] for name, row in rows.items() if "delivery" in row}
+        yield from _by_name("input", INPUT_DELIVERY_METRICS, deliveries)
 
     def _outputs(self) -> Iterator[Metric]:
-        rows = self._status.get("outputs", [])
-        for kind, name, help, value_of in OUTPUT_METRICS if rows else ():
-            family = kind(f"{PREFIX}output_{name}", help, labels=["output"])
-            for row in rows:
-                family.add_metric([row["name"]], value_of(row))
-            yield family
+        return _by_name("output", OUTPUT_METRICS, {row["name"]: row for row in self._status.get("outputs", [])})
 
     def _uplinks(self) -> Iterator[Metric]:
         rows = self._status["uplinks"]
@@ -452,6 +439,15 @@ def encode(report: Report, accept: str, sessions: int, health: Health | None = N
     ProcessCollector(namespace=PREFIX + "web", pid=os.getpid, registry=registry)
     encoder, content_type = choose_encoder(accept)
     return encoder(registry), content_type
+
+
+def _by_name(label: str, table: tuple[_Computed[_Row], ...], rows: Mapping[str, _Row]) -> Iterator[Metric]:
+    """Yield a table's metrics for the inputs or the outputs, if there are any."""
+    for kind, name, help, value_of in table if rows else ():
+        family = kind(f"{PREFIX}{label}_{name}", help, labels=[label])
+        for row_name, row in rows.items():
+            family.add_metric([row_name], value_of(row))
+        yield family
 
 
 def _at(record: Mapping[str, object], path: str) -> float | None:

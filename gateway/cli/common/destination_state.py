@@ -16,10 +16,6 @@ def states(cli: Invocation) -> dict[DestinationId, DestinationState]:
     return {}
 
 
-def state_or_none(cli: Invocation, wanted: DestinationId) -> DestinationState | None:
-    return states(cli).get(wanted)
-
-
 def state_rows(state: DestinationState | None) -> list[tuple[str, str]]:
     if state is None:
         return [("state", "unknown, since no running gateway reports it")]

@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
-from gateway.cli.common.destination_state import state_or_none, state_rows, states
+from gateway.cli.common.destination_state import state_rows, states
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.out_option import OutOptions, with_out
@@ -216,7 +216,7 @@ def show(
 ) -> None:
     """Print a program's configuration again, without its password. Its state goes to stderr."""
     found = cli.call(collectors.show, name, host, port, tls, payload)
-    state = state_or_none(cli, DestinationId(COLLECTOR, name))
+    state = states(cli).get(DestinationId(COLLECTOR, name))
     _print_configuration(cli, found, status=state)
     if not cli.as_json:
         for label, text in state_rows(state):

@@ -8,7 +8,7 @@ from rich.console import Console
 
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
-from gateway.cli.common.destination_state import state_or_none, state_rows
+from gateway.cli.common.destination_state import state_rows, states
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import key_rows
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
@@ -115,7 +115,7 @@ def list_uplinks(cli: Invocation) -> None:
 def show(cli: Invocation, name: NameArgument) -> None:
     """Show a broker's state and settings."""
     settings = cli.call(uplinks.show, name)
-    state = state_or_none(cli, DestinationId(UPLINK, name))
+    state = states(cli).get(DestinationId(UPLINK, name))
     if not cli.printed_json({"name": name, "status": state, "settings": settings}):
         catch_up = _catch_up_rows(cli, name) if state else []
         stdout().print(table(None, [*state_rows(state), *catch_up, *key_rows(settings)]))

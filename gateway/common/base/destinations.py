@@ -66,7 +66,6 @@ class Description(NamedTuple):
     kind: str
     name: str  # as its owner gave it: "central" for $uplink/central. It is the client id if there is no other.
     label: str  # for a sentence or a table: "broker central"
-    dead_queue: str  # the client id of its dead-letter queue; "" = it cannot have one
 
 
 def describe(client_id: str, declared_as: str = "") -> Description:
@@ -74,17 +73,17 @@ def describe(client_id: str, declared_as: str = "") -> Description:
     reserved = _reserved_by(client_id)
     if reserved is None:
         if output := output_name(client_id):
-            return Description(SESSION, output, "database " + output, dead_queue_of(client_id))
+            return Description(SESSION, output, "database " + output)
         name = declared_as or client_id
-        return Description(SESSION, name, name, "")
+        return Description(SESSION, name, name)
     name = client_id[len(reserved.start) :]
     if reserved.kind == GROUP:
-        return Description(GROUP, client_id, client_id, "")
+        return Description(GROUP, client_id, client_id)
     if reserved.kind == DEAD_LETTERS:
-        return Description(DEAD_LETTERS, name, reserved.label + owner_of(client_id).label, "")
+        return Description(DEAD_LETTERS, name, reserved.label + owner_of(client_id).label)
     if declared_as and not name:
-        return Description(reserved.kind, declared_as, f"{reserved.label} {declared_as}", dead_queue_of(client_id))
-    return Description(reserved.kind, name or client_id, reserved.label + name, dead_queue_of(client_id))
+        return Description(reserved.kind, declared_as, f"{reserved.label} {declared_as}")
+    return Description(reserved.kind, name or client_id, reserved.label + name)
 
 
 def owner_of(dead_queue: str) -> Description:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import gateway
-from gateway.common.base.destinations import describe, kind_of, source_of
+from gateway.common.base.destinations import dead_queue_of, describe, kind_of, source_of
 
 CASES = {
     "telegraf": ("session", "telegraf", "telegraf", ""),
@@ -24,10 +24,12 @@ CASES = {
 @pytest.mark.parametrize("client_id", CASES)
 def test_description(client_id):
     found = describe(client_id)
-    assert tuple(found) == CASES[client_id]
+    kind, name, label, dead_queue = CASES[client_id]
+    assert found == (kind, name, label)
     assert kind_of(client_id) == found.kind
-    if found.dead_queue:
-        assert source_of(found.dead_queue) == client_id
+    if dead_queue:
+        assert dead_queue_of(client_id) == dead_queue
+        assert source_of(dead_queue) == client_id
 
 
 def test_a_declaration_gives_the_name():
