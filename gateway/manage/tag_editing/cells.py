@@ -7,7 +7,16 @@ from typing import Final
 
 from gateway.common.settings.groups.source_tags import SOURCE_HEADINGS
 from gateway.common.settings.plc.scaling import number_of
-from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, decode, find_header, plain
+from gateway.common.settings.plc.tag_table import (
+    TAGS_MAX,
+    ColumnOf,
+    TagError,
+    cells_of_lines,
+    columns_of,
+    decode,
+    find_header,
+    plain,
+)
 from gateway.common.util.safe_csv import may_be_formula
 from gateway.manage.tag_editing.table import Cells
 from gateway.manage.tag_import import workbook
@@ -16,7 +25,6 @@ from gateway.manage.tag_import.large_file import BYTES_MAX
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, doubtful_numbers
 
 _HEADER_LINES_MAX: Final = 40
-ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
 
 
 def plain_cell(column: str, typed: str, before: str) -> str:
@@ -91,38 +99,21 @@ def read_cells(text: str, column_of: ColumnOf) -> list[Cells]:
     if found is None:
         raise TagError("no header was found: expected the column name or address, and a column to change")
     header, lines = found
-    columns = [column_of(heading) for heading in header]
-    for heading, column in zip(header, columns, strict=True):
-        if heading and column is None:  # ignoring a misspelt scale would store wrong values
-            raise TagError(f"the column {heading!r} is unknown: correct its heading, or call it comment")
-        if column and columns.count(column) > 1:
-            raise TagError(f"two columns give the {column}")
+    columns = columns_of(header, column_of, "correct its heading, or call it comment")
     identity = "address" if "address" in columns else "name"
     rows: list[Cells] = []
-    for number, line in lines:
-        if line == header:
-            continue
-        cells = _cells_in(columns, line, number)
-        if not cells[identity]:
-            raise TagError(f"line {number}: the {identity} is missing")
+    for cells in cells_of_lines(lines, header, columns, required=[identity]):
         if len(rows) == TAGS_MAX:
             raise TagError(f"a machine can have {TAGS_MAX} tags")
-        rows.append(cells)
+        rows.append({column: _unguarded(cell) for column, cell in cells.items()})
     if not rows:
         raise TagError("it has no tags")
     return rows
 
 
-def _cells_in(columns: list[str | None], line: list[str], number: int) -> Cells:
-    cells = {column: "" for column in columns if column}
-    for at, cell in enumerate(line):
-        column = columns[at] if at < len(columns) else None
-        if cell and column is None:
-            raise TagError(f"line {number}: {cell!r} is in no column: put quotes around a cell that has the separator")
-        if column:
-            is_guarded = cell.startswith("'") and without_formula(cell[1:]) == cell
-            cells[column] = cell[1:] if is_guarded else cell
-    return cells
+def _unguarded(cell: str) -> str:
+    is_guarded = cell.startswith("'") and without_formula(cell[1:]) == cell
+    return cell[1:] if is_guarded else cell
 
 
 def _is_header(cells: list[str], column_of: ColumnOf) -> bool:

@@ -199,8 +199,8 @@ class EditedTable:
     def _refuse(self, row: Row | None, position: int | None, column: str, cause: str, names_tag: bool = True) -> None:
         text = f"{self.table.name}: {cause}"
         if row is not None and names_tag:
-            title = f"tag {(row.key or row.cells['name'] or row.cells['address'])[:60]!r}: "
-            text = f"{self.table.name}: {title}{cause.removeprefix(title)}"
+            tag = row.key or row.cells["name"] or row.cells["address"]
+            text = f"{self.table.name}: tag {tag[:60]!r}: {cause}"
         key = "" if row is None else row.key
         fault = Fault(source=self.table.name, tag=key, edit=position, column=column, cause=cause, text=text)
         if len(self.faults) < FAULTS_MAX and fault not in self.faults:

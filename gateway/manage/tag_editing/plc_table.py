@@ -6,7 +6,14 @@ from typing import Final, final
 
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.scaling import deadband_of, number_of
-from gateway.common.settings.plc.tag_table import Tag, TagError, checked, column_of, write_table
+from gateway.common.settings.plc.tag_table import (
+    EXPECTED_TEXT,
+    NAME_CHARS_MAX,
+    Tag,
+    TagError,
+    column_of,
+    write_table,
+)
 from gateway.manage import earlier_messages
 from gateway.manage.gateway import Gateway
 from gateway.manage.input_probe import poll_estimate
@@ -145,10 +152,10 @@ def _cell_error(column: str, cell: str) -> str:
         return f"the {column} is missing" if column in ("name", "address") else ""
     if not cell.replace("\xa0", " ").isprintable():
         return "expected one line of text"
+    if column == "name" and len(cell) > NAME_CHARS_MAX:
+        return EXPECTED_TEXT
     try:
-        if column == "name":
-            checked([Tag(cell, "")])
-        elif column == "deadband":
+        if column == "deadband":
             deadband_of(cell)
         elif column in ("scale", "offset"):
             number_of(column, cell)

@@ -8,11 +8,11 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.common.settings.plc import modbus_tags
 from gateway.common.settings.plc.modbus_tags import BITS, BOOL, Point, Span
 from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults
 from gateway.manage.tag_import.account import NOTE, QUESTION, Account, Entry
+from gateway.manage.tag_import.verification import modbus_point
 
 _AS_NUMBER: Final = re.compile(r"[0-9]+[.,]1")
 _NAMES_TEN: Final = re.compile(r"(?<![0-9])10$")
@@ -31,15 +31,11 @@ def question(account: Account, scheme: str, defaults: TagDefaults) -> None:
             account.remark_on_line(NOTE, line, tag.name, cause)
 
 
-def _modbus_point(tag: Tag, defaults: TagDefaults) -> Point:
-    return modbus_tags.point_of(tag._replace(scale_register=""), defaults, {})
-
-
 def _question_bits(account: Account, defaults: TagDefaults) -> set[str]:
     """Return the names of the tags that have got a remark."""
     registers: defaultdict[Span, list[tuple[Entry, Point]]] = defaultdict(list)
     for entry in account.entries:
-        point = _modbus_point(entry.tag, defaults)
+        point = modbus_point(entry.tag, defaults)
         if point.span.table not in BITS:
             registers[point.span].append((entry, point))
     asked = set()

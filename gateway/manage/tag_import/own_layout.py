@@ -5,7 +5,7 @@ from typing import Final
 from gateway.common.settings.plc.modbus_doubts import SCALED_UNIT
 from gateway.common.settings.plc.modbus_tags import table_named
 from gateway.common.settings.plc.protocols import ENIP
-from gateway.common.settings.plc.tag_table import Tag, column_of, plain, tag_of
+from gateway.common.settings.plc.tag_table import Tag, cells_by_field, column_of, plain
 from gateway.manage.tag_import.account import NOTE, UNREADABLE, Account
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.columns import IGNORED, Header
@@ -38,7 +38,7 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
             account.remark(NOTE, f"column {heading!r}", "not used")
     for line in grid.lines:
         with account.reading(line.number, line.cell(fields.index("name"))):
-            tag = tag_of(fields, line.cells)
+            tag = Tag(**cells_by_field(fields, line.cells))
             account.add(line.number, tag if answers.scheme == ENIP else completed(tag, answers.table))
     _question_as_manual(grid, answers, account)
 

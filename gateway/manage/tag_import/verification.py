@@ -43,7 +43,7 @@ def assume_table(account: Account) -> None:
 def drop_colliding(account: Account, defaults: TagDefaults) -> None:
     """Drop all parties to an overlap in a register map, since it does not show whose type or address is wrong."""
     entries = account.take_entries()
-    points = [_point(tag, defaults) for _, tag in entries]
+    points = [modbus_point(tag, defaults) for _, tag in entries]
     overlapping = _overlapping(points)
     flags = Counter(point.span for point in points if _is_register_as_bool(point))
     for (line, tag), point in zip(entries, points, strict=True):
@@ -55,7 +55,8 @@ def drop_colliding(account: Account, defaults: TagDefaults) -> None:
             account.add(line, tag)
 
 
-def _point(tag: Tag, defaults: TagDefaults) -> Point:
+def modbus_point(tag: Tag, defaults: TagDefaults) -> Point:
+    """Place a tag by itself, without the tag that holds its scale."""
     return modbus_tags.point_of(tag._replace(scale_register=""), defaults, {})
 
 

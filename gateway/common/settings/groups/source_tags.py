@@ -14,7 +14,15 @@ from gateway.common.settings.effects import ALTERS, RENAMES, RETAGS, Cells, Effe
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.kinds import Kind, quoted
 from gateway.common.settings.plc.scaling import number_of
-from gateway.common.settings.plc.tag_table import TAGS_MAX, TagError, column_of, find_header, plain
+from gateway.common.settings.plc.tag_table import (
+    TAGS_MAX,
+    TagError,
+    cells_of_lines,
+    column_of,
+    columns_of,
+    find_header,
+    plain,
+)
 
 _CELL_CHARS_MAX: Final = 1024  # the payload reader's limit for a name
 _YES: Final = ("", "yes", "y", "true", "1", "x", "ja", "wahr")
@@ -71,26 +79,9 @@ def read_source_tags(text: str) -> list[SourceTag]:
             "no header was found: expected the columns name and address, separated by commas, semicolons or tabs"
         )
     header, lines = found
-    columns = [source_column_of(heading) for heading in header]
-    for heading, column in zip(header, columns, strict=True):
-        if heading and column is None:  # ignoring a misspelt scale would store wrong values
-            raise TagError(f"the column {heading!r} is unknown: expected {', '.join(SourceTag._fields)} or comment")
-        if column and columns.count(column) > 1:
-            raise TagError(f"two columns give the {column}")
-    return checked_source_tags(_tag_in(columns, cells, line) for line, cells in lines if cells != header)
-
-
-def _tag_in(columns: list[str | None], cells: list[str], line: int) -> SourceTag:
-    given = {"name": "", "address": ""}
-    for at, cell in enumerate(cells):
-        column = columns[at] if at < len(columns) else None
-        if cell and column is None:
-            raise TagError(f"line {line}: {cell!r} is in no column: put quotes around a cell that has the separator")
-        if column:
-            given[column] = cell
-    if not given["address"]:
-        raise TagError(f"line {line}: the address is missing")
-    return SourceTag(**given)
+    columns = columns_of(header, source_column_of, f"expected {', '.join(SourceTag._fields)} or comment")
+    rows = cells_of_lines(lines, header, columns, required=["address"])
+    return checked_source_tags(SourceTag(**{"name": "", **cells}) for cells in rows)
 
 
 def checked_source_tags(tags: Iterable[SourceTag]) -> list[SourceTag]:

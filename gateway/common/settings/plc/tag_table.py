@@ -4,7 +4,7 @@ import contextlib
 import csv
 import io
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
@@ -14,11 +14,14 @@ from gateway.common.util.text import decode as decode_text
 T = TypeVar("T")
 
 TAGS_MAX: Final = 20_000
-_NAME_CHARS_MAX: Final = 512
+NAME_CHARS_MAX: Final = 512
+EXPECTED_TEXT: Final = f"expected one line of text, and a name of at most {NAME_CHARS_MAX} characters"
 _TITLE_ROWS_MAX: Final = 20
+_REQUIRED: Final = ("name", "address")
 SEPARATORS: Final = ",;\t|"
 
 Lines = Iterator[tuple[int, list[str]]]  # the number and the cells of each line
+ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
 
 
 class TagError(ValueError):
@@ -103,8 +106,8 @@ def read_table(text: str) -> list[Tag]:
             "no header was found: expected the columns name and address, separated by commas, semicolons or tabs"
         )
     header, rows = found
-    columns = _columns(header)
-    return checked(_tag(columns, cells, line) for line, cells in rows if cells != header)
+    columns = columns_of(header, column_of, f"expected {', '.join(Tag._fields)} or comment")
+    return checked(Tag(**cells) for cells in cells_of_lines(rows, header, columns, _REQUIRED))
 
 
 def header_of(text: str) -> list[str]:
@@ -153,39 +156,48 @@ def column_of(heading: str) -> str | None:
 
 
 def _is_header(cells: list[str]) -> bool:
-    return {"name", "address"} <= set(map(column_of, cells))
+    return set(_REQUIRED) <= set(map(column_of, cells))
 
 
-def _columns(header: list[str]) -> list[str | None]:
-    """Return each column's field: "" for comments, and None if it has no heading."""
+def columns_of(header: list[str], column_of: ColumnOf, remedy: str) -> list[str | None]:
+    """Return each column's field: "" for comments, and None if it has no heading. Raises TagError.
+
+    ``remedy`` says what to do about an unknown heading.
+    """
     columns = [column_of(heading) for heading in header]
     for heading, column in zip(header, columns, strict=True):
         if heading and column is None:  # ignoring a misspelt scale would store wrong values
-            raise TagError(f"the column {heading!r} is unknown: expected {', '.join(Tag._fields)} or comment")
+            raise TagError(f"the column {heading!r} is unknown: {remedy}")
         if column and columns.count(column) > 1:
             raise TagError(f"two columns give the {column}")
     return columns
 
 
-def _tag(columns: list[str | None], cells: list[str], line: int) -> Tag:
-    try:
-        return tag_of(columns, cells)
-    except TagError as error:
-        raise TagError(f"line {line}: {error}") from None
+def cells_of_lines(
+    lines: Lines, header: list[str], columns: list[str | None], required: Sequence[str]
+) -> Iterator[dict[str, str]]:
+    """Yield the cells of each line by their fields, and skip a repeated header. Raises TagError."""
+    for number, cells in lines:
+        if cells != header:
+            try:
+                yield cells_by_field(columns, cells, required)
+            except TagError as error:
+                raise TagError(f"line {number}: {error}") from None
 
 
-def tag_of(columns: list[str | None], cells: list[str]) -> Tag:
-    """Read a line, given the result of ``column_of`` for each heading. Raises TagError."""
-    given = dict.fromkeys(("name", "address"), "")
+def cells_by_field(columns: list[str | None], cells: list[str], required: Sequence[str] = _REQUIRED) -> dict[str, str]:
+    """Read a line, given the field of each column. Raises TagError."""
+    given = {column: "" for column in columns if column}
     for at, cell in enumerate(cells):
         column = columns[at] if at < len(columns) else None
         if cell and column is None:
             raise TagError(f"{cell!r} is in no column: put quotes around a cell that has the separator")
         if column:
             given[column] = cell
-    if missing := [column for column in ("name", "address") if not given[column]]:
-        raise TagError(f"the {missing[0]} is missing")
-    return Tag(**given)
+    for column in required:
+        if not given.get(column):
+            raise TagError(f"the {column} is missing")
+    return given
 
 
 def read_option(text: str) -> Tag:
@@ -207,10 +219,8 @@ def checked(tags: Iterable[Tag]) -> list[Tag]:
     """Return the tags if they are printable, their names differ, and there are not too many. Raises TagError."""
     found: dict[str, Tag] = {}
     for tag in tags:
-        if not "".join(tag).replace("\xa0", " ").isprintable() or len(tag.name) > _NAME_CHARS_MAX:
-            raise TagError(
-                f"tag {tag.name[:60]!r}: expected one line of text, and a name of at most {_NAME_CHARS_MAX} characters"
-            )
+        if not "".join(tag).replace("\xa0", " ").isprintable() or len(tag.name) > NAME_CHARS_MAX:
+            raise TagError(f"tag {tag.name[:60]!r}: {EXPECTED_TEXT}")
         if tag.name in found:
             raise TagError(f"two tags have the name {tag.name!r}")
         if len(found) == TAGS_MAX:
