@@ -1,6 +1,5 @@
 """``forebay run``."""
 
-import json
 import os
 import signal
 import sys
@@ -50,9 +49,8 @@ def run(
         if not is_supervised(os.environ):  # otherwise the broker meets the same error, and keeps management running
             raise
     # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)
-    encoded_sources = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it
-    line = [sys.executable, *path, "-m", "gateway.broker.server.broker", encoded_sources]
+    line = [sys.executable, *path, "-m", "gateway.broker.server.broker", sources.encoded()]
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])  # Ctrl-C waits until the broker can handle it
     try:
         os.execve(sys.executable, line, {**GIVES_BACK, **os.environ})

@@ -4,13 +4,11 @@ The broker starts it as a child process, and stops it by closing its standard in
 """
 
 import asyncio
-import json
 import logging
 import os
 import signal
 import sys
 import time
-from pathlib import Path
 from typing import Final
 
 from gateway.broker.net.tls import TlsError
@@ -39,8 +37,7 @@ def main(encoded_sources: str) -> int:
     """Serve with the broker's settings sources. The exit status is 0, 1 for an error (with a line on stderr), or 2 for
     invalid settings.
     """
-    config, sets, options = json.loads(encoded_sources)
-    sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    sources = Sources.decoded(encoded_sources)
     try:
         settings = last_good.for_management(sources)
     except SettingsError as e:

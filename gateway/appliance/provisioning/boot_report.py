@@ -19,7 +19,7 @@ from gateway.common.installation import broker_state, facts, pair
 from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.installation.slots import ABOUT, BOOT_ENV
 from gateway.common.system.addresses import Address, addresses, interfaces
-from gateway.common.util.files import replace_on_fat
+from gateway.common.util.files import replace_on_fat, text_or_empty
 
 FILE: Final = "forebay-boot.txt"
 ERRORS_FILE: Final = "forebay-errors.txt"
@@ -67,13 +67,15 @@ class Report(NamedTuple):
 def observe(root: Path, stage: str, errors: Sequence[str]) -> Report:
     """Complete a report with the machine's name, board and network ports."""
     about = facts.about(root / ABOUT)
-    model = _read(root / "proc/device-tree/model").rstrip("\0")
-    model = model or " ".join(_read(root / "sys/class/dmi/id" / name) for name in ("sys_vendor", "product_name"))
+    model = text_or_empty(root / "proc/device-tree/model").rstrip("\0")
+    model = model or " ".join(
+        text_or_empty(root / "sys/class/dmi/id" / name) for name in ("sys_vendor", "product_name")
+    )
     folder, current = root / "sys/class/net", addresses()
     return Report(
         stage=stage,
         errors=errors,
-        name=f"{_read(root / 'etc/hostname').partition('.')[0]}.local",
+        name=f"{text_or_empty(root / 'etc/hostname').partition('.')[0]}.local",
         version=about.get("version", "unknown"),
         board=f"{model.strip() or 'unknown'} (image {about.get('board', 'unknown')})",
         ports=[_port(folder / name, current) for name in interfaces(folder)],
@@ -81,9 +83,9 @@ def observe(root: Path, stage: str, errors: Sequence[str]) -> Report:
 
 
 def _port(folder: Path, current: Sequence[Address]) -> str:
-    link = {"1": "connected", "0": "not connected"}.get(_read(folder / "carrier"), "switched off")
+    link = {"1": "connected", "0": "not connected"}.get(text_or_empty(folder / "carrier"), "switched off")
     ips = [address.ip for address in current if address.interface == folder.name]
-    return ", ".join([folder.name, f"MAC {_read(folder / 'address')}", link, *(ips or ["no address"])])
+    return ", ".join([folder.name, f"MAC {text_or_empty(folder / 'address')}", link, *(ips or ["no address"])])
 
 
 def stage_of(root: Path) -> str:
@@ -113,7 +115,9 @@ def errors_of(root: Path, stage: str) -> list[str]:
 
 def card_errors(card: Path) -> list[str]:
     """Return the first errors that the card lists, in which secrets are already masked."""
-    lines = [line for line in _read(card / ERRORS_FILE).splitlines() if line and not line.endswith(_ERRORS_HEADING)]
+    lines = [
+        line for line in text_or_empty(card / ERRORS_FILE).splitlines() if line and not line.endswith(_ERRORS_HEADING)
+    ]
     if len(lines) > ERRORS_MAX:
         return [*lines[:ERRORS_MAX], f"and {len(lines) - ERRORS_MAX} more in {ERRORS_FILE}"]
     return lines
@@ -201,13 +205,6 @@ def _text_on(card: Path) -> str:
     try:
         return (card / FILE).read_bytes().decode(errors="replace")
     except OSError:
-        return ""
-
-
-def _read(path: Path) -> str:
-    try:
-        return path.read_text("utf-8", "replace").strip()
-    except OSError:  # also the carrier of a port that is down
         return ""
 
 

@@ -15,7 +15,7 @@ from gateway.appliance.provisioning.host import HOSTNAME
 from gateway.appliance.provisioning.network import CardError
 from gateway.common.settings.plc.protocols import parse_address
 from gateway.common.util import typed_toml
-from gateway.common.util.files import make_folder, replace_durably
+from gateway.common.util.files import make_folder, replace_durably, text_or_empty
 
 KEY: Final = "serial_console"
 OFF: Final = "off"  # forebay-serial-console.service knows this word and the file
@@ -38,7 +38,7 @@ def store(own: Path, choice: str, omitted: Collection[str]) -> None:
 
     ``omitted`` has the keys that the card certainly lacks. Call this before a new gateway gets its host name.
     """
-    stored = _stored(own)
+    stored = text_or_empty(own / _FILE)
     is_new = not (own / HOSTNAME).exists()
     if not choice and (is_new or (stored and KEY in omitted)):
         choice = OFF
@@ -49,7 +49,7 @@ def store(own: Path, choice: str, omitted: Collection[str]) -> None:
 
 def wanted_ports(own: Path, usual: Sequence[str], command_line: str) -> list[str]:
     """Return the names of the ports to try. A serial console on the kernel's command line is a request too."""
-    stored = _stored(own)
+    stored = text_or_empty(own / _FILE)
     if stored not in ("", OFF, USUAL_PORT):
         return [stored]
     of_kernel = re.findall(f"console=({_PORT})", command_line)
@@ -99,10 +99,3 @@ def _open(port: Path) -> int | None:
         return None
     os.set_blocking(descriptor, True)
     return descriptor
-
-
-def _stored(own: Path) -> str:
-    try:
-        return (own / _FILE).read_text(errors="replace").strip()
-    except OSError:
-        return ""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.common.system.addresses import addresses, interfaces
-from gateway.common.util.files import replace_durably
+from gateway.common.util.files import replace_durably, text_or_empty
 
 FILE: Final = "network-before.json"  # beside the update journal
 FIREWALL_STATE: Final = "run/forebay-firewall.json"  # exists once the rules are loaded
@@ -35,7 +35,7 @@ class Configured(NamedTuple):
 
 
 def configured(root: Path) -> Configured:
-    text = "\n".join(_read(path) for path in root.glob(_NETWORK_FILES))
+    text = "\n".join(text_or_empty(path) for path in root.glob(_NETWORK_FILES))
     ips = set()
     for address in re.findall(r"^Address=(.+/\d+)$", text, re.MULTILINE):
         with contextlib.suppress(ValueError):  # networkd ignores it too
@@ -48,7 +48,12 @@ def links(root: Path) -> list[Link]:
     folder, static_ips = root / _LINKS, configured(root).static_ips
     ips = {name: ip for ip, name in reversed(addresses()) if ip in static_ips or not ip.startswith("169.254.")}
     return [
-        Link(name, _read(folder / name / "address"), _read(folder / name / "carrier") == "1", ips.get(name, ""))
+        Link(
+            name,
+            text_or_empty(folder / name / "address"),
+            text_or_empty(folder / name / "carrier") == "1",
+            ips.get(name, ""),
+        )
         for name in interfaces(folder)
     ]
 
@@ -111,10 +116,3 @@ def _recall(folder: Path, boot_id: str) -> list[Link] | None:
         if record["boot_id"] == boot_id:
             return [Link(*row) for row in record["links"]]
     return None
-
-
-def _read(path: Path) -> str:
-    try:
-        return path.read_text().strip()
-    except (OSError, UnicodeDecodeError):  # a port that is down reports no carrier
-        return ""

@@ -117,8 +117,7 @@ def run(settings: Settings, failed: Callable[[str], None] = lambda cause: None) 
 def main(encoded_sources: str) -> int:
     """``python -m gateway.broker.server.broker``: serve with the sources that ``forebay run`` was given, as JSON."""
     faulthandler.enable()  # dump all stacks on the watchdog's SIGABRT
-    config, sets, options = json.loads(encoded_sources)
-    sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    sources = Sources.decoded(encoded_sources)
     environment = dict(os.environ)  # with systemd's variables
 
     def stand_by(cause: str) -> None:

@@ -42,8 +42,7 @@ def main(encoded_sources: str, cause: str, held: str) -> int:
     """Run standby. ``encoded_sources`` has the sources of the settings as JSON, and ``held`` the port numbers that
     systemd has opened.
     """
-    config, sets, options = json.loads(encoded_sources)
-    sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    sources = Sources.decoded(encoded_sources)
     log, cause = Log(sys.stderr), mask_urls(cause)
     own = [Port("listen", "", number) for number in json.loads(held)]
     try:

@@ -1,7 +1,6 @@
 """Run the web UI as a child process, and revert a change that makes it unreachable."""
 
 import asyncio
-import json
 import sys
 from collections.abc import Callable
 from typing import Final, final
@@ -89,9 +88,7 @@ class StatusPage:
     def _start(self, settings: Settings) -> None:
         if not settings.http_listen and not settings.http_listen_tls:
             return
-        sources = settings.sources
-        encoded_sources = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
         path = ["-P"] if sys.flags.safe_path else []
-        line = [sys.executable, *path, "-m", "gateway.web.main", encoded_sources]
+        line = [sys.executable, *path, "-m", "gateway.web.main", settings.sources.encoded()]
         self._companion = ChildProcess("status page", line, self._log)
         self._companion.start()

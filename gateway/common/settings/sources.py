@@ -1,6 +1,7 @@
 """The sources of settings, and reading of the TOML file."""
 
 import dataclasses
+import json
 from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any, Final, final
@@ -24,6 +25,15 @@ class Sources:
     sets: tuple[str, ...] = ()
     options: tuple[tuple[str, object], ...] = ()  # (dotted name, TOML value) of --listen, --data-dir
     folder: Path | None = None  # where relative paths start, if not in the working directory
+
+    def encoded(self) -> str:
+        """Return JSON for another process with the same working directory."""
+        return json.dumps([str(self.config) if self.config else None, self.sets, self.options])
+
+    @classmethod
+    def decoded(cls, text: str) -> "Sources":
+        config, sets, options = json.loads(text)
+        return cls(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
 
 
 def read(path: Path) -> dict[str, Any]:

@@ -9,6 +9,8 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.common.util.files import text_or_empty
+
 ROOT: Final = Path("/")
 MOUNTS: Final = Path("/proc/self/mountinfo")
 SECTOR_BYTES: Final = 512  # of the counters, whatever the disk's own sectors are
@@ -18,13 +20,13 @@ _CF: Final = ("compactflash", "compact flash", "cf card", "cfast")
 
 def compatible(root: Path = ROOT) -> list[str]:
     """Return the device tree's compatible strings for the board; empty without a device tree."""
-    return [text for text in _text(root / "sys/firmware/devicetree/base/compatible").split("\0") if text]
+    return [text for text in text_or_empty(root / "sys/firmware/devicetree/base/compatible").split("\0") if text]
 
 
 def model(root: Path = ROOT) -> str:
     """Return the vendor's model name."""
-    tree = _text(root / "sys/firmware/devicetree/base/model").strip("\0\n ")
-    return tree or " ".join(filter(None, (_text(root / "sys/class/dmi/id" / name) for name in _DMI)))
+    tree = text_or_empty(root / "sys/firmware/devicetree/base/model").strip("\0\n ")
+    return tree or " ".join(filter(None, (text_or_empty(root / "sys/class/dmi/id" / name) for name in _DMI)))
 
 
 _DMI: Final = ("sys_vendor", "product_name")
@@ -40,38 +42,38 @@ class Disk:
 
     def storage(self) -> str:
         """Return the storage class, a key of ``boards.CLASSES``."""
-        kind = _text(self._folder / "device/type")
+        kind = text_or_empty(self._folder / "device/type")
         if self.name.startswith("mmcblk"):
             return "emmc" if kind == "MMC" else "sd"
         if self.name.startswith("nvme"):
             return "nvme"
         if not self.name.startswith("sd"):
             return ""  # a virtual, RAM or network device
-        if any(word in _text(self._folder / "device/model").lower() for word in _CF):
+        if any(word in text_or_empty(self._folder / "device/model").lower() for word in _CF):
             return "cf"
-        if _text(self._folder / "removable") == "1":
+        if text_or_empty(self._folder / "removable") == "1":
             return "sd"  # a stick or a card reader: the same kind of flash
-        return "hdd" if _text(self._folder / "queue/rotational") == "1" else "ssd"
+        return "hdd" if text_or_empty(self._folder / "queue/rotational") == "1" else "ssd"
 
     def identity(self) -> str:
         """Return an ID that changes when the disk is replaced."""
-        found = (_text(self._folder / "device" / name) for name in ("cid", "wwid", "serial"))
+        found = (text_or_empty(self._folder / "device" / name) for name in ("cid", "wwid", "serial"))
         return f"{self.name} {next(filter(None, found), '')}".strip()
 
     def written_bytes(self) -> int:
         """Return all bytes written to the disk since boot."""
-        fields = _text(self._folder / "stat").split()
+        fields = text_or_empty(self._folder / "stat").split()
         return int(fields[_WRITTEN]) * SECTOR_BYTES if len(fields) > _WRITTEN else 0
 
     def life_used_percent(self) -> int:
         """Return an eMMC's used life, rounded up to ten percent; -1 = not reported."""
-        steps = [_number(word) for word in _text(self._folder / "device/life_time").split()]
+        steps = [_number(word) for word in text_or_empty(self._folder / "device/life_time").split()]
         used = max((step for step in steps if 1 <= step <= 11), default=-1)
         return min(10 * used, 100) if used > 0 else -1
 
     def spares_low(self) -> bool:
         """Tell whether an eMMC reports that most of its spare blocks are used."""
-        return _number(_text(self._folder / "device/pre_eol_info")) in (2, 3)
+        return _number(text_or_empty(self._folder / "device/pre_eol_info")) in (2, 3)
 
 
 class Mount(NamedTuple):
@@ -84,7 +86,7 @@ class Mount(NamedTuple):
 def mount_of(path: Path, mounts: Path = MOUNTS) -> Mount:
     """Return the mount that holds a path, which need not exist yet."""
     real, found = Path(os.path.realpath(path)), Mount()
-    for line in _text(mounts).splitlines():
+    for line in text_or_empty(mounts).splitlines():
         before, _, after = line.partition(" - ")
         fields = [*before.split(" ")[3:5], *after.split(" ")[:2]]
         if len(fields) == 4:
@@ -130,13 +132,6 @@ def _source(path: Path, root: Path) -> int:
         return os.stat(source).st_rdev if source.startswith("/dev/") else 0
     except OSError:
         return 0
-
-
-def _text(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8", errors="replace").strip()
-    except OSError:
-        return ""
 
 
 def _number(text: str) -> int:

@@ -178,6 +178,14 @@ def _require(folder: Path) -> None:
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), str(folder))
 
 
+def text_or_empty(path: Path) -> str:
+    """Return a file's text without the space around it, or "" if it cannot be read, as many files in /sys cannot."""
+    try:
+        return path.read_text(encoding="utf-8", errors="replace").strip()
+    except OSError:
+        return ""
+
+
 def file_version(path: Path, with_permissions: bool = False) -> FileVersion:
     """Return a value that changes when the file is modified or replaced; None without the file."""
     try:

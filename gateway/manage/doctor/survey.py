@@ -4,7 +4,6 @@ It reads the sources of the broker's settings from standard input, and computes 
 """
 
 import contextlib
-import json
 import os
 import sys
 from pathlib import Path
@@ -26,8 +25,7 @@ def main() -> int:
     from gateway.manage.gateway import Caller, Gateway
     from gateway.manage.operations.health import examine
 
-    config, sets, options = json.load(sys.stdin)
-    sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    sources = Sources.decoded(sys.stdin.read())
     settings = for_management(sources)
     examine(Gateway(sources, Caller("the health survey", READ_ONLY), lambda _warning: None, settings, settings))
     return 0

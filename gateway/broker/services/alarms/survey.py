@@ -4,7 +4,7 @@ Whoever computes the health sends them to the broker (``gateway.manage.operation
 the broker starts a process that does. It ends at once, so it holds no RAM in between. Times are monotonic ms.
 """
 
-import json
+import dataclasses
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping
@@ -76,8 +76,8 @@ class Survey:
 async def run_process(settings: Settings) -> str:
     """Run one survey, which sends its result through the control socket. Return why it has failed, or ""."""
     sources = settings.sources
-    options = [*sources.options, ("data_dir", str(settings.data_dir.absolute()))]  # the file may name another by now
-    encoded_sources = json.dumps([str(sources.config) if sources.config else None, sources.sets, options])
+    options = (*sources.options, ("data_dir", str(settings.data_dir.absolute())))  # the file may name another by now
+    encoded_sources = dataclasses.replace(sources, options=options).encoded()
     try:
         process = _start()
     except OSError as error:
