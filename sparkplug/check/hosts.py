@@ -138,7 +138,7 @@ class HostWatch:
         online = b"true" in message.payload if host_state is None else host_state.online
         verdicts.met(*_ROLE_IDS)
         self._check_first(online)
-        self._contradicted(host_state, seen.at)
+        self._contradicted(host_state)
         if not online:
             self._check_death(message)
             self._death_at = seen.at
@@ -185,7 +185,7 @@ class HostWatch:
         why = f"{self.name}: online before the subscriptions"
         verdicts.expect(own and data, why, f"{_TOPIC}-birth-sub-required", f"{_FLOW}-subscription")
 
-    def _contradicted(self, host_state: state.State | None, at: int) -> None:
+    def _contradicted(self, host_state: state.State | None) -> None:
         """Check that a host that receives its own offline STATE publishes an online STATE next."""
         if self._contradict_at is None:
             return

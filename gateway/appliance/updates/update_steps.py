@@ -161,10 +161,6 @@ class Updates:
             return Verdict(UNHEALTHY, f"{reason}; version {before.version} cannot read the data any more")
         return self._leave(reason)
 
-    def fail(self, reason: str) -> Verdict:
-        """Fail the trial boot because the system reports that it cannot run the gateway."""
-        return self.confirm(lambda: reason)
-
     def status(self) -> UpdateStatus:
         """Return the report for ``forebay update status``."""
         where, slots = self.where, self.journal.slots

@@ -391,7 +391,7 @@ class ResendPort:
                 core.open_commit.schedule(now)
             return "the disk limit is nearly reached"
         session = target.session
-        if session is not None and _is_nearly_full(core, session, size):
+        if session is not None and _is_nearly_full(session, size):
             return "the destination's queue is nearly at its limit"
         return ""
 
@@ -452,7 +452,7 @@ def _may_pass_through(core: Core, target: Target) -> bool:
     return backlog.bytes < core.limits.store_bytes_max * SHORT_QUEUE_PERCENT // 100
 
 
-def _is_nearly_full(core: Core, session: Session, size: int) -> bool:
+def _is_nearly_full(session: Session, size: int) -> bool:
     """Tell whether a copy of this size would take the share of a queue's limits that is left to live traffic."""
     for max_bytes in [int(session.limits.full_bytes), int(session.limits.max_bytes)]:
         if max_bytes and backlog_bytes(session) + size > max_bytes * QUEUE_PERCENT // 100:

@@ -121,11 +121,10 @@ def settings_from(
     data_dir: str | None,
     listen: list[str] | None = None,
     sets: list[str] | None = None,
-    tell: bool = True,
     running: bool = True,
 ) -> Settings:
     """Load the settings selected by the options; ``running`` allows those of a running broker. Raises SettingsError."""
     settings = load(sources_from(config, data_dir, listen, sets, running))
-    for note in settings.notes if tell else ():
+    for note in settings.notes:
         typer.echo(f"forebay: {note}", err=True)
     return settings

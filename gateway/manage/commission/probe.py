@@ -93,7 +93,6 @@ class Probe:
         self._node = node
         self._plan = plan
         self._now = now
-        self._connected = True
         self._connections: list[Connected] = []
         self._messages: list[Message] = []
         self._output: list[Output] = []
@@ -107,13 +106,10 @@ class Probe:
         """Handle the node's next event."""
         self._now = max(self._now, sighting.at)
         if isinstance(sighting, Connected):
-            self._connected = True
             self._connections.append(sighting)
             self.findings.connect = sighting
             self.findings.client_ids.add(sighting.client_id)
-        elif isinstance(sighting, Closed):
-            self._connected = False
-        elif isinstance(sighting, Refused):
+        elif isinstance(sighting, Closed | Refused):
             pass
         else:
             self._message(sighting)

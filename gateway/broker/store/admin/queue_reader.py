@@ -34,7 +34,6 @@ from gateway.broker.store.db.records import intact, read_records
 from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.common.base.store_batch import PARTIAL, Snapshot
 
-GROUP: Final = 1
 _STEP_SEGMENTS: Final = 256  # rows that one query reads
 _NEWEST_SEGMENTS: Final = 2000  # rows that ``newest`` reads at most
 

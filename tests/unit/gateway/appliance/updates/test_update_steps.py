@@ -233,10 +233,10 @@ def test_rollback_to_an_empty_slot_is_refused(root: Path) -> None:
 
 
 def test_system_failure_during_an_update_trial_causes_a_rollback(root: Path) -> None:
-    assert updates(root).fail("emergency mode").result == NOTHING  # not on trial
+    assert updates(root).confirm(lambda: "emergency mode").result == NOTHING  # not on trial
     installed(root)
     boot_next(root, "second")
-    assert updates(root).fail("emergency mode").result == LEAVE
+    assert updates(root).confirm(lambda: "emergency mode").result == LEAVE
     assert updates(root).journal.ended[-1].reason == "emergency mode"
 
 
@@ -273,7 +273,7 @@ def test_a_failed_trial_cannot_be_rolled_back_to(root):
 def test_an_update_that_is_kept_although_unhealthy_can_be_replaced(root):
     installed(root, no_rollback=True)
     boot_next(root, "second")
-    updates(root).fail("why")
+    updates(root).confirm(lambda: "why")
     assert not updates(root).status()["on_trial"]
 
 
