@@ -53,9 +53,10 @@ def test_a_message_becomes_one_point_also_after_a_resend(site, database):
     (node,) = {row.source for row in rows if row.source.startswith("uns/")}
     assert points(database, node) == [{"time": T, "speed": 10, "force": 20}, {"time": T + 1, "speed": 11}]
 
-    site.until(lambda: site.status()["values"] == len(rows), "the values are counted")
+    values = len([row for row in rows if row.source != "plant/broken"])  # its row holds no value
+    site.until(lambda: site.status()["values"] == values, "the values are counted")
     site.run("resend history --since 1h")
-    site.until(lambda: site.status()["values"] == 2 * len(rows), "the copies are stored")
+    site.until(lambda: site.status()["values"] == 2 * values, "the copies are stored")
     assert database.rows() == rows
     report = site.json("report --destination history")
     assert (report["verdict"], report["destinations"][0]["proof"]) == ("complete", "stored")
