@@ -25,6 +25,7 @@ EVENTS_MAX: Final = 10  # that one step accepts
 QUIET_MS: Final = 300_000  # without a further loss, after which a cause counts as over
 REFUSED_AGAIN: Final = ". No resend helps with Sparkplug values that no birth names"
 REFUSED_FIRST: Final = ". If the refused messages are still kept, send those again: a resend would double them"
+NO_QUEUE: Final = ". The destination no longer exists, so nothing can be resent to it"
 SINGLE_EVENTS: Final = frozenset({"discarded", CRASH, RESTORE, NO_DESTINATION})  # over once their gap is recorded
 STILL_LOSING: Final = (catalogue.MESSAGES_DROPPED, catalogue.STORE_FULL, catalogue.PUBLISHER_STUCK)
 
@@ -56,6 +57,7 @@ def check(
     ``kept_since`` is the time of the oldest one, or None if that is unknown.
     """
     known = list(destinations)
+    removed = {destination.name for destination in known if destination.is_removed}
     undeclared = {destination.name for destination in known if destination.may_be_ignored}
     collectors = {destination.name: destination.user for destination in known if destination.collector}
     collectors[HOST_STREAM_ID] = host_id
@@ -71,10 +73,13 @@ def check(
     for client_id, own in misdated.items():
         # A restore can bring back rows that are older than the history. Once deleted, they would be lost.
         are_kept = all(_is_kept(gap, kept_since) for gap in own if "restored_after_ms" in gap)
-        yield _misdated(client_id, collectors.get(client_id, ""), own, log_is_kept and are_kept)
+        may_resend = log_is_kept and are_kept and client_id not in removed
+        yield _misdated(client_id, collectors.get(client_id, ""), own, may_resend)
     for client_id, own in by_destination.items():
         missing = sum(gap["messages"] or 0 for gap in own)
-        if not missing and log_is_kept and any(gap["cause"] == TABLE_LOST for gap in own):
+        if client_id in removed:
+            problem = catalogue.GAP if missing else catalogue.GAP_UNCERTAIN
+        elif not missing and log_is_kept and any(gap["cause"] == TABLE_LOST for gap in own):
             problem = catalogue.GAP_TABLE_LOST
         elif not missing and log_is_kept and any(gap["cause"] == NO_SUBSCRIBER for gap in own):
             problem = catalogue.GAP_NO_SUBSCRIBER
@@ -95,6 +100,8 @@ def check(
         has_dead_letters = any(gap.get("dead_lettered") for gap in own)
         if problem is catalogue.GAP_RESENDABLE and has_dead_letters and not output_name(client_id):
             caveat = REFUSED_FIRST
+        if client_id in removed:
+            caveat = NO_QUEUE
         if client_id and (machines := _machines(own)):
             caveat += f". The messages are{machines}"
         yield problem.found(
@@ -172,12 +179,12 @@ def _is_kept(gap: GapRow, kept_since: int | None) -> bool:
     return kept_since is not None and kept_since <= _at_arrival(gap)["from"] + PADDING_MS
 
 
-def _misdated(client_id: str, user: str, gaps: list[GapRow], log_is_kept: bool) -> Found:
+def _misdated(client_id: str, user: str, gaps: list[GapRow], may_resend: bool) -> Found:
     """A mapping or an input has put the wrong time into its payloads, so a resend would only repeat it."""
     destination = describe(client_id, user)
     # Without the clock's error, as after a rollback, nobody can tell which rows to delete before a resend.
     knows_rows = all("clock_error_ms" in gap for gap in gaps)
-    can_resend = knows_rows and log_is_kept and bool(client_id) and destination.kind != SERVICE
+    can_resend = knows_rows and may_resend and bool(client_id) and destination.kind != SERVICE
     is_restored = any("restored_after_ms" in gap for gap in gaps)
     gaps = [_at_arrival(gap) for gap in gaps]
     errors = {gap.get("clock_error_ms", 0) for gap in gaps}

@@ -183,6 +183,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
     doubles, interruptions = by_event(found.get("possible_doubles", [])), by_event(found["interruptions"])
     gaps, filled = grouped(found["gaps"]), found.get("filled", [])
+    ended = {row["name"] for row in destinations if row["ended"]}
     return {
         "verdict": found["verdict"],
         "meaning": MEANINGS[found["verdict"]],
@@ -209,7 +210,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
             for row in destinations[:DESTINATIONS_MAX]
         ],
         "more_destinations": max(0, len(destinations) - DESTINATIONS_MAX),
-        "gaps": [_gap(gap) for gap in gaps[:ROWS_MAX]],
+        "gaps": [_gap(gap, ended) for gap in gaps[:ROWS_MAX]],
         "more_gaps": max(0, len(gaps) - ROWS_MAX),
         "filled": [_filled(row) for row in reversed(filled[-ROWS_MAX:])],
         "more_filled": max(0, len(filled) - ROWS_MAX),
@@ -336,7 +337,8 @@ def _interruption(event: list[InterruptionRow]) -> Values:
     }
 
 
-def _gap(gap: Gap) -> Values:
+def _gap(gap: Gap, ended: set[str]) -> Values:
+    """``ended`` has the destinations that no longer have a queue."""
     rows = gap.rows
     seen = next((row["acknowledged"] for row in rows if row.get("acknowledged")), None)
     is_open, is_kept = any(row["open"] for row in rows), rows[0]["dead_lettered"]
@@ -356,18 +358,18 @@ def _gap(gap: Gap) -> Values:
         "cause": ", ".join(sorted({row["cause"] for row in rows})),
         "why": sender or cause_text(rows) + (", and kept on the gateway" if is_kept else ""),
         "period": range_of(gap.first, gap.last + 999) if gap.first else f"until {clock_of(gap.last + 999)}",
-        "actions": _actions(gap, is_open),
+        "actions": _actions(gap, is_open, ended),
     }
 
 
-def _actions(gap: Gap, is_open: bool) -> list[tuple[str, str]]:
+def _actions(gap: Gap, is_open: bool, ended: set[str]) -> list[tuple[str, str]]:
     row, actions = gap.rows[0], []
     has_one_destination = len({part["destination"] for part in gap.rows}) == 1
     to = (row["destination"] or "") if has_one_destination else ""
     times = {"since": f"{gap.first:011d}", "until": f"{gap.last:011d}"}
     if row["dead_lettered"] and to:
         actions.append(("Show the refused messages", link("/dead-letters", id=dead_queue_of(to))))
-    elif to and row["cause"] not in OUTSIDE_LOG:  # the gateway has had these messages
+    elif to and to not in ended and row["cause"] not in OUTSIDE_LOG:  # the gateway has had these messages
         actions.append(("Resend", link("/resend", to=to, **times)))
     if is_open:
         kinds = {gap_kind(part) for part in gap.rows if part["open"]}

@@ -111,6 +111,12 @@ class Destination:
         return not self.declared and self.kind in ("session", "group")
 
     @property
+    def is_removed(self) -> bool:
+        """Tell whether it was once in the settings, and now has no queue and no longer expects one."""
+        was_declared = bool(self.removed) or not self.may_be_ignored
+        return was_declared and bool(self.end) and not self.collector and not self.missing
+
+    @property
     def may_read_engine(self) -> bool:
         return not self.local and self.kind == "session"
 

@@ -48,7 +48,7 @@ FORECAST = {
 HISTORY = {"state": "on", "offered": False, "stopped_by": None, "limited_by": "quota", "reach_s": 60, "wanted_s": 600}
 REPLAY = {"uplink": None, "primary_host": "scada", "backlog": 1, "state": "live", "dead_letters": 0, "stand_in": True}
 RULE = CollectorRule("historian", "historian", "other", ("line/#",))
-LAPTOP = SimpleNamespace(name="-laptop", user="", collector=False, may_be_ignored=True)
+LAPTOP = SimpleNamespace(name="-laptop", user="", collector=False, may_be_ignored=True, is_removed=False)
 
 # A case provokes its problem. It returns the cure, unless that is Plant.repair.
 

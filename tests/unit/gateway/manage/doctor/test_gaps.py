@@ -2,6 +2,8 @@
 
 import pytest
 
+from gateway.broker.services.report.state import Destination, OpenGap
+from gateway.common.base.destinations import HOST_STREAM_ID
 from gateway.manage.doctor.gaps import check
 
 GAP = {
@@ -68,3 +70,27 @@ def test_the_step_for_a_broker_avoids_doubles():
     (found,) = check([GAP | {"destination": "$uplink/central"}], [], True)
     assert "a resend would double them" in found.text
     assert "--until 1970-01-01T00:11:00.000Z '$uplink/central'" in found.step
+
+
+@pytest.mark.parametrize("queue", ["$uplink/central", "output:db", "telegraf", HOST_STREAM_ID])
+@pytest.mark.parametrize(
+    "loss",
+    [
+        {"cause": "discarded"},
+        {"cause": "no_subscriber", "messages": None},
+        {"cause": "table_lost", "messages": None},
+        {"cause": "restore", "messages": None},
+        {"cause": "misdated", "clock_error_ms": 5000},
+    ],
+)
+def test_no_resend_is_advised_to_a_removed_destination(queue, loss):
+    gaps = [GAP | {"destination": queue, "dead_lettered": False} | loss]
+    assert "forebay resend" in next(check(gaps, [Destination(1, queue, 1, declared=True)], True)).step
+    for was_noticed in ({"declared": True}, {"removed": 700_000}):
+        (found,) = check(gaps, [Destination(1, queue, 1, end=700_000, **was_noticed)], True)
+        assert "resend" not in found.step and "forebay report --acknowledge" in found.step
+
+
+def test_resend_is_advised_to_a_collector_that_only_lacks_its_session():
+    away = Destination(1, "telegraf", 1, end=9, declared=True, collector=True, missing={"#": OpenGap("no_session", 9)})
+    assert "forebay resend" in next(check([GAP | {"destination": "telegraf"}], [away], True)).step

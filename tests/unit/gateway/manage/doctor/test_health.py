@@ -1,9 +1,9 @@
 """The health verdict follows from the problems of the broker, of doctor and of the report."""
 
 import json
-from types import SimpleNamespace
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX
+from gateway.broker.services.report.state import Destination
 from gateway.common.problems import catalogue
 from gateway.manage.doctor import gaps
 from gateway.manage.doctor.finding import Finding, finding_of
@@ -58,10 +58,7 @@ def test_one_cause_is_one_reason_and_many_alike_are_counted():
 
 
 def test_the_next_step_fits_the_gap_and_the_text_has_the_declared_name():
-    known = [
-        SimpleNamespace(name="laptop", user="", collector=False, may_be_ignored=True),
-        SimpleNamespace(name="hist-7", user="historian", collector=True, may_be_ignored=False),
-    ]
+    known = [Destination(1, "laptop", 0), Destination(2, "hist-7", 0, user="historian", declared=True, collector=True)]
     missing = [gap(3, "hist-7"), gap(3, "laptop"), gap(None, "$uplink/hq")]
     collector, laptop, uplink = gaps.check(missing, known, log_is_kept=True)
     assert "for historian since" in collector.text and "for broker hq since" in uplink.text

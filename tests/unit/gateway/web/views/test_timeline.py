@@ -112,6 +112,11 @@ def test_gap_offers_the_actions_that_apply(more, actions):
     assert list(dict(shown(gaps=[GAP | more])["gaps"][0]["actions"])) == [*actions, "Zoom in"]
 
 
+def test_no_resend_is_offered_to_a_removed_destination():
+    (gap,) = shown(ROW | {"ended": True}, [GAP])["gaps"]
+    assert list(dict(gap["actions"])) == ["Acknowledge", "Zoom in"]
+
+
 def test_delivery_is_drawn_only_while_messages_have_arrived():
     row = ROW | {"from": 0, "to": 239_999, "backlog": False, "hours": [TOTALS | {"from": 0, "acknowledged": 30}]}
     runs = {"a": [Run(10_000, 19_000, 10, 1000), Run(200_000, 209_000, 10, 1000)], "b": [Run(15_000, 24_000, 10, 1000)]}
