@@ -5,7 +5,7 @@ of the history, which are the sparser the older they are. For Sparkplug, only th
 """
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -13,6 +13,7 @@ from gateway.broker.features.conversion.rules_in_force import Rules, RulesOf, pl
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.net import history_flush
 from gateway.broker.services.report.sources import of_topic as source_of
 from gateway.broker.services.series.end_messages import is_continued, is_given
 from gateway.broker.services.series.last_rows import Series, birth_as_stored, data_topic
@@ -72,6 +73,29 @@ def stopped_fields(gateway: Gateway, is_wanted: Callable[[str], bool]) -> list[S
             by_series.setdefault(stored_topic, {})[sample.offset] = sample
     found = (field for topic, own in sorted(by_series.items()) for field in _judge(topic, sorted(own.values()), today))
     return list(islice(found, FOUND_MAX))
+
+
+def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Set[str], new: Set[str]) -> int | None:
+    """Return a time from which on the messages may have the new fields in place of the former ones.
+
+    It is None if no sample has a new field, and 0 if no earlier sample has a former field.
+    """
+    history_flush.flush(gateway.ask)  # the change may be only seconds old
+    rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
+    values = StoredValues()
+    last_with_former: dict[str, int] = {}  # by topic
+    starts: dict[str, int] = {}
+    for stored in sorted(_sampled_messages(gateway, is_wanted), key=lambda stored: stored.message.offset):
+        if ends_in(stored.message.props):  # the gateway's own
+            continue
+        topic = stored.message.topic.decode(errors="replace")
+        options = rules_of(topic, place_of(stored.message, stored.arrived)).options
+        sent = {value.name for value in values.of(stored, topic, Rules(options, None)).values}
+        if sent & new:
+            starts.setdefault(topic, last_with_former.get(topic, 0))
+        elif sent & former:
+            last_with_former[topic] = stored.arrived
+    return min(starts.values(), default=None)
 
 
 def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> Iterator[StoredMessage]:

@@ -1,6 +1,7 @@
 """Replace a machine's device, or a field that its firmware has renamed, and keep the series."""
 
 import contextlib
+from collections.abc import Iterator
 from typing import Any, TypedDict
 
 from gateway.common.auth.policy import Access
@@ -28,7 +29,7 @@ class Replaced(TypedDict):
     name: str
     series: str  # the topic or GROUP/NODE under which its values are stored
     notes: list[str]  # on the values that are not in these series
-    resends: list[str]  # the commands that add the new device's earlier values to the series
+    resends: list[str]  # the commands that add the earlier values of the new device or fields to the series
 
 
 @operation("POST", "/sources/replace", ADMIN, edits=True)
@@ -69,6 +70,8 @@ def replace(
     if new.filter != old.filter:
         _check_move(gateway, source, old, new)
         _note_other_values(gateway, old, new, replaced)
+    elif fields:
+        _note_earlier_fields(gateway, old, fields, replaced)
     edit = Edit(gateway)
     (edit.change(SOURCES, declared.name, keys) if declared else edit.add(SOURCES, row)).save()
     return replaced
@@ -81,23 +84,49 @@ def _note_other_values(gateway: Gateway, old: SourceRule, new: SourceRule, repla
         f"If the former device still sends on {former}, its values are stored under its own {kind}, without the tags."
     )
     with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
-        starts = [
-            runs[0].first
-            for row in traffic_rows(gateway)
-            for sent, runs in row.runs().items()
-            if runs and covers(new.filter, sent) and not covers(old.filter, sent)
-        ]
-        if not starts:
+        starts = [first for sent, first in _first_messages(gateway, new.filter) if not covers(old.filter, sent)]
+        if starts:
+            since = _in_seconds(min(starts))
+            note = (
+                f"The new device has sent since {since}. "
+                f"Its values until now are under its own {kind}, {new.topic or new.node}."
+            )
+            _offer_resends(gateway, new.name, [old.filter, new.filter], since, note, replaced)
+
+
+def _note_earlier_fields(gateway: Gateway, rule: SourceRule, fields: dict[str, str], replaced: Replaced) -> None:
+    """Tell of the values that the device has sent under the new names already."""
+    from gateway.manage.stopped_fields import renamed_since  # it loads the Sparkplug decoder
+
+    former = {*fields, *(tag.address for tag in rule.tags if tag.name in fields)}
+    with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
+        start = renamed_since(gateway, lambda topic: covers(rule.filter, topic), former, set(fields.values()))
+        if start is None:
             return
-        since = utc_text(min(starts))[:19] + "Z"  # in whole seconds
-        queues = sources.queues_taking(gateway, gateway.settings, [old.filter, new.filter])
-        databases = list(dict.fromkeys(filter(None, map(output_name, queues))))
-        replaced["resends"] = [f"forebay resend {name} --since {since} --reread {new.name}" for name in databases]
-        advice = " To add them to the series, run:" if databases else ""
-        replaced["notes"].append(
-            f"The new device has sent since {since}. "
-            f"Its values until now are under its own {kind}, {new.topic or new.node}.{advice}"
-        )
+        if not start:  # the change is older than the samples
+            start = min((first for _, first in _first_messages(gateway, rule.filter)), default=0)
+        note = f"The device has sent {', '.join(fields.values())} already. Those values are not in the series."
+        _offer_resends(gateway, rule.name, [rule.filter], _in_seconds(start), note, replaced)
+
+
+def _first_messages(gateway: Gateway, filter: str) -> Iterator[tuple[str, int]]:
+    """Yield each topic of the filter with the time of its first message, for each recorded period."""
+    for row in traffic_rows(gateway):
+        for sent, runs in row.runs().items():
+            if runs and covers(filter, sent):
+                yield sent, runs[0].first
+
+
+def _in_seconds(time_ms: int) -> str:
+    return utc_text(time_ms)[:19] + "Z"
+
+
+def _offer_resends(gateway: Gateway, name: str, filters: list[str], since: str, note: str, replaced: Replaced) -> None:
+    """Add the note, and a command for each database that takes one of the filters."""
+    queues = sources.queues_taking(gateway, gateway.settings, filters)
+    databases = list(dict.fromkeys(filter(None, map(output_name, queues))))
+    replaced["resends"] = [f"forebay resend {database} --since {since} --reread {name}" for database in databases]
+    replaced["notes"].append(f"{note} To add them to the series, run:" if databases else note)
 
 
 def _replace_plc(gateway: Gateway, name: str, input_name: str, address: str, has_more: bool) -> Replaced:

@@ -1,8 +1,13 @@
 """What a replacement says of the values that are not in the series."""
 
+import pytest
+
+from gateway.broker.core.model.message import Message
+from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.report.traffic import Run, row_of
 from gateway.common.base.destinations import output_id
 from gateway.common.util.times import parse_time
+from gateway.manage import stopped_fields
 from gateway.manage.operations import replacement, sources
 from tests.unit.gateway.manage.prepared import prepared
 
@@ -10,12 +15,12 @@ METER = '[[source]]\nname = "meter"\ntopic = "m/SN1/#"\n'
 SWAPPED = parse_time("2026-01-31T06:00:10Z", 0)
 
 
-def replaced(folder, monkeypatch, *topics):
+def replaced(folder, monkeypatch, *topics, **change):
     runs = {topic: [Run(SWAPPED + 700, SWAPPED + 9000, 5, 0)] for topic in topics}
     old_runs = {"m/SN1/data": [Run(SWAPPED - 9000, SWAPPED - 5000, 5, 0)]}
     monkeypatch.setattr(replacement, "traffic_rows", lambda gateway: [row_of(SWAPPED // 3_600_000, old_runs | runs)])
     monkeypatch.setattr(sources, "queues_taking", lambda *_: [output_id("plantdb"), "scada"])
-    return replacement.replace.run(prepared(folder, METER), {"name": "meter", "topic": "m/SN2/#"})
+    return replacement.replace.run(prepared(folder, METER), {"name": "meter"} | (change or {"topic": "m/SN2/#"}))
 
 
 def test_device_that_has_sent_already_needs_a_resend(tmp_path, monkeypatch):
@@ -28,3 +33,25 @@ def test_device_that_has_not_sent_needs_no_resend(tmp_path, monkeypatch):
     result = replaced(tmp_path, monkeypatch, "m/SN3/data")
     (note,) = result["notes"]
     assert "former device still sends on m/SN1/#" in note and not result["resends"]
+
+
+def stored(second, field):
+    message = Message(b"m/SN1/data", f'{{"{field}": 1.5}}'.encode(), 1, False)
+    message.offset, message.ingested_utc = second + 1, SWAPPED + 1000 * second
+    return StoredMessage(message, message.ingested_utc, "synchronised", [], [], [])
+
+
+@pytest.mark.parametrize(
+    ("sent", "since"),
+    [
+        (["ai1", "ai1", "other", "analog1", "analog1"], "06:00:11"),  # the last message of the former firmware
+        (["analog1", "analog1"], "06:00:01"),  # the source's first message
+        (["ai1", "other"], None),
+    ],
+)
+def test_field_that_was_sent_already_needs_a_resend(tmp_path, monkeypatch, sent, since):
+    newest_first = [stored(second, field) for second, field in enumerate(sent)][::-1]
+    monkeypatch.setattr(stopped_fields, "_sampled_messages", lambda *_: newest_first)
+    result = replaced(tmp_path, monkeypatch, fields={"ai1": "analog1"})
+    expected = [f"forebay resend plantdb --since 2026-01-31T{since}Z --reread meter"] if since else []
+    assert (result["resends"], len(result["notes"])) == (expected, len(expected))
