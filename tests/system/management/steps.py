@@ -107,6 +107,13 @@ def _add_input(name):
     return lambda operator: operator.run(f"input add {name} modbus://127.0.0.1:{free_port()} --tag t=40001")
 
 
+def _test_and_retire_input(operator, line):
+    """The step for an uncollected input has the same words as that for a source, so it has no trial of its own."""
+    out = operator.run(line, codes=(1,))
+    operator.follow("input_uncollected", 0)
+    return out
+
+
 def _add_scale(operator):
     operator.run("user add scale --role device --password-file -", PASSWORD.encode())
     operator.run("cert issue scale")
@@ -210,17 +217,15 @@ TRIALS = (
     Trial("report --acknowledge", prints="gap"),  # of kinds that this gateway does not have
     Trial("report", "historian"),
     Trial("source list --suggest", "line"),
-    Trial("source remove", ends="source_uncollected"),
     Trial(
         "source retire press",
         "declaration: press",
-        before=lambda operator: operator.run("source add press --topic other/press"),
+        ends="source_uncollected",
         typed=lambda operator, line: operator.run(f"{line} --yes"),
     ),
     Trial("source add hall", sets='device_field = "id"'),
     Trial("source add", sets="arrival_time = true"),
-    Trial("input test press", "connection refused", before=_add_input("press"), codes=(1,)),
-    Trial("input remove", ends="input_uncollected"),
+    Trial("input test press", "connection refused", before=_add_input("press"), typed=_test_and_retire_input),
     Trial("input test plc", "connection refused", before=_add_input("plc"), codes=(1,)),
     Trial("input show plc", "timeouts"),
     Trial("input set", sets="speed,40002", words={"FILE": "tags.csv"}),

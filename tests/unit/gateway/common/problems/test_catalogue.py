@@ -32,6 +32,11 @@ def test_commands_quote_their_subject():
         assert "{subject}" not in "".join(re.findall("`.*?`", problem.step)), problem.name
 
 
+@pytest.mark.parametrize(("name", "subject"), [("source_uncollected", "oven"), ("input_uncollected", "input:oven")])
+def test_a_machine_that_is_gone_is_retired_as_a_whole(name, subject):
+    assert PROBLEMS[name].found(subject, name="oven", topic="a").step.endswith("gone: forebay source retire oven")
+
+
 def test_stored_problem_is_read_back_as_far_as_this_release_knows_it():
     found = INPUT_SILENT.found("input:a", name="a", silence="1 min", since="noon")
     assert from_row(found.as_row()) == found
