@@ -128,8 +128,7 @@ def _report(cli: Editing, result: Saved) -> None:
         raise typer.Exit(1 if result["fault"] else 0)
     for line in result["diff"]:
         typer.echo(line)
-    if not result["diff"]:  # it may have changed something besides the file
-        cli.tell()
+    cli.tell()
     if not cli.dry_run:
         print_outcome(result)
 

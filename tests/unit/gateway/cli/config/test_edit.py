@@ -1,6 +1,7 @@
 """``forebay config set`` and related commands, with and without a running gateway."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,16 @@ def test_set_and_rollback_work_without_a_running_gateway(forebay: Forebay, file:
     assert "max_inflight" not in file.read_text()
     assert forebay("config", "rollback", "-c", str(file)).code == 0, "what was rolled back from is the newest"
     assert "max_inflight = 50" in file.read_text()
+
+
+def test_set_and_unset_name_the_undo_that_takes_them_back(forebay: Forebay, file: Path) -> None:
+    (file.parent / "data").mkdir()  # the changes are recorded there
+    forebay("config", "set", "mqtt.max_inflight=50", "-c", str(file))
+    for words in (("set", "mqtt.max_inflight=60"), ("unset", "mqtt.max_inflight")):
+        assert "forebay undo" not in forebay("config", *words, "-c", str(file), "--dry-run").out
+        (number,) = re.findall(r"To take this back: forebay undo (\d+)", forebay("config", *words, "-c", str(file)).out)
+        assert forebay("undo", number, "-c", str(file)).code == 0
+        assert "max_inflight = 50" in file.read_text()
 
 
 def test_running_gateway_applies_reloadable_settings(forebay: Forebay, file: Path, tmp_path: Path) -> None:
