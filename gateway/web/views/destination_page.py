@@ -25,7 +25,6 @@ from gateway.web.views.times import range_of
 
 _STORAGE_FAULTS: Final = (catalogue.STORE_FULL.name, catalogue.READ_ONLY.name, catalogue.STORE_FAILS.name)
 _ONLY_DELAYS: Final = (states.PAUSED, states.OFFLINE, states.REFUSED, "failing", "stalled", "not fetching")
-_PRODUCTS_WITH_SQL: Final = [database.title for database in TYPES.values() if database.sql_module]
 _NOT_YET_FULL: Final = (catalogue.UPLINK_BUFFER_FILLING.name, catalogue.COLLECTOR_BUFFER_FILLING.name)
 
 
@@ -53,7 +52,7 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
         facts += [fact for uplink in status["uplinks"] if uplink["name"] == row.name for fact in _uplink_facts(uplink)]
     host = shown.destination.host
     listed = [advice.reason_of(reason, is_admin) for reason in own]
-    buttons = [button for button in _buttons(shown) if is_admin or not button.needs_admin]
+    buttons = [button for button in _buttons(shown, output) if is_admin or not button.needs_admin]
     offered = {one["href"] for one in listed}
     return {
         "row": row,
@@ -114,7 +113,7 @@ def _last_value(output: OutputStatus, now: int) -> str:
     return ago(max(now - stored_at, 0)) if stored_at else "none since the gateway's start"
 
 
-def _buttons(shown: Shown) -> Iterator[Button]:
+def _buttons(shown: Shown, output: OutputStatus | None) -> Iterator[Button]:
     state, queues = shown.state, shown.row.queues
     name, kind = state["name"], state["kind"]
     is_paused = states.PAUSED in (state["state"], shown.destination.activity)  # its state may still be "offline"
@@ -122,7 +121,8 @@ def _buttons(shown: Shown) -> Iterator[Button]:
     if kind == OUTPUT:
         lacks_right = any(reason["fields"].get("error_code") == failures.LACKS_RIGHT for reason in state["reasons"])
         has_upkeep = any(reason["problem"] == catalogue.OUTPUT_UPKEEP.name for reason in state["reasons"])
-        if state["product"] in _PRODUCTS_WITH_SQL and (lacks_right or has_upkeep):
+        has_sql = output is not None and bool(TYPES[output["type"]].sql_module)
+        if has_sql and (lacks_right or has_upkeep):
             yield Button("Get the SQL for the administrator", link("/outputs/sql", name=name))
         yield Button("Test the database", link("/outputs/test", name=name))
         yield Button(pause.capitalize(), link(f"/outputs/{pause}", name=name))

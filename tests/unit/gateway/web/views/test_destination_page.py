@@ -3,10 +3,9 @@
 import pytest
 
 from gateway.broker.services.alarms import faults
-from gateway.common.base.destinations import (
-    UPLINK,
-)
+from gateway.common.base.destinations import OUTPUT, UPLINK
 from gateway.common.problems import catalogue
+from gateway.common.status import failures
 from gateway.manage.destination_states import Destination, state_of
 from gateway.web.views import destination_page
 from gateway.web.views.destinations import Shown
@@ -63,3 +62,13 @@ def test_a_broker_shows_the_time_to_catch_up(fields, text):
 
 def test_values_do_not_arrive_while_the_subscribers_are_awaited():
     assert page("awaiting subscribers")["headline"].startswith("The values wait")
+
+
+@pytest.mark.parametrize(("type", "has_sql"), [("postgresql", True), ("influxdb", False)])
+def test_the_type_of_a_database_decides_whether_its_sql_is_offered(type, has_sql):
+    destination = Destination("db", OUTPUT, "any title", "connected")
+    state = state_of(destination, [])
+    state["reasons"] = [REJECTED.as_reason() | {"fields": REJECTED.fields | {"error_code": failures.LACKS_RIGHT}}]
+    shown = Shown(destination, state, Row("db", "any title", "connected", WARN))
+    found = destination_page.page(shown, {"outputs": [{"name": "db", "type": type}]}, [], True, 0)
+    assert ("Get the SQL for the administrator" in [button.label for button in found["buttons"]]) == has_sql
