@@ -7,18 +7,18 @@ destination's verdict is the worst that its gaps and its backlog give.
 import gc
 from collections.abc import Callable, Collection
 from functools import cache
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.outcomes import ACKNOWLEDGED, DEAD, HOUR_MS, UNCERTAIN
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.services.report import sources
-from gateway.broker.services.report.attribution import reads_any
+from gateway.broker.services.report.attribution import Attribution, reads_any
 from gateway.broker.services.report.closures import FILLING_PREFIX, Closed, Entry, entry_of
 from gateway.broker.services.report.period_records import PADDING_MS, PeriodRecords, shown_source
 from gateway.broker.services.report.planned import divide
 from gateway.broker.services.report.query import NO_END, Query, Stored, UnknownDestinationError
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap
-from gateway.broker.services.report.spans import Lifetime
+from gateway.broker.services.report.spans import Lifetime, Reach
 from gateway.broker.services.report.state import Destination
 from gateway.common.base.destinations import (
     ENGINE,
@@ -120,6 +120,63 @@ def recorded_gaps(stored: Stored, query: Query, with_filled: bool = False) -> li
     return gaps + records.filled_gaps if with_filled else gaps
 
 
+class _Period(NamedTuple):
+    """What has happened in the period of a report."""
+
+    gaps: list[Gap]
+    interruptions: list[Gap]  # outside the pauses
+    planned: set[Gap]  # the interruptions in the pauses
+    lasting: set[Gap]  # the interruptions of both kinds that have not ended
+    has_exact_totals: bool
+    lacks_destination: bool  # a source has none at present
+
+
+class _Upstream(NamedTuple):
+    """Gaps before the queues that give the same verdict."""
+
+    verdict: str
+    is_of_engine: bool
+    reach: Reach[Gap]
+
+    def may_concern(self, destination: Destination) -> bool:
+        return destination.may_read_engine or not self.is_of_engine
+
+
+@final
+class _GapIndex:
+    """Finds the gaps that concern a destination: its own, and those before its queue."""
+
+    def __init__(self, gaps: list[Gap], attribution: Attribution) -> None:
+        self._own: dict[int, list[Gap]] = {}  # by the id of the destination
+        for gap in gaps:
+            self._own.setdefault(gap.id, []).append(gap)
+        # Times without usable records, which concern every destination.
+        self.unrecorded = [
+            gap for gap in self._own.get(ALL, []) if gap.source == sources.ANY and gap.cause in _UNRECORDED
+        ]
+        is_engine_by_id = {ALL: False} | {other.id: other.kind == ENGINE for other in attribution.upstream}
+        groups: dict[tuple[str, bool], list[Gap]] = {}
+        for id, is_engine in is_engine_by_id.items():
+            for gap in self._own.get(id, []):
+                groups.setdefault((_verdict_of([gap]), is_engine), []).append(gap)
+        self._upstream = [
+            _Upstream(verdict, is_engine, attribution.reach(group)) for (verdict, is_engine), group in groups.items()
+        ]
+
+    def verdicts_for(self, destination: Destination) -> list[str]:
+        verdicts = [_verdict_of(self._own[destination.id])] if destination.id in self._own else []
+        upstream = [group for group in self._upstream if group.may_concern(destination)]
+        return verdicts + [group.verdict for group in upstream if group.reach.concerns(*_life(destination))]
+
+    def concerning(self, destinations: list[Destination]) -> set[Gap]:
+        found = set(self.unrecorded)
+        for destination in destinations:
+            found.update(self._own.get(destination.id, []))
+        for upstream in self._upstream:
+            found.update(upstream.reach.concerning(_life(one) for one in destinations if upstream.may_concern(one)))
+        return found
+
+
 @final
 class _Summary:
     """One report in the making."""
@@ -159,85 +216,85 @@ class _Summary:
 
     def report(self) -> Report:
         query, selected = self._query, self._selected()
-        found, ongoing = list(self.records.gaps()), list(self.records.ongoing())
-        pauses = [gap for gap in (*found, *ongoing) if gap.cause == PAUSED]
-        planned, found = map(self._in_period, divide(found, pauses))
-        planned_now, ongoing = map(self._in_period, divide(ongoing, pauses))
-        # One with the cause CRASH only marks the hours whose totals are not exact.
-        interruptions = [gap for gap in found if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
-        gaps = [gap for gap in found if gap.id != INTERRUPTIONS] + self.records.downtime(interruptions)
-        gaps += [gap._replace(id=ALL) for gap in interruptions if gap.cause == INPUT_SHORTFALL]
-        own: dict[int, list[Gap]] = {}
-        for gap in gaps:
-            own.setdefault(gap.id, []).append(gap)
-        # Times without usable records, which concern every destination.
-        general = [gap for gap in own.get(ALL, []) if gap.source == sources.ANY and gap.cause in _UNRECORDED]
-        # Gaps before the queues, by their verdict and by whether they concern only the readers of engines.
-        before: dict[tuple[str, bool], list[Gap]] = {}
-        for id, engine in [(ALL, False), *((other.id, other.kind == ENGINE) for other in self._attribution.upstream)]:
-            for gap in own.get(id, []):
-                before.setdefault((_verdict_of([gap]), engine), []).append(gap)
-        shared = [(verdict, engine, self._attribution.reach(some)) for (verdict, engine), some in before.items()]
-        interrupted = self._attribution.reach(interruptions if query.strict or query.destination else [])
-
-        def concerning(some: list[Destination]) -> set[Gap]:
-            found = {*general, *(gap for other in some for gap in own.get(other.id, []))}
-            for _, engine, reach in shared:
-                found.update(reach.concerning(_life(other) for other in some if not engine or other.may_read_engine))
-            return found
-
-        rows = []
-        for destination in selected:
-            causes = [_verdict_of(own[destination.id])] if destination.id in own else []
-            causes += [
-                verdict
-                for verdict, engine, reach in shared
-                if (not engine or destination.may_read_engine) and reach.concerns(*_life(destination))
-            ]
-            causes += [INCOMPLETE] if query.strict and interrupted.concerns(*_life(destination)) else []
-            if (row := self._row(destination, causes, bool(general))) is not None:
-                rows.append(row)
-        # The gaps that affect the verdict.
-        counted = concerning([other for other in selected if not other.is_ignored(self.records.ignored)])
-        judged = [row for row in rows if query.destination or not row["ignored"]]
-        verdicts = [row["verdict"] for row in judged]
-        if not any(query.destination or row["kind"] != SERVICE for row in judged):  # a service only passes data on
-            verdicts.append(UNKNOWN)
+        period = self._read_period()
+        index = _GapIndex(period.gaps, self._attribution)
+        interrupted = self._attribution.reach(period.interruptions if query.strict or query.destination else [])
+        rows = self._rows(selected, index, interrupted)
+        counted = self._counted(selected, period.gaps, index)
         if query.destination:
-            gaps = list(concerning(selected))
+            gaps = list(index.concerning(selected))
             interruptions = list(set(interrupted.concerning(map(_life, selected))))
-        else:  # also those of unknown topics, and of destinations that are no longer known
-            counted.update(gap for gap in own.get(ALL, []) if gap.source == sources.ANY or gap.cause == REJECTED)
-            counted.update(
-                gap
-                for gap in gaps
-                if 0 < gap.id <= self.records.state.forgotten and gap.id not in self.records.destinations
-            )
-        verdicts.append(_verdict_of(gaps if query.destination else counted))
-        verdicts += [INCOMPLETE] if query.strict and interruptions else []
-        if not query.destination and any(gap.cause == NO_DESTINATION for gap in ongoing):
-            verdicts.append(UNKNOWN)
-        still = {gap for gap in (*ongoing, *planned_now) if gap.last >= self._now}
-        in_pauses = {gap for gap in (*planned, *planned_now) if gap.id == INTERRUPTIONS}
+            verdicts = [*(row["verdict"] for row in rows), _verdict_of(gaps)]
+            if not rows:
+                verdicts.append(UNKNOWN)
+        else:
+            gaps, interruptions = period.gaps, period.interruptions
+            judged = [row for row in rows if not row["ignored"]]
+            verdicts = [*(row["verdict"] for row in judged), _verdict_of(counted)]
+            has_receiver = any(row["kind"] != SERVICE for row in judged)  # a service only passes data on
+            if not has_receiver or period.lacks_destination:
+                verdicts.append(UNKNOWN)
+        if query.strict and interruptions:
+            verdicts.append(INCOMPLETE)
+
         recorded_from = min(self.records.mark.first, self._now)
-        clipped = query.clip and query.first < recorded_from <= query.last
+        is_clipped = query.clip and query.first < recorded_from <= query.last
         return {
             "verdict": min(verdicts, key=VERDICTS.index),
-            "from": recorded_from if clipped else query.first,
+            "from": recorded_from if is_clipped else query.first,
             "to": max(self._now, query.first) if query.last == NO_END else query.last,
             "running": self._running,
             "merged_before": self.records.merged_before,
-            "totals_exact": not any(gap.id == INTERRUPTIONS and gap.cause == CRASH for gap in found),
+            "totals_exact": period.has_exact_totals,
             "recorded_from": recorded_from if query.first < recorded_from else None,
             "destinations": sorted(rows, key=lambda row: row["name"]),
-            "gaps": [self._gap_row(gap, gap in counted) for gap in sorted(gaps, key=lambda gap: (gap.first, gap))],
+            "gaps": [self._gap_row(gap, gap in counted) for gap in _by_start(gaps)],
             "filled": self._filled_rows(selected),
             "interruptions": [
-                self._interruption_row(gap, gap in still, gap in in_pauses)
-                for gap in sorted([*interruptions, *in_pauses], key=lambda gap: (gap.first, gap))
+                self._interruption_row(gap, gap in period.lasting, gap in period.planned)
+                for gap in _by_start([*interruptions, *period.planned])
             ],
             "possible_doubles": self.records.possible_doubles(),
         }
+
+    def _read_period(self) -> _Period:
+        recorded, ongoing = list(self.records.gaps()), list(self.records.ongoing())
+        pauses = [gap for gap in (*recorded, *ongoing) if gap.cause == PAUSED]
+        planned, recorded = map(self._in_period, divide(recorded, pauses))
+        planned_now, ongoing = map(self._in_period, divide(ongoing, pauses))
+        # One with the cause CRASH only marks the hours whose totals are not exact.
+        interruptions = [gap for gap in recorded if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
+        gaps = [gap for gap in recorded if gap.id != INTERRUPTIONS] + self.records.downtime(interruptions)
+        gaps += [gap._replace(id=ALL) for gap in interruptions if gap.cause == INPUT_SHORTFALL]
+        return _Period(
+            gaps=gaps,
+            interruptions=interruptions,
+            planned={gap for gap in (*planned, *planned_now) if gap.id == INTERRUPTIONS},
+            lasting={gap for gap in (*ongoing, *planned_now) if gap.last >= self._now},
+            has_exact_totals=not any(gap.id == INTERRUPTIONS and gap.cause == CRASH for gap in recorded),
+            lacks_destination=any(gap.cause == NO_DESTINATION for gap in ongoing),
+        )
+
+    def _rows(self, selected: list[Destination], index: _GapIndex, interrupted: Reach[Gap]) -> list[DestinationRow]:
+        rows = []
+        for destination in selected:
+            causes = index.verdicts_for(destination)
+            if self._query.strict and interrupted.concerns(*_life(destination)):
+                causes.append(INCOMPLETE)
+            if (row := self._row(destination, causes, bool(index.unrecorded))) is not None:
+                rows.append(row)
+        return rows
+
+    def _counted(self, selected: list[Destination], gaps: list[Gap], index: _GapIndex) -> set[Gap]:
+        """Return the gaps that count against the gateway."""
+        counted = index.concerning([other for other in selected if not other.is_ignored(self.records.ignored)])
+        if not self._query.destination:
+            for gap in gaps:
+                is_of_unknown_topic = gap.id == ALL and (gap.source == sources.ANY or gap.cause == REJECTED)
+                is_of_forgotten = 0 < gap.id <= self.records.state.forgotten and gap.id not in self.records.destinations
+                if is_of_unknown_topic or is_of_forgotten:
+                    counted.add(gap)
+        return counted
 
     def _in_period(self, gaps: list[Gap]) -> list[Gap]:
         return [gap for gap in gaps if self.records.touches(gap.first, gap.last)]
@@ -333,7 +390,7 @@ class _Summary:
     def _filled_rows(self, selected: list[Destination]) -> list[FilledRow]:
         names = {destination.id: destination.name for destination in selected}
         rows: list[FilledRow] = []
-        for gap in sorted(self.records.filled_gaps, key=lambda gap: (gap.first, gap)):
+        for gap in _by_start(self.records.filled_gaps):
             if gap.id in names:
                 resend = self.records.filled.latest(gap)
                 row: FilledRow = {
@@ -361,6 +418,10 @@ class _Summary:
         if is_planned:
             row["planned"] = True
         return row
+
+
+def _by_start(gaps: list[Gap]) -> list[Gap]:
+    return sorted(gaps, key=lambda gap: (gap.first, gap))
 
 
 def _life(destination: Destination) -> Lifetime:
