@@ -155,45 +155,48 @@ def add(
     _check_payload(payload)
     stamp = _stamp(product, keys)
     options = _options(value_options or values)
-    given = _point_defaults(product, options is not None) | changed_keys(OPTIONS, keys)
-    given = {key: value for key, value in given.items() if value is not None}
-    if options is not None and stamp.place != OFF:
+    gets_values = options is not None
+    given = _given_keys(product, keys, gets_values)
+    if gets_values and stamp.place != OFF:
         raise UsageError(_BOTH)
-    if not settings_gate.is_open():
-        given.pop("accept_undated", None)  # the warning below tells how to choose later
+
     if not host_id and not decoded and PRODUCTS[product].is_sparkplug_host and any(map(is_sparkplug, topics)):
         host_id = name
-    if options is not None and not host_id and not decoded:
-        chosen = sparkplug_values.plan(settings, product, topics, keys.get(sparkplug_values.KEY))
-        topics, given, decoded = list(chosen.topics), given | chosen.keys, chosen.decoded
+    is_host = bool(host_id)
+    if gets_values and not is_host and not decoded:
+        plan = sparkplug_values.plan(settings, product, topics, keys.get(sparkplug_values.KEY))
+        topics, decoded = list(plan.topics), plan.decoded
+        given |= plan.keys
     filters, decoding = decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
-    defaults = default_delivery(product, filters, bool(host_id))
+
+    defaults = default_delivery(product, filters, is_host)
     delivery = chosen_delivery(defaults if settings_gate.is_open() else frozenset(), keys)
-    given |= _login_keys(product, client_id, keys.get("by_login"), has_one_client(product, filters, bool(host_id)))
+    given |= _login_keys(product, client_id, keys.get("by_login"), has_one_client(product, filters, is_host))
     end = endpoint(gateway, host, tls, port)
     wanted = CollectorSpec(
-        product,
-        name,
-        client_id or name,
-        filters,
-        end.host,
-        end.port,
-        outage_s,
-        host_id,
-        end.tls,
-        end.ca_file,
-        end.ca_pem,
-        payload,
-        _decoded_prefix(settings, filters, decoded),
-        max_inflight,
-        drain_rate,
-        failover_client_id,
-        stamp,
-        delivery,
-        options,
-        given,
-        _former_filters(settings, product, filters) if options is not None and not host_id else (),
+        product=product,
+        name=name,
+        client_id=client_id or name,
+        topics=filters,
+        host=end.host,
+        port=end.port,
+        outage_s=outage_s,
+        host_id=host_id,
+        tls=end.tls,
+        ca_file=end.ca_file,
+        ca_pem=end.ca_pem,
+        payload=payload,
+        decoded_prefix=_decoded_prefix(settings, filters, decoded),
+        max_inflight=max_inflight,
+        drain_rate=drain_rate,
+        failover_client_id=failover_client_id,
+        stamp=stamp,
+        delivery=delivery,
+        values=options,
+        keys=given,
+        also_readable=_former_filters(settings, product, filters) if gets_values and not is_host else (),
     )
+
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     password = generate().decode()
     edit = Edit(gateway, changes).add_rows(rows(wanted))
@@ -214,8 +217,16 @@ def add(
         "raised": {},
         "changed": changes,
         "running": saved["running"],
-        "undated": bool(wanted.plain_topics) and wanted.values is None and stamp.place == OFF,
+        "undated": bool(wanted.plain_topics) and not gets_values and stamp.place == OFF,
     }
+
+
+def _given_keys(product: str, arguments: dict[str, Any], gets_values: bool) -> dict[str, object]:
+    """Return the optional keys of a new collector's row."""
+    keys = _point_defaults(product, gets_values) | changed_keys(OPTIONS, arguments)
+    if not settings_gate.is_open():
+        keys.pop("accept_undated", None)  # ``_warn_of_new`` tells how to choose later
+    return {key: value for key, value in keys.items() if value is not None}
 
 
 @operation("POST", "/collectors/set", ADMIN, keys=key_arguments(OPTIONS, changes=True), edits=True)
@@ -245,40 +256,45 @@ def set_(
     settings = gateway.settings
     rule = COLLECTORS.named(settings, name)
     _require_free(settings, name, arguments.get("failover_client_id") or "", "failover_client_id")
-    expiry = _id_keys(gateway, rule, client_id)
-    keys = _option_keys(gateway, rule, value_options or values, arguments) | expiry
+    id_keys = _id_keys(gateway, rule, client_id)
+    keys = _option_keys(gateway, rule, value_options or values, arguments) | id_keys
     former_host_id = settings.primary_host_id if _is_host(settings, name) else ""
     gets_values = bool(keys.get("values", rule.values)) and not (host_id or former_host_id)
+
     if topics is not None:
         _check_topics(topics)
     filters = tuple(topics or rule.topics)
     if gets_values and not decoded and (topics or "values" in keys):
-        chosen = sparkplug_values.plan(settings, rule.product, filters, arguments.get(sparkplug_values.KEY), rule)
-        filters, keys, decoded = chosen.topics, keys | chosen.keys, chosen.decoded
-    filters, changes = decoded_topics(gateway, list(filters)) if decoded else (filters, {})
+        plan = sparkplug_values.plan(settings, rule.product, filters, arguments.get(sparkplug_values.KEY), rule)
+        filters, decoded = plan.topics, plan.decoded
+        keys |= plan.keys
+    changes: dict[str, object] = {}  # of the settings outside its rows
+    if decoded:
+        filters, changes = decoded_topics(gateway, list(filters))
     if topics or decoded or filters != rule.topics:
         keys["topics"] = list(filters)
     wanted = CollectorSpec(
-        rule.product,
-        name,
-        rule.client_id,
-        filters,
+        product=rule.product,
+        name=name,
+        client_id=rule.client_id,
+        topics=filters,
         outage_s=outage_s or 0,
         host_id=host_id or former_host_id,
         decoded_prefix=_decoded_prefix(settings, filters, decoded),
         also_readable=_former_filters(settings, rule.product, filters) if gets_values else (),
     )
+
     if host_id or stand_in:
         changes |= _host_settings(gateway, wanted, bool(stand_in), former_host_id)
     if stand_in is False and former_host_id:
         changes["primary_host.stand_in"] = None
     if host_id and not former_host_id:  # a host needs a clean session, and may connect several clients
         keys = dict.fromkeys(("keep_queue", "by_login")) | keys
+
+    expiry = dict(id_keys)
     if outage_s:
         expiry["seconds"] = wanted.session_expiry_s
-    limits: dict[str, object] = {} if max_inflight is None else {"max_inflight": max_inflight or None}
-    if drain_rate is not None:
-        limits["drain_rate"] = drain_rate
+    limits = _limit_keys(max_inflight, drain_rate)
     if not (keys or limits or expiry or changes):
         raise UsageError(
             message("no_change", "{name}: nothing to change", advice="; see forebay collector set --help", name=name)
@@ -287,12 +303,28 @@ def set_(
     _change_other_rows(edit, rule, limits, expiry)
     if former := [topic for topic in rule.topics if topic not in filters]:
         gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
-    access = Access(settings.access_file)
-    is_restricted = any(other.username == name for other in access.rules)  # a first rule would deny it everything else
-    if is_restricted and ("topics" in keys or host_id):
-        gateway.draft.lasting.append(f"The access rules that {name} has gained stay.")
-        return edit.save(prepare=lambda: grant(access, wanted))
+    if "topics" in keys or host_id:
+        return _save_with_rights(gateway, edit, wanted)
     return edit.save()
+
+
+def _limit_keys(max_inflight: int | None, drain_rate: int | None) -> dict[str, object]:
+    """Return the keys of a collector's [[client_type]] that change."""
+    keys: dict[str, object] = {}
+    if max_inflight is not None:
+        keys["max_inflight"] = max_inflight or None
+    if drain_rate is not None:
+        keys["drain_rate"] = drain_rate
+    return keys
+
+
+def _save_with_rights(gateway: Gateway, edit: Edit, wanted: CollectorSpec) -> Saved:
+    """Save a change for which the collector may need more access rules."""
+    access = Access(gateway.settings.access_file)
+    if not any(rule.username == wanted.name for rule in access.rules):
+        return edit.save()  # a first rule would deny it everything else
+    gateway.draft.lasting.append(f"The access rules that {wanted.name} has gained stay.")
+    return edit.save(prepare=lambda: grant(access, wanted))
 
 
 def _option_keys(gateway: Gateway, rule: CollectorRule, values: object, arguments: dict[str, Any]) -> dict[str, object]:
@@ -345,26 +377,25 @@ def show(
     _check_payload(payload)
     own = next((other for other in settings.client_type if other.username == name), None)
     wanted = CollectorSpec(
-        rule.product,
-        name,
-        rule.client_id,
-        rule.topics,
-        end.host,
-        end.port,
-        0,
-        settings.primary_host_id if _is_host(settings, name) else "",
-        end.tls,
-        end.ca_file,
-        end.ca_pem,
-        payload,
-        _decoded_prefix(settings, rule.topics),
-        own and max(own.max_inflight, 0),
-        own and max(own.drain_rate, 0),
-        rule.failover_client_id,
-        rule.stamp,
-        rule.delivery(),
-        rule.values,
-        {"by_login": rule.by_login},
+        product=rule.product,
+        name=name,
+        client_id=rule.client_id,
+        topics=rule.topics,
+        host=end.host,
+        port=end.port,
+        host_id=settings.primary_host_id if _is_host(settings, name) else "",
+        tls=end.tls,
+        ca_file=end.ca_file,
+        ca_pem=end.ca_pem,
+        payload=payload,
+        decoded_prefix=_decoded_prefix(settings, rule.topics),
+        max_inflight=own and max(own.max_inflight, 0),
+        drain_rate=own and max(own.drain_rate, 0),
+        failover_client_id=rule.failover_client_id,
+        stamp=rule.stamp,
+        delivery=rule.delivery(),
+        values=rule.values,
+        keys={"by_login": rule.by_login},
     )
     row = next(collector for collector in list_.function(gateway) if collector["name"] == name)
     return {

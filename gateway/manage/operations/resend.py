@@ -1,9 +1,11 @@
 """Queue a period again for a destination, from the messages of the history."""
 
+import contextlib
 import functools
 import time
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NotRequired, TypedDict, Unpack
+from typing import Final
 
 from gateway.broker.core.model.outcomes import LATE_MS, LOST
 from gateway.broker.services.report import summary
@@ -51,21 +53,6 @@ _NAME_CHARS: Final = 64
 _SETUP_MS: Final = 1000  # the history may take in a new destination so much later than the report
 # The causes of gaps whose messages the log need not have had.
 OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, REMOVED, UNSUBSCRIBED, CRASH, RESTORE, REJECTED)
-
-
-class _Given(TypedDict):
-    destination: str
-    since: str
-    until: str
-    folder: NotRequired[str]
-
-
-class _Options(TypedDict, total=False):
-    force: bool
-    own_times: bool
-    correct_times: bool
-    original: bool
-    reread: list[str]
 
 
 @operation("GET", "/resend/risks", OPERATOR)
@@ -188,17 +175,21 @@ def resend(
     sources = _declared_names(gateway, reread or [])
     if set(sources) - {ALL_SOURCES} and not gateway.ask(commands.resend_receiver, destination=destination):
         raise UsageError(f"{destination} gets the original messages, to which no tags apply")
-    given: _Given = {"destination": destination, "since": since, "until": until}
-    return _run(
-        gateway,
-        "resend.resend",
-        given,
+    before = read_stored(gateway)  # the copies do not fill what is lost later
+    _warn_of_shared_name(gateway, destination)
+    state = gateway.ask(
+        commands.resend,
+        destination=destination,
+        since=since,
+        until=until,
         force=force,
         correct_times=correct_times,
         own_times=own_times,
         original=original,
         reread=sources,
     )
+    with _audited_if_interrupted(gateway, "resend.resend", destination=destination, since=since, until=until):
+        return _result(gateway, _await_end(gateway, state), before)
 
 
 @operation("POST", "/resend/folder", ADMIN, slow=True)
@@ -222,22 +213,39 @@ def from_folder(
     if found and not yes:
         text = "nothing was resent: {risks}. {option[yes]} resends anyway"
         raise RefusedError(message("may_double_rows", text, risks="; ".join(found)))
-    given: _Given = {"folder": folder, "destination": destination, "since": since or f"{0:011d}", "until": until}
-    return _run(gateway, "resend.from_folder", given, force=force, own_times=own_times, original=original)
+    since = since or f"{0:011d}"
+    before = read_stored(gateway)
+    _warn_of_shared_name(gateway, destination)
+    state = gateway.ask(
+        commands.resend,
+        folder=folder,
+        destination=destination,
+        since=since,
+        until=until,
+        force=force,
+        own_times=own_times,
+        original=original,
+    )
+    with _audited_if_interrupted(
+        gateway, "resend.from_folder", folder=folder, destination=destination, since=since, until=until
+    ):
+        return _result_of_folder(gateway, _await_end(gateway, state), before)
 
 
-def _run(gateway: Gateway, name: str, given: _Given, **options: Unpack[_Options]) -> Resend:
-    before = read_stored(gateway)  # the copies do not fill what is lost later
-    _warn_of_shared_name(gateway, given["destination"])
-    state = gateway.ask(commands.resend, **given, **options)
+@contextlib.contextmanager
+def _audited_if_interrupted(gateway: Gateway, operation_name: str, **arguments: str) -> Iterator[None]:
     try:
-        while not state["done"]:  # the broker bounds each of its waits
-            gateway.progress(state["percent"], f"{state['messages']} messages")
-            state = _next_state(gateway, state["id"])
-        return _result_of_folder(gateway, state, before) if "folder" in given else _result(gateway, state, before)
+        yield
     except BaseException:  # copies may have been queued, and after Ctrl-C the broker continues
-        audit.record(gateway, name, {**given, "interrupted": True})
+        audit.record(gateway, operation_name, {**arguments, "interrupted": True})
         raise
+
+
+def _await_end(gateway: Gateway, state: Resend) -> Resend:
+    while not state["done"]:  # the broker bounds each of its waits
+        gateway.progress(state["percent"], f"{state['messages']} messages")
+        state = _next_state(gateway, state["id"])
+    return state
 
 
 def _warn_of_shared_name(gateway: Gateway, name: str) -> None:

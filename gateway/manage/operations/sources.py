@@ -224,28 +224,15 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
     source = look_up(gateway, name)
     if _declaration(gateway, name) is None and source is not None:
         chosen = {key: value for key, value in arguments.items() if value}
-        if chosen.keys() == {"label"}:
-            return with_keys(Edit(gateway), gateway, source, chosen).save_row(source["name"])
-        if source["input"] and chosen.keys() == {"working_hours"}:
-            return Edit(gateway).change(INPUTS, source["input"], chosen).save_row(source["name"])
-        if source["login"]:
-            return add.function(gateway, source["name"], **{"silence": "never"} | chosen)
-        if chosen:
-            subject = {} if chosen.keys() & {"topic", "node"} else _watched_subject(gateway, source)
-            return add.function(gateway, declared_name(source), **{"silence": "never"} | subject | chosen)
+        if chosen or source["login"]:
+            return _set_undeclared(gateway, source, chosen)
     rule = _named(gateway, name)
     name = rule.name
-    values = arguments.pop("values", None)
-    given = {key: value for key, value in arguments.items() if value is not None}
-    keys = {key: None if value in ("", FIELDS[key].default) else value for key, value in given.items()}
-    if values is not None:
-        keys["values"] = values or None
-    if values is not None or rule.values is not None:  # the default of silence depends on them
-        keys["silence"] = given.get("silence") or SILENCE.show(rule.silence).strip('"')
+    keys = _changed_keys(rule, arguments)
     if source is not None and source["declaration"] == name:
         keys = _completion(rule, source, keys) | keys
-        if not rule.has_topics and given.get("silence"):
-            keys["silence"] = given["silence"]
+        if not rule.has_topics and arguments.get("silence"):
+            keys["silence"] = arguments["silence"]
     _checked(_table(rule) | keys)
     edit, machine = Edit(gateway), gateway.settings.machines.of_source(name)
     if says_nothing(edit.merged(SOURCES, name, keys)):
@@ -255,6 +242,35 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
     if "working_hours" in keys and machine is not None:
         _drop_hours_of_input(edit, machine.input)
     return edit.save_row(name)
+
+
+def _set_undeclared(gateway: Gateway, source: SourceSummary, keys: dict[str, Any]) -> ChangedRow:
+    """Save the keys of a source that has no row yet. A new row has no silence alarm unless the keys ask for one."""
+    name = source["name"]
+    if keys.keys() == {"label"}:
+        return with_keys(Edit(gateway), gateway, source, keys).save_row(name)
+    if source["input"] and keys.keys() == {"working_hours"}:
+        return Edit(gateway).change(INPUTS, source["input"], keys).save_row(name)
+    defaults = {"silence": "never"}
+    if not source["login"]:
+        name = declared_name(source)
+        if "topic" not in keys and "node" not in keys:
+            defaults |= _watched_subject(gateway, source)
+    return add.function(gateway, name, **(defaults | keys))
+
+
+def _changed_keys(rule: SourceRule, arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the keys that the arguments of ``set_`` change. None removes a key from the row."""
+    keys: dict[str, Any] = {}
+    for key, value in arguments.items():
+        if key != "values" and value is not None:
+            keys[key] = None if value in ("", FIELDS[key].default) else value
+    values = arguments.get("values")
+    if values is not None:
+        keys["values"] = values or None
+    if values is not None or rule.values is not None:  # the default of silence depends on them
+        keys["silence"] = arguments.get("silence") or SILENCE.show(rule.silence).strip('"')
+    return keys
 
 
 def _completion(rule: SourceRule, source: SourceSummary, keys: dict[str, Any]) -> dict[str, str]:

@@ -151,12 +151,12 @@ def test_folder_of_a_gateway_with_another_name_needs_a_yes_for_outputs(tmp_path,
         folder.mkdir()
         (folder / "forebay.db").touch()
         (folder / "gateway-name").write_text(name + "\n")
-    spare = SimpleNamespace(data_dir=tmp_path / "data", settings=SimpleNamespace(output=[output_row(**keys)]))
+    spare = gateway(tmp_path / "data", done=True)
+    spare.settings = SimpleNamespace(output=[output_row(**keys)])
     risks = resend.folder_risks.function(spare, str(tmp_path / "card"))
     assert [advice in risk for risk in risks] == ([True] if advice else [])
     assert resend.folder_risks.function(spare, str(tmp_path / "card"), "historian") == []
-    monkeypatch.setattr(resend, "_run", lambda *_, **options: "resent")
-    assert resend.from_folder.function(spare, str(tmp_path / "card"), yes=bool(advice)) == "resent"
+    assert resend.from_folder.function(spare, str(tmp_path / "card"), yes=bool(advice))["done"]
     if advice:
         with pytest.raises(RefusedError, match=f"nothing was resent.*{advice}.*--yes"):
             resend.from_folder.function(spare, str(tmp_path / "card"), force=True)
