@@ -1,6 +1,7 @@
 """``forebay uplink add`` and ``set``: write an ``[[uplink]]`` to the settings file."""
 
-from typing import Annotated
+from collections.abc import Mapping
+from typing import Annotated, Any, NamedTuple
 
 import typer
 
@@ -143,14 +144,7 @@ def set_uplink(
 ) -> None:
     """Change a broker's settings. Its queue stays."""
     keys |= _others(sets or [])
-    keys |= stamp.changes(no_timestamp)
-    adds_values = values is not None and bool(values.added)
-    if adds_values and stamp.settings():
-        raise UsageError(_VALUES_OR_TIMESTAMP)
-    if adds_values or no_timestamp:
-        keys |= dict.fromkeys(timestamps.KEYS)
-    if values is not None:
-        keys["values"] = values.applied_to(cli.call(uplinks.show, name).get("values")) or None
+    keys |= _time_keys(cli, name, stamp, no_timestamp, values)
     if addresses:
         keys["addresses"] = addresses
     if password_file is not None or keys.get("user"):
@@ -159,31 +153,71 @@ def set_uplink(
             keys |= {"password": password.decode(errors="surrogateescape"), "password_file": None}
     of_all_rules = without_empty({"local_prefix": local_prefix, "remote_prefix": remote_prefix, "qos": qos})
     if out or inward or both or of_all_rules or live_first is not None:
-        old = cli.call(uplinks.show, name)
-        wanted = {way: [one for one in filters if one] for way, filters in ((OUT, out), (IN, inward)) if filters}
-        prefix = publish_prefix(old.get("preset", ""), old.get("client_id", ""))
-        rules = old.get("rules", [])
-        if local_prefix is not None:  # the given filters come after it, as in a new uplink
-            rules = [rule | {"local_prefix": ""} for rule in rules]
-        rules = with_filters(rules, wanted, prefix)
-        if both:
-            rules = with_both_ways(rules, [one for one in both if one])
-        rules = [rule | of_all_rules for rule in rules]
-        keys["rules"] = (rules if live_first is None else with_live_first(rules, live_first)) or None
+        change = _RuleChange(out=out, inward=inward, both=both, of_all_rules=of_all_rules, live_first=live_first)
+        keys["rules"] = change.applied_to(cli.call(uplinks.show, name)) or None
     table = _sparkplug_table(sets or []) | without_empty({"primary_host": primary_host})
-    if sparkplug is False:
-        if table:
-            raise UsageError("--primary-host and --set sparkplug.KEY do not apply with --no-sparkplug")
-        keys["sparkplug"] = None
-    elif sparkplug or table:
-        stored = cli.call(uplinks.show, name).get("sparkplug")
-        keys["sparkplug"] = stored | table if isinstance(stored, dict) else table
+    keys |= _sparkplug_keys(cli, name, sparkplug, table)
     if not keys:
         raise UsageError("nothing to change: expected an option such as --catch-up, or --set KEY=VALUE")
     queue_qos0 = keys.pop("queue_qos0", None)  # the operation has an argument for it
     with uploaded(cli.gateway, "uplink", files_in(keys)) as paths:
         saved = cli.call(uplinks.set_, name, queue_qos0, keys | paths or None, discard)
     cli.say(shown(f"{name}: changed"), **saved)
+
+
+def _time_keys(
+    cli: Editing, name: str, stamp: TimestampOptions, no_timestamp: bool, values: ValueChanges | None
+) -> dict[str, object]:
+    """Return the changed keys of the timestamp and of the values. Turning values on turns the timestamp off."""
+    keys: dict[str, object] = dict(stamp.changes(no_timestamp))
+    adds_values = values is not None and bool(values.added)
+    if adds_values and stamp.settings():
+        raise UsageError(_VALUES_OR_TIMESTAMP)
+    if adds_values or no_timestamp:
+        keys |= dict.fromkeys(timestamps.KEYS)
+    if values is not None:
+        keys["values"] = values.applied_to(cli.call(uplinks.show, name).get("values")) or None
+    return keys
+
+
+class _RuleChange(NamedTuple):
+    """What ``set`` changes in the rules. None leaves a part as it is, and the filter "" stands for no filter."""
+
+    out: Filters
+    inward: Filters
+    both: Filters
+    of_all_rules: Mapping[str, object]
+    live_first: bool | None
+
+    def applied_to(self, uplink: dict[str, Any]) -> list[dict[str, Any]]:
+        rules: list[dict[str, Any]] = uplink.get("rules", [])
+        if "local_prefix" in self.of_all_rules:  # the given filters come after it, as in a new uplink
+            rules = [rule | {"local_prefix": ""} for rule in rules]
+        wanted = {}
+        if self.out:
+            wanted[OUT] = [filter for filter in self.out if filter]
+        if self.inward:
+            wanted[IN] = [filter for filter in self.inward if filter]
+        prefix = publish_prefix(uplink.get("preset", ""), uplink.get("client_id", ""))
+        rules = with_filters(rules, wanted, prefix)
+        if self.both:
+            rules = with_both_ways(rules, [filter for filter in self.both if filter])
+        rules = [{**rule, **self.of_all_rules} for rule in rules]
+        if self.live_first is not None:
+            rules = with_live_first(rules, self.live_first)
+        return rules
+
+
+def _sparkplug_keys(cli: Editing, name: str, is_wanted: bool | None, table: dict[str, object]) -> dict[str, object]:
+    """Return the key ``sparkplug`` if it changes. ``table`` has the given keys of its table."""
+    if is_wanted is False:
+        if table:
+            raise UsageError("--primary-host and --set sparkplug.KEY do not apply with --no-sparkplug")
+        return {"sparkplug": None}
+    if not is_wanted and not table:
+        return {}
+    stored = cli.call(uplinks.show, name).get("sparkplug")
+    return {"sparkplug": stored | table if isinstance(stored, dict) else table}
 
 
 def _sparkplug_table(sets: list[str]) -> dict[str, object]:

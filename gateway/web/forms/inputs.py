@@ -229,40 +229,60 @@ async def _ask(job: Job) -> Content:
         return await _list_file(job)
     if not job.given["address"]:
         raise FieldError("address", "fill this in first")
-    is_browsing, node, match = "node" in step, step.get("node", ""), job.given["match"]
     await _import(job)
     is_new = "name" in job.given
     draft: Values = {"input": _table(job) | filled} if is_new else {"name": job.name, "input": _changes(job) | filled}
-    if is_browsing:
-        probe: Probe = await job.run(inputs.browse, node=node, match=match, **draft)
+    if "node" in step:
+        content = await _browse(job, step, draft)
     else:
-        probe = await job.run(inputs.try_, **draft)
-    if probe["error"] or not is_browsing:
-        return dataclasses.replace(_failed(probe, step) if probe["error"] else _values(probe), values=filled)
-    path, notes = step.get("path", ""), []
+        probe: Probe = await job.run(inputs.try_, **draft)
+        content = _failed(probe, step) if probe["error"] else _values(probe)
+    return dataclasses.replace(content, values=filled | content.values)
+
+
+async def _browse(job: Job, step: dict[str, str], draft: Values) -> Content:
+    """List the step's folder, and add the tags that the step names. ``draft`` has the arguments that name the PLC."""
+    node, path, match = step["node"], step.get("path", ""), job.given["match"]
+    folder: Probe = await job.run(inputs.browse, node=node, match=match, **draft)
+    if folder["error"]:
+        return _failed(folder, step)
+    children = folder["nodes"]
+    notes: list[Note] = []
+    filled: Values = {}
     if "add" in step:
-        below = probe if step["add"] or match else await job.run(inputs.browse, node=node, recursive=True, **draft)
-        chosen = [
-            child for child in below.get("nodes", []) if child["is_variable"] and step["add"] in ("", child["address"])
-        ]
-        tags = _with_tags(job.given["tags"], chosen, path)
-        filled |= {"tags": write_table(tags).strip(), _TAG_FILE.name: ""}  # a file's tags are among them now
-        filled[_HAS_BROWSED.name] = "yes"
-        notes = [Note(below["error"], bad=True) if below["error"] else Note(f"Tags in the form: {len(tags)}.")]
-        notes += map(Note, filter(None, [poll_estimate(job.given["address"], tags)]))
-    elif match and not probe["nodes"]:
-        notes = [Note(f"In the PLC, {Choice(match).nothing_chosen()}.", bad=True)]
-    if unused := Choice(match or ()).unused_note([child["name"] for child in probe["nodes"]]):
+        found = folder
+        if not step["add"] and not match:  # "Add all below" includes the subfolders
+            found = await job.run(inputs.browse, node=node, recursive=True, **draft)
+        notes, filled = _add_tags(job, found, step["add"], path)
+    elif match and not children:
+        notes.append(Note(f"In the PLC, {Choice(match).nothing_chosen()}.", bad=True))
+    if unused := Choice(match or ()).unused_note([child["name"] for child in children]):
         notes.append(Note(f"In the PLC, {unused}.", bad=True))
-    links = [
-        _step("Add all below", node=node, path=path, add=""),
-        *([_step("Back to the top", node="")] if node else []),
-    ]
-    rows = [_node_row(child, node, path) for child in probe["nodes"][:_ROWS_LISTED]]
-    notes += _note_of_unlisted(len(probe["nodes"]))
-    return Content(
-        notes, [Table(path or "Top level", ("Name", "Address", "Actions"), rows)], links=links, values=filled
-    )
+    notes += _note_of_unlisted(len(children))
+
+    links = [_step("Add all below", node=node, path=path, add="")]
+    if node:
+        links.append(_step("Back to the top", node=""))
+    rows = [_node_row(child, node, path) for child in children[:_ROWS_LISTED]]
+    table = Table(path or "Top level", ("Name", "Address", "Actions"), rows)
+    return Content(notes, [table], links=links, values=filled)
+
+
+def _add_tags(job: Job, found: Probe, address: str, path: str) -> tuple[list[Note], Values]:
+    """Add the variable with this address, or all variables if it is "". Return the notes, and the form's new values."""
+    variables = [child for child in found.get("nodes", []) if child["is_variable"]]
+    if address:
+        variables = [child for child in variables if child["address"] == address]
+    tags = _with_tags(job.given["tags"], variables, path)
+    filled: Values = {
+        _TAGS.name: write_table(tags).strip(),
+        _TAG_FILE.name: "",  # a file's tags are among them now
+        _HAS_BROWSED.name: "yes",
+    }
+    notes = [Note(found["error"], bad=True) if found["error"] else Note(f"Tags in the form: {len(tags)}.")]
+    if estimate := poll_estimate(job.given["address"], tags):
+        notes.append(Note(estimate))
+    return notes, filled
 
 
 def _failed(probe: Probe, step: dict[str, str]) -> Content:
