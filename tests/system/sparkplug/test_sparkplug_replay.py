@@ -143,7 +143,7 @@ async def test_unforwardable_data_is_dead_lettered_and_reported(site: ReplaySite
     assert "live, 1 of 1 nodes live, 3 refused messages" in " ".join((await site.forebay("status")).split())
     assert "define" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan")
     assert "alias 99" in await site.forebay("uplink", "dead-letters", "wan", "--json")
-    findings = json.loads(await site.forebay("doctor", "--json", code=1))["findings"]
+    findings = json.loads(await site.forebay("doctor", "--json", code=4))["findings"]  # the health is failing
     assert "replay_dead_letters" in {one["code"] for one in findings}
     assert [one["code"] for one in findings if "$sparkplug" in one["collector"]] == ["messages_dropped"]
     assert "permissions" not in json.dumps(findings)

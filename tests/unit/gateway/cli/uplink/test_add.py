@@ -72,13 +72,13 @@ def test_invalid_uplink_changes_nothing(
 ) -> None:
     path = tmp_path / "forebay.toml"
     assert forebay("uplink", "add", "there", "mqtt://h", "--out", "#", "-c", str(path)).code == 0
-    before = path.read_text()
+    before, files = path.read_text(), set(tmp_path.rglob("*"))
     code, out, err = forebay("uplink", "add", *arguments, "-c", str(path))
     assert (code, out) == (2, "")
     assert message in err
     assert err.count("\n") == 1
     assert path.read_text() == before
-    assert list(tmp_path.iterdir()) == [path]
+    assert set(tmp_path.rglob("*")) == files
 
 
 def test_add_needs_a_settings_file(forebay: Forebay, tmp_path: Path) -> None:
