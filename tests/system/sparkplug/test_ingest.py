@@ -1,7 +1,8 @@
 """QoS 0 nodes, paho collectors and gateway kills: every ingested message reaches every collector.
 
 One collector is offline throughout, and another reconnects after each kill. Both must get the same messages with the
-same ingest ids, in the same order, births first.
+same ingest ids, in the same order, births first. That needs ``bridge.elide = false``; otherwise only the connected
+collector may get what was within the crash window.
 """
 
 import json
@@ -35,7 +36,7 @@ SEED: Final = int(os.environ.get("FOREBAY_SEED", "1"))
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    with Broker(tmp_path / "data", {"bridge.reorder_timeout": "0.5s"}) as running:
+    with Broker(tmp_path / "data", {"bridge.reorder_timeout": "0.5s", "bridge.elide": "false"}) as running:
         yield running
 
 

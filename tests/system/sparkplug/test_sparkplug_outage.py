@@ -72,7 +72,8 @@ class Collector:
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    with Broker(tmp_path / "data") as running:
+    """With ``bridge.elide``, only the connected collector might get what was within the crash window."""
+    with Broker(tmp_path / "data", {"bridge.elide": "false"}) as running:
         yield running
 
 

@@ -169,7 +169,9 @@ async def test_uplink_rules_skip_sparkplug_topics_and_local_state_follows_the_li
         assert b"true" in (await asyncio.to_thread(local.expect, wire_format.PUBLISH))["payload"]
         await host.has(site.source)
         remote.subscribe(STATE)
-        assert b"true" in remote.expect(wire_format.PUBLISH)["payload"]
+        while (packet := remote.expect(wire_format.PUBLISH))["topic"] == "plain":
+            pass  # it is repeated if the link failed before its PUBACK
+        assert b"true" in packet["payload"]
 
 
 async def test_uplink_can_be_added_paused_and_removed_while_a_node_is_online(site: ReplaySite) -> None:
