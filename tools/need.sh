@@ -30,6 +30,8 @@ for source in find(pathlib.Path("/etc/apt"), suite=sys.argv[1]): print(source.li
 allow_programs_of() {  # allow_programs_of ARCH: let qemu-user run them, if they are not this machine's
     [ "$1" = "$(dpkg --print-architecture)" ] || need qemu-aarch64-static:qemu-user-static arch-test:arch-test
     helper 'import sys; from gateway.appliance.image.emulation import allow; allow(sys.argv[1])' "$1"
+    # The oldest supported processor. On QEMU's default, Debian 13's pointer authentication makes Python three times slower.
+    export QEMU_CPU=cortex-a53
 }
 
 package_for() {  # package_for ARCH [RELEASE]: print the path of the Debian package, which is built unless FOREBAY_DEB names it

@@ -40,6 +40,7 @@ class Container:
             "--read-only-tmpfs=false",
             "--cap-drop=all",
             "--security-opt=no-new-privileges",
+            "--env=QEMU_CPU",  # as tools/container has chosen it
             "--ulimit=nofile=4096:4096",
             "--ulimit=nproc=4096:4096",
             *(f"--env=FOREBAY_{key}=127.0.0.1:{port}" for key, port in ports.items()),
