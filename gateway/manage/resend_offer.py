@@ -15,6 +15,7 @@ from gateway.common.base.destinations import output_name
 from gateway.common.changes.differences import KEY, key_at
 from gateway.common.installation import audit_log
 from gateway.common.settings.effects import MOVES
+from gateway.common.status.resend import ALL_SOURCES
 from gateway.manage.gateway import Gateway
 from gateway.manage.operations import changes, report, resend
 from gateway.manage.source_lookup import traffic_rows
@@ -71,4 +72,9 @@ def _last_resend(gateway: Gateway, names: set[str]) -> int:
     entries = audit_log.entries(gateway.data_dir, _AUDIT_ENTRIES, (audit_log.CHANGES,))
     resends = [entry for entry in entries if entry["operation"] == resend.resend.name]
     own = [entry for entry in resends if any(argument in entry["details"] for argument in arguments)]
-    return max((entry["time_ms"] or 0 for entry in own if entry["result"] == audit_log.OK), default=0)
+    whole = [entry for entry in own if not _is_for_some_sources(entry["details"])]
+    return max((entry["time_ms"] or 0 for entry in whole if entry["result"] == audit_log.OK), default=0)
+
+
+def _is_for_some_sources(arguments: str) -> bool:
+    return 'reread=["' in arguments and json.dumps(ALL_SOURCES) not in arguments

@@ -19,7 +19,7 @@ from gateway.common.base.destinations import describe
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.status.history import Hole
 from gateway.common.status.report import RESTORE, GapRow
-from gateway.common.status.resend import Difference, Resend
+from gateway.common.status.resend import Difference, Resend, names_sources
 from gateway.manage.history_text import OMITS_LATE, difference_parts, doubling, hole_cause
 from gateway.manage.operations import history
 from gateway.manage.operations import resend as operations
@@ -62,7 +62,7 @@ def resend(
     ] = False,
     reread: Annotated[
         list[str] | None,
-        typer.Option(metavar="SOURCE", help="Also apply today's tags of this source, or '*' for all. Repeatable."),
+        typer.Option(metavar="SOURCE", help="Resend only this source, with today's tags; '*' for all. Repeatable."),
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print only the preview, and queue nothing.")] = False,
 ) -> None:
@@ -123,6 +123,8 @@ def _print_preview(
         differences = cli.call(operations.preview, destination, times[0], times[1], reread or None)
     if not cli.printed_json({"risks": risks, "differences": differences, "dry_run": True}):
         lines = [*map(shown, risks), *_difference_lines(differences)] or ["the preview has found nothing to warn of"]
+        if reread and names_sources(reread):
+            lines.append(f"only the messages of {shown(', '.join(reread))} would be resent")
         typer.echo("\n".join([*lines, "dry run: nothing was queued"]))
 
 
@@ -191,8 +193,9 @@ def _is_certain(gap: GapRow) -> bool:
 
 def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
     queues = shown(" and ".join(describe(queue).label for queue in found["queues"]))
+    messages = f"messages of {shown(', '.join(found['reread']))}" if "only_topics" in found else "messages"
     lines = [
-        f"queued {found['messages']} messages for {queues}, from {time_of(found['from'])} to {time_of(found['to'])}"
+        f"queued {found['messages']} {messages} for {queues}, from {time_of(found['from'])} to {time_of(found['to'])}"
     ]
     sent_unnamed = found.get("unnamed_as_gaps", 0)
     left_out = (

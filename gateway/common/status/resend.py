@@ -1,5 +1,6 @@
 """The progress and result of a resend. Times are in UTC ms; see docs/fix/resend.md."""
 
+from collections.abc import Collection
 from typing import Final, NotRequired, TypedDict
 
 from gateway.common.status.report import GapRow
@@ -53,6 +54,12 @@ class Resend(Period):
     own_times: NotRequired[bool]  # it also takes the messages whose own times lie in the period
     omits_late: NotRequired[bool]  # without that, it has left out such messages
     original: NotRequired[bool]  # each message is read by the reading options of its arrival, not by today's
-    reread: NotRequired[list[str]]  # the sources whose messages are also read by today's tags
+    reread: NotRequired[list[str]]  # the sources that it resends, with today's tags
+    only_topics: NotRequired[list[str]]  # the present and former topic filters of these sources, unless it is for all
     folder: NotRequired[str]  # the data folder of another gateway, which it reads in place of the history
     covered: NotRequired[Period]  # of which that folder has all that its gateway has not delivered
+
+
+def names_sources(reread: Collection[str]) -> bool:
+    """Tell whether a resend with this ``reread`` is limited to some sources."""
+    return bool(reread) and ALL_SOURCES not in reread

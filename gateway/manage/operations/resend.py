@@ -38,7 +38,7 @@ from gateway.common.status.report import (
     GapRow,
     InterruptionRow,
 )
-from gateway.common.status.resend import ALL_SOURCES, Difference, Resend, UnnamedRun
+from gateway.common.status.resend import ALL_SOURCES, Difference, Resend, UnnamedRun, names_sources
 from gateway.manage import audit
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -83,7 +83,7 @@ def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
     """Raises UsageError unless each source has a declaration, which is where its tags are."""
     if not names:
         return []
-    declared = {ALL_SOURCES, *(rule.name for rule in gateway.settings.source)}
+    declared = {ALL_SOURCES, *(rule.name for rule in gateway.settings.source if rule.has_topics)}
     found = []
     for name in names:
         if name not in declared and (source := look_up(gateway, name)) and source["declaration"]:
@@ -165,15 +165,15 @@ def resend(
     With `correct_times`, values that were sent before the clock was set get their right times. That doubles their
     rows unless the misdated ones were deleted.
     The period selects by arrival, and `omits_late` tells if that has left out values of it. `own_times` adds those.
-    The messages are read with today's reading options, and with the tags of their time. `reread` names the sources
-    whose tags of today apply too, or is `*`. Later repairs keep both corrections.
+    The messages are read with today's reading options, and with the tags of their time. `reread` resends only the
+    named sources, or all for `*`, and applies their tags of today too. Later repairs keep both corrections.
     `original` gives the rows as they were last written: as at their arrival, or as an earlier resend corrected them.
     """
     if original and reread:
         text = "expected either the original rows ({option[original]}) or today's tags ({option[reread]})"
         raise UsageError(message("exclusive_options", text))
     sources = _declared_names(gateway, reread or [])
-    if set(sources) - {ALL_SOURCES} and not gateway.ask(commands.resend_receiver, destination=destination):
+    if names_sources(sources) and not gateway.ask(commands.resend_receiver, destination=destination):
         raise UsageError(f"{destination} gets the original messages, to which no tags apply")
     before = read_stored(gateway)  # the copies do not fill what is lost later
     _warn_of_shared_name(gateway, destination)
@@ -277,7 +277,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     query = query_of(gateway, before, f"{state['from']:011d}", f"{state['to']:011d}")
     found = summary.summarize(before, query)
     running_since = _after_downtime(start, found["interruptions"])
-    counted = summary.to_fill(before, query)
+    counted = [(name, gap) for name, gap in summary.to_fill(before, query) if _has_topics_of(gap, state)]
     fillable = [
         (name, gap) for name, gap in counted if _is_covered(gap, _without_crashes(state, name, gap, found["gaps"]))
     ]
@@ -301,6 +301,11 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
+
+
+def _has_topics_of(gap: Gap, state: Resend) -> bool:
+    """The copies of one source must not close a gap that other sources may share."""
+    return "only_topics" not in state or any(covers(filter, gap.source) for filter in state["only_topics"])
 
 
 def _without_crashes(state: Resend, queue: str, gap: Gap, reported: list[GapRow]) -> Resend:

@@ -12,7 +12,7 @@ from gateway.broker.history.revisions.today import Today
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.settings.table import Settings
-from gateway.common.status.resend import ALL_SOURCES
+from gateway.common.status.resend import ALL_SOURCES, names_sources
 
 ROW_PREFIX: Final = "revision "
 CHANGES_MAX: Final = 2000  # in one book
@@ -178,13 +178,20 @@ class Revisions:
     # Corrections
 
     def corrections(self, receiver: str, reread: Collection[str]) -> list[Correction]:
-        """List the timelines that today's reading options, and the tags of the sources ``reread``, would change."""
-        return [
-            correction
-            for correction in self._corrections(receiver)
-            if correction.timeline.changes
-            and (not correction.is_of_tags or correction.source in reread or ALL_SOURCES in reread)
-        ]
+        """List the timelines that a resend with today's reading options, and the tags of ``reread``, would change.
+
+        A resend of some sources changes no timeline that also decides the rows of other sources.
+        """
+        changed = [correction for correction in self._corrections(receiver) if correction.timeline.changes]
+        if names_sources(reread):
+            return [correction for correction in changed if correction.source in reread]
+        return [correction for correction in changed if not correction.is_of_tags or ALL_SOURCES in reread]
+
+    def filters_of(self, sources: Collection[str]) -> list[str]:
+        """Return the topic filters of these sources, and of the devices that they have replaced."""
+        present = {filter for name, filter in self.today.filters.items() if name in sources}
+        former = {correction.filter for correction in self._corrections(NOBODY) if correction.source in sources}
+        return sorted(present | former)
 
     def _corrections(self, receiver: str) -> Iterator[Correction]:
         book, today = self.books.get(receiver), self.today

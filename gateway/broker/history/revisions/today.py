@@ -27,11 +27,13 @@ class Today:
     def __init__(self, settings: Settings, texts: Texts) -> None:
         self.receivers = _receivers_of(settings, texts)  # by ``Stamp.receiver``
         self.names: dict[str, str] = {}  # of the sources, by filter
+        self.filters: dict[str, str] = {}  # of the sources, by name
         self.tags: dict[str, str] = {}
         self._by_series: dict[str, str] = {}  # the filters of the sources that have one
         options: dict[str, Options] = {}
         for row in (row for row in settings.source if row.has_topics):  # several may have one filter
             self.names.setdefault(row.filter, row.name)
+            self.filters[row.name] = row.filter
             options[row.filter] = combined(options.get(row.filter, DEFAULTS), row.values or DEFAULTS)
             self.tags[row.filter] = self.tags.get(row.filter) or texts.add_tags(row.series, row.tags)
             if row.series:

@@ -35,10 +35,11 @@ from gateway.broker.services.resend.window import Window
 from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, ends_in, reading_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import describe
+from gateway.common.base.source_tags import is_of_source
 from gateway.common.base.topics import matches
 from gateway.common.status.drop_reasons import EXPIRED, REFUSED
 from gateway.common.status.history import CRASH, DAMAGE, UNREADABLE
-from gateway.common.status.resend import Period, Resend
+from gateway.common.status.resend import Period, Resend, names_sources
 from sparkplug._cache.interpreter import DEATHS
 from sparkplug.topic import node_topic
 
@@ -156,6 +157,8 @@ class Job:
                 self._former_filters = recorder.lost_rows.former_filters(state["queues"][0], state["from"])
             if self._context.revisions is not None and not state.get("original") and "folder" not in state:
                 self._rereading = Rereading(self._context.revisions, state)
+                if names_sources(reread := state.get("reread", [])):  # after a restart, it keeps its first choice
+                    state.setdefault("only_topics", self._context.revisions.revisions.filters_of(reread))
             await self._copy_period()
             await self._commit()
         except StoppedError as error:
@@ -218,12 +221,16 @@ class Job:
         filters = self._port.filters(state["queues"]) + [former for former, _ in self._former_filters]
 
         def is_subscribed(topic: str) -> bool:
-            return any(matches(subscribed, topic) for subscribed in filters)
+            return self._is_chosen(topic) and any(matches(subscribed, topic) for subscribed in filters)
 
         if first_offset := state.get("first_offset"):  # a step of the clock, or an uplink, can disorder the times
             return Selection(topics=is_subscribed, first=max(first_offset, self.next_offset()), end=end)
         by_own_time = bool(state.get("own_times"))
         return Selection(state["from"], state["to"], is_subscribed, by_own_time, first=self.next_offset(), end=end)
+
+    def _is_chosen(self, topic: str) -> bool:
+        only_topics = self.state.get("only_topics")
+        return only_topics is None or any(is_of_source(filter, topic) for filter in only_topics)
 
     async def _flush(self, history: Keeper) -> None:
         history.flush()
@@ -303,7 +310,7 @@ class Job:
         state, port, message = self.state, self._port, stored.message
         name = message.topic.decode(errors="replace")
         topic = node_topic(name)
-        if name.startswith(_STATES) or (topic is not None and topic.type in DEATHS):
+        if name.startswith(_STATES) or (topic is not None and topic.type in DEATHS) or not self._is_chosen(name):
             return
         if self._foreign is not None and message.expires_at:  # it counts by that gateway's uptime
             message.expires_at = max(1, message.expires_at + self._foreign.clock.offset_ms - port.clock.offset_ms)

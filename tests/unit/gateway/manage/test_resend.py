@@ -283,3 +283,8 @@ def test_unnamed_copies_that_reach_beyond_their_gaps_replace_each_message_once()
     runs = [{"first": 0, "last": 50, "messages": 10}]
     gaps = [Gap(1, "node", "refused", 0, first, first + 20, 7, 0) for first in (70, 10, 40)]
     assert [resend._take_copies(gap, runs) for gap in gaps] == [0, 7, 3]
+
+
+@pytest.mark.parametrize(("source", "may_close"), [("a/b", True), ("c/d", False), ("#", False)])
+def test_resend_of_one_source_closes_only_its_own_gaps(source, may_close):
+    assert resend._has_topics_of(EVICTED._replace(source=source), {"only_topics": ["a/#"]}) is may_close

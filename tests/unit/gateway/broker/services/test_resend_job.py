@@ -11,12 +11,16 @@ from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Messa
 from gateway.broker.core.outbound.permissions import apply_all
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.features.stream_port import StreamPort
+from gateway.broker.history.revisions.revisions import Revisions
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend import job as module
 from gateway.broker.services.resend.copies import as_historical
 from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, Job, periods
 from gateway.broker.services.resend.waiting import SLICE
+from gateway.common.base.output_notes import LogPosition
+from gateway.common.settings.groups.source import SourceRules
+from gateway.common.settings.table import Settings
 from gateway.common.status.history import CRASH, DAMAGE
 from gateway.common.util.log import Log
 from tests.support.core.core_rig import connect, core_of, session_of
@@ -26,17 +30,18 @@ from tests.support.core.report_rig import ReportRig
 HOUR = 3_600_000
 
 
-async def resend(site, since=0, start=1, each_step=None):
+async def resend(site, since=0, start=1, each_step=None, keeper=None, **choices):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
     job = Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=keeper),
         1,
         ["historian"],
         since,
         site.utc + 9 * HOUR,
         start,
     )
+    job.state.update(choices)
     await job.run()
     return job.state
 
@@ -50,6 +55,21 @@ def received(site):
 
 def covered(state, utc_ms):
     return any(one["from"] <= utc_ms <= one["to"] for one in state["not_stored"])
+
+
+@pytest.mark.parametrize(("reread", "resent"), [(["sensor"], [0]), (["sensor", "saw"], [0, 2]), (["*"], [0, 1, 2])])
+async def test_resend_that_rereads_a_source_resends_no_other(reread, resent):
+    site, revisions = ReportRig(log_keep_bytes=10**6), Revisions()
+    rows = [SourceRules().row({"name": name, "topic": f"line/{name}/#"}, "") for name in ("sensor", "saw")]
+    revisions.note(Settings(source=rows), LogPosition(1, 0), lambda _: LogPosition(1, 0))
+    site.collector().disconnect()
+    plc = connect(site.b, "plc", clean=True, expiry=0)
+    for number, name in enumerate(("sensor", "oven", "saw")):
+        plc.publish(f"line/{name}/t", b"%04d" % number, 1)
+    site.wait(1000)
+    assert received(site) == [0, 1, 2]
+    await resend(site, keeper=Mock(revisions=revisions), reread=reread)
+    assert received(site) == resent
 
 
 async def test_stopped_resend_continues_with_all_the_rest_after_a_step_back_of_the_clock():

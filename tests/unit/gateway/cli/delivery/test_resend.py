@@ -95,6 +95,12 @@ def test_correction_is_described_and_can_be_declined():
     assert (gateway.sent("resend.preview")[0]["reread"], gateway.sent("resend.resend")) == (["meter"], [])
 
 
+def test_resend_of_one_source_says_so():
+    gateway = resending(reread=["meter"], only_topics=["m/#"])
+    assert "only the messages of meter would be" in gateway.run("resend db --since 2h --reread meter --dry-run").out
+    assert "queued 9 messages of meter for" in gateway.run("resend db --since 2h --reread meter").out
+
+
 def test_json_asks_nothing_even_at_a_terminal():
     gateway = resending()
     result = gateway.run("resend --from-folder old --json", "y\n")

@@ -161,3 +161,12 @@ def test_copy_is_placed_by_an_offset_of_this_gateway_or_else_by_its_time(props, 
     copy.is_copy, copy.offset = True, 50
     copy.set_provenance(Provenance(original, False, False, 0, 0) if original else None, True)
     assert place_of(copy, 99) == Place(*place, 99)
+
+
+def test_resend_of_one_source_has_its_former_device_and_corrects_no_other_source():
+    revisions, other = Revisions(), {"name": "saw", "topic": "m/9"}
+    note(revisions, 1, named("old"), other)
+    note(revisions, 5, named("new") | {"topic": "m/2", "series": "m/1"}, other | marked("none"))
+    assert revisions.filters_of(["meter"]) == ["m/1", "m/2"]
+    assert {correction.source for correction in revisions.corrections(DB, ["meter"])} == {"meter"}
+    assert {correction.source for correction in revisions.corrections(DB, ["*"])} == {"meter", "saw"}
