@@ -12,9 +12,9 @@ from gateway.broker.services.report.coverage import index_of
 from gateway.broker.services.report.state import Destination, stored_destinations
 from gateway.broker.services.report.traffic_summary import seen_in
 from gateway.common.base.destinations import output_name
-from gateway.common.changes.differences import KEY, key_at
+from gateway.common.changes.differences import KEY
 from gateway.common.installation import audit_log
-from gateway.common.settings.effects import MOVES
+from gateway.common.settings.groups.output import moves_rows
 from gateway.common.status.resend import ALL_SOURCES
 from gateway.manage.gateway import Gateway
 from gateway.manage.operations import changes, report, resend
@@ -61,9 +61,8 @@ def _beginnings(gateway: Gateway, destination: Destination) -> Iterator[_Beginni
         yield _Beginning(taken.first or destination.start, [taken.filter], earlier)
     name = output_name(destination.name)
     for record in changes.read_records(gateway) if name else ():
-        paths = [difference["path"] for difference in record["differences"]]
-        keys = [key_at(path) for path in paths if len(path) == KEY and list(path[:2]) == ["output", name]]
-        if any(key is not None and key.effect is MOVES for key in keys):
+        own = [one for one in record["differences"] if len(one["path"]) == KEY and one["path"][:2] == ["output", name]]
+        if any(moves_rows(one["path"][-1], one["before"], one["after"]) for one in own):
             yield _Beginning(record["time_ms"], [taken.filter for taken in present], [])
 
 

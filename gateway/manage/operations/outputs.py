@@ -16,10 +16,11 @@ from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.installation.memory_need import missing_memory
-from gateway.common.settings.groups.output import SECRETS, OutputRow, Outputs, new_defaults
+from gateway.common.settings.groups.output import FIELDS, SECRETS, OutputRow, Outputs, moves_rows, new_defaults
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.status.outputs import CONNECTED, PAUSED, OutputStatus
 from gateway.common.util.masking import MASK
+from gateway.common.util.safe_csv import utc_text
 from gateway.manage import queued
 from gateway.manage.commission.database_growth import growth_of, layout_of
 from gateway.manage.gateway import Gateway
@@ -114,10 +115,29 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedRow:
     edit, changes = Edit(gateway), _without_masks(changes)
     if changes.get("name", name) != name:
         raise UsageError(f"{name}: an output cannot be renamed; add another, and remove this one")
-    row = _usable(edit.merged(OUTPUTS, name, changes))
-    if row.layout != OUTPUTS.named(gateway.settings, name).layout:
+    row, former = _usable(edit.merged(OUTPUTS, name, changes)), OUTPUTS.named(gateway.settings, name)
+    if row.layout != former.layout:
         raise UsageError(f"{name}: its layout cannot be changed; add another output, and resend the history to it")
-    return _save(gateway, row, edit.change(OUTPUTS, name, changes))
+    changed = _save(gateway, row, edit.change(OUTPUTS, name, changes))
+    if any(moves_rows(key, getattr(former, key), getattr(row, key)) for key in changes if key in FIELDS):
+        _advise_resend(gateway, name)
+    return changed
+
+
+def _advise_resend(gateway: Gateway, name: str) -> None:
+    """The report counts the earlier values as delivered, so nothing else tells that the new place lacks them."""
+    try:
+        oldest = gateway.ask(commands.history)["since"]
+    except (NoBrokerError, RefusedError):
+        since = "30d"
+    else:
+        if oldest is None:  # there is nothing to resend
+            return
+        since = utc_text(oldest)
+    gateway.warn(
+        f"{name} now writes to another place, and the earlier rows do not move with it. "
+        f"If they are missing there, resend them: forebay resend {name} --since {since}"
+    )
 
 
 @operation("POST", "/outputs/pause", ADMIN, slow=True, edits=True)

@@ -455,6 +455,13 @@ LOGIN_SECRETS: Final = ("password", "token")  # for the database
 SECRETS: Final = (*LOGIN_SECRETS, "proxy_password")
 
 
+def moves_rows(key: str, before: object, after: object) -> bool:
+    """Tell whether this change of a key sends new values to another server, database or table."""
+    if key == "url":  # its query has only options of the connection
+        return str(before).partition("?")[0] != str(after).partition("?")[0]
+    return key in FIELDS and FIELDS[key].effect is MOVES and before != after
+
+
 def new_defaults(output_type: object) -> dict[str, object]:
     """Return the keys that are written into the row of an output that is added."""
     title = next((kind.title for name, kind in TYPES.items() if name == output_type), "")

@@ -106,3 +106,20 @@ def test_defaults_that_an_update_postpones_are_named(tmp_path, monkeypatch, is_c
     later = "forebay output set hq --exact-times --libpq-url --partitioned"
     assert any(warning.endswith(later) for warning in gateway.warnings) != is_confirmed
     assert any(warning.endswith("show hq --move-sql") for warning in gateway.warnings) != is_confirmed
+
+
+@pytest.mark.parametrize(
+    ("changes", "oldest", "is_advised"),
+    [
+        ({"url": "postgresql://127.0.0.1:1/empty"}, 1000, True),
+        ({"table": "other"}, 1000, True),
+        ({"table": "other"}, None, False),
+        ({"url": KEYS["url"] + "?sslmode=require"}, 1000, False),
+        ({"user": "other"}, 1000, False),
+    ],
+)
+def test_move_to_another_place_names_the_resend(tmp_path, changes, oldest, is_advised):
+    gateway = prepared(tmp_path, TABLE, history={"since": oldest})
+    outputs.set_.function(gateway, "hq", changes)
+    advice = "forebay resend hq --since 1970-01-01T00:00:01.000Z"
+    assert any(warning.endswith(advice) for warning in gateway.warnings) is is_advised
