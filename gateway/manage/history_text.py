@@ -81,8 +81,19 @@ def names_text(difference: Difference, names: list[str]) -> str:
 
 def difference_parts(difference: Difference) -> list[str]:
     verbs = ("overwrites the rows of", "leaves the old rows of", "adds rows of")
-    pairs = zip(verbs, _lists_of(difference), strict=True)
-    return [f"{verb} {names_text(difference, names)}" for verb, names in pairs if names]
+    return [f"{verb} {text}" for verb, text in zip(verbs, list_texts(difference), strict=True) if text]
+
+
+def list_texts(difference: Difference) -> list[str]:
+    """Name the values whose rows are overwritten, left and added. The text of an empty list is empty."""
+    overwritten, left, added = (names_text(difference, names) if names else "" for names in _lists_of(difference))
+    return [overwritten, left + place_of_old_rows(difference), added]
+
+
+def place_of_old_rows(difference: Difference) -> str:
+    """Return the words that follow "old rows", such as " under meters/SN2/data"."""
+    places = difference.get("left_under")
+    return f" under {', '.join(places)}" if places else ""
 
 
 def doubling(difference: Difference) -> str:

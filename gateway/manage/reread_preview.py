@@ -11,6 +11,7 @@ from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.revisions.timeline import BEGINNING
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.net import history_flush
+from gateway.broker.services.report import sources
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Difference
@@ -87,6 +88,7 @@ def _periods(correction: Correction, since: int, until: int) -> Iterator[_Period
 def _compare(period: _Period, samples: list[StoredMessage], original: RulesOf, corrected: RulesOf) -> Difference:
     overwritten: set[str] = set()
     left: set[str] = set()
+    left_under: set[str] = set()
     added: set[str] = set()
     doubled: set[str] = set()
     values = StoredValues()
@@ -94,6 +96,7 @@ def _compare(period: _Period, samples: list[StoredMessage], original: RulesOf, c
         before, after = _rows(values, stored, original), _rows(values, stored, corrected)
         overwritten.update(key.name for key in before if key in after and after[key] != before[key])
         left.update(key.name for key in before.keys() - after.keys())
+        left_under.update(_place_of(key.series) for key in before.keys() - after.keys())
         added.update(key.name for key in after.keys() - before.keys())
         doubled.update(_doubled(before, after))
     return {
@@ -102,10 +105,15 @@ def _compare(period: _Period, samples: list[StoredMessage], original: RulesOf, c
         "to": period.last,
         "overwritten": sorted(overwritten)[:NAMES_MAX],
         "left": sorted(left)[:NAMES_MAX],
+        "left_under": sorted(left_under)[:NAMES_MAX],
         "added": sorted(added)[:NAMES_MAX],
         "has_more": max(len(overwritten), len(left), len(added)) > NAMES_MAX,
         "doubled": sorted(doubled)[:NAMES_MAX],
     }
+
+
+def _place_of(series: str) -> str:
+    return sources.node_of(sources.of_topic(series)) or series
 
 
 def _doubled(before: _Rows, after: _Rows) -> set[str]:

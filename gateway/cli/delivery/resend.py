@@ -20,7 +20,7 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.status.history import Hole
 from gateway.common.status.report import RESTORE, GapRow
 from gateway.common.status.resend import Difference, Resend, names_sources
-from gateway.manage.history_text import OMITS_LATE, difference_parts, doubling, hole_cause
+from gateway.manage.history_text import OMITS_LATE, difference_parts, doubling, hole_cause, place_of_old_rows
 from gateway.manage.operations import history
 from gateway.manage.operations import resend as operations
 
@@ -153,7 +153,8 @@ def _difference_lines(found: list[Difference]) -> list[str]:
         heading = f"{shown(difference['source'] or 'all sources')} until {time_of(difference['to'])}"
         lines.append(f"{heading}: {shown('; '.join(difference_parts(difference)))}")
         if twice := doubling(difference):
-            lines.append(f"{heading}: {shown(twice)}, unless you delete their old rows first")
+            place = shown(place_of_old_rows(difference))
+            lines.append(f"{heading}: {shown(twice)}, unless you first delete their old rows{place}")
     return [*lines, "--original writes the rows as they were last written"] if lines else []
 
 

@@ -26,6 +26,7 @@ class Difference(Period):
     source: str  # "" = all, since the destination's own options differ
     overwritten: list[str]  # their rows get other values, qualities or units
     left: list[str]  # their rows stay, although today's rules do not give them
+    left_under: NotRequired[list[str]]  # the topics, or GROUP/NODE for Sparkplug, under which these rows are stored
     added: list[str]
     has_more: bool  # some list is cut short
     doubled: NotRequired[list[str]]  # those of ``left`` whose readings also get new rows, with other names or times

@@ -8,7 +8,7 @@ from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, desc
 from gateway.common.status.resend import ALL_SOURCES, Resend
 from gateway.common.util.units import count
 from gateway.manage.gap_ids import gap_kind, is_named
-from gateway.manage.history_text import OMITS_LATE, doubling, hole_cause, names_text
+from gateway.manage.history_text import OMITS_LATE, doubling, hole_cause, list_texts
 from gateway.manage.operations import history, report, resend
 from gateway.manage.report_events import machines_text
 from gateway.web.callers import HttpError
@@ -135,7 +135,7 @@ async def _differences(job: Job, destinations: list[str]) -> Content:
         for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=[ALL_SOURCES]) or []:
             until = clock_of(found["to"])
             period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
-            lists = [names_text(found, found[part]) or "none" for part in ("overwritten", "left", "added")]
+            lists = [text or "none" for text in list_texts(found)]
             rows.append((named(name), found["source"] or "all", period, *lists))
             if twice := doubling(found):
                 place = f"{named(name)}, {found['source'] or 'all sources'}, {period}"

@@ -137,3 +137,11 @@ def test_dry_run_reports_a_refusal():
     gateway = resending()
     gateway.answers["resend.risks"] = RefusedError("no such destination")
     assert gateway.run("resend bd --since 2h --dry-run").code == 1
+
+
+def test_preview_says_where_the_old_rows_are():
+    gateway = resending()
+    moved = {"source": "meter", "to": 9000, "overwritten": [], "has_more": False, "left_under": ["m/SN2"]}
+    gateway.answers["resend.preview"] = [moved | {key: ["kwh"] for key in ("left", "added", "doubled")}]
+    said = gateway.run("resend db --since 2h --dry-run").out
+    assert "leaves the old rows of kwh under m/SN2;" in said and "delete their old rows under m/SN2" in said
