@@ -10,6 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.values.model import BAD
 from sparkplug.topic import COMMANDS, node_topic
 
 ROWS_MAX: Final = 1_048_575  # Excel's, without the headings
@@ -54,9 +55,10 @@ class Pivot:
     def __init__(self, database: Path) -> None:
         self.notes: list[Note] = []
         self.notes_left_out = 0
-        self.row_count = 0
+        self._row_count = 0
         self._values = 0
         self._columns: dict[Column, int] = {}  # numbered as they appear
+        self._only_ends: dict[int, float] = {}  # the columns that have nothing but an end mark so far, with its time
         self._last_units: dict[tuple[str, str], str] = {}  # by source and tag
         self._message = ("", "")  # the topic and the id of the last line
         self._message_values: list[tuple[float, int, Reading]] = []  # each with its time and its column's number
@@ -69,7 +71,7 @@ class Pivot:
     def add(self, line: Mapping[str, str]) -> None:
         """Take the next line of the export. Raises TooLargeError."""
         if (line["topic"], line["id"]) != self._message:
-            self.end_message()
+            self._end_message()
             self._message = (line["topic"], line["id"])
         time, source = _seconds(line["time"]), _source_of(line["topic"])
         if source is None:
@@ -81,9 +83,23 @@ class Pivot:
         if self._values > VALUES_MAX:
             raise TooLargeError(f"the period has more than {VALUES_MAX:,} values, too many for a workbook: {_ADVICE}")
         reading = Reading(line["value"], line["datatype"], line["quality"])
-        self._message_values.append((time, self._column_number(source, line), reading))
+        next_number = len(self._columns)
+        number = self._column_number(source, line)
+        if number == next_number and not reading.text and reading.quality == str(BAD):
+            self._only_ends[number] = time
+        else:
+            self._only_ends.pop(number, None)
+        self._message_values.append((time, number, reading))
 
-    def end_message(self) -> None:
+    def finish(self) -> None:
+        """Call this after the last line. A series that only ends in the period gets a note in place of a column."""
+        self._end_message()
+        numbered = list(self._columns)
+        for number, time in self._only_ends.items():
+            column = numbered[number]
+            self._note(Note(time, column.source, f"{column.tag} has no value, only one bad mark, as at its end"))
+
+    def _end_message(self) -> None:
         """The values of a message share a row, unless a tag repeats or their times differ. Raises TooLargeError."""
         row: dict[int, Reading] = {}
         row_time = 0.0
@@ -100,12 +116,16 @@ class Pivot:
 
     def columns(self) -> list[Column]:
         """Return the columns of each source together, in the order in which the source has sent them."""
-        return sorted(self._columns, key=lambda column: column.source)
+        shown = (column for column, number in self._columns.items() if number not in self._only_ends)
+        return sorted(shown, key=lambda column: column.source)
 
     def rows(self) -> Iterator[Row]:
         numbered = list(self._columns)
         for time, text in self._database.execute("SELECT time, readings FROM rows ORDER BY time, number"):
-            yield Row(time, {numbered[int(number)]: Reading(*cells) for number, cells in json.loads(text).items()})
+            stored = ((int(number), cells) for number, cells in json.loads(text).items())
+            readings = {numbered[number]: Reading(*cells) for number, cells in stored if number not in self._only_ends}
+            if readings:
+                yield Row(time, readings)
 
     def sample_times(self) -> list[float]:
         """Return the first and the last time of each day, which shows each change of a time zone."""
@@ -125,10 +145,10 @@ class Pivot:
         return number
 
     def _store(self, time: float, readings: dict[int, Reading]) -> None:
-        self.row_count += 1
-        if self.row_count > ROWS_MAX:
+        self._row_count += 1
+        if self._row_count > ROWS_MAX:
             raise TooLargeError(f"the period has more than {ROWS_MAX:,} rows, which is Excel's limit: {_ADVICE}")
-        self._database.execute("INSERT INTO rows VALUES (?, ?, ?)", (time, self.row_count, json.dumps(readings)))
+        self._database.execute("INSERT INTO rows VALUES (?, ?, ?)", (time, self._row_count, json.dumps(readings)))
 
     def _note(self, note: Note) -> None:
         is_about_history = not note.topic

@@ -48,16 +48,16 @@ def write(lines: Iterable[str], file: Path, zone: tzinfo | None) -> int:
     with contextlib.closing(Pivot(file.with_name("rows.db"))) as pivot:
         for line in csv.DictReader(lines):
             pivot.add(line)
-        pivot.end_message()
+        pivot.finish()
         book = Workbook(write_only=True)
-        _add_values(book.create_sheet("Values"), pivot, zone)
+        row_count = _add_values(book.create_sheet("Values"), pivot, zone)
         _add_notes(book.create_sheet("Notes"), pivot, zone)
         book.save(file)
-    return pivot.row_count
+    return row_count
 
 
-def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
-    """If summer time begins or ends within the period, a second column tells the repeated hour apart."""
+def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> int:
+    """Return the number of rows. If summer time begins or ends, a second column tells the repeated hour apart."""
     columns = pivot.columns()
     zones = dict.fromkeys(zone_text(_local(seconds, zone)) for seconds in pivot.sample_times())
     time_headings = [f"Time ({', '.join(zones)})" if zones else "Time", *(["Zone"] if len(zones) > 1 else [])]
@@ -68,7 +68,9 @@ def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
     sheet.freeze_panes = "B2"
     sheet.append([_heading_cell(sheet, heading) for heading in headings])
     places = {column: place for place, column in enumerate(columns, len(time_headings))}
+    row_count = 0
     for row in pivot.rows():
+        row_count += 1
         moment = _local(row.time, zone)
         cells: list[Any] = [None] * (1 + max(places[column] for column in row.readings))
         cells[0] = _time_cell(sheet, moment)
@@ -77,6 +79,7 @@ def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
         for column, reading in row.readings.items():
             cells[places[column]] = _value_cell(sheet, reading)
         sheet.append(cells)
+    return row_count
 
 
 def _add_notes(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:

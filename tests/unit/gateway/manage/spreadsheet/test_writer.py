@@ -73,7 +73,7 @@ def test_a_devices_birth_and_data_share_columns_and_commands_are_left_out(tmp_pa
     ],
 )
 def test_quality_is_visible_and_text_stays_text(tmp_path, value, keys, shown, colour):
-    heading, cell = written(tmp_path, line("=a", value, **keys))["Values"]["B"]
+    heading, cell, _ = written(tmp_path, line("=a", value, **keys), line("=a", 1, 1000, id="2"))["Values"]["B"]
     assert (heading.value, heading.data_type) == ("=a", "s")
     assert (cell.value, cell.fill.fgColor.rgb[2:]) == (shown, colour)
     assert cell.data_type == ("s" if isinstance(shown, str) else "n")
@@ -122,3 +122,22 @@ def test_the_process_gives_the_workbook_or_says_why_not(tmp_path_factory):
     assert openpyxl.load_workbook(made.file)["Values"]["A2"].value == datetime(2027, 1, 4, 14, 45, 2, 289_000)
     with pytest.raises(RefusedError, match="more than 16,382 tags"):
         workbook_of([HEADER, *(line(f"t{number}", 1) for number in range(30_000))], tmp_path_factory.mktemp("wide"))
+
+
+def test_series_that_only_ends_in_the_period_gets_a_note_and_no_column(tmp_path):
+    book = written(
+        tmp_path,
+        line("kwh", 5, topic="old"),
+        line("kwh", None, 1000, topic="new", id="2", quality=0),
+        line("kwh", None, 2000, topic="old", id="3", quality=0),
+        line("volts", None, 3000, topic="old", id="4", quality=0),
+        line("volts", None, 4000, topic="old", id="5", quality=0),
+    )
+    assert [row[1:] for row in book["Values"].values] == [
+        ("kwh", "volts"),
+        (5, None),
+        ("bad", None),
+        (None, "bad"),
+        (None, "bad"),
+    ]
+    assert list(book["Notes"].values)[-1][:2] == (at(3), "new")
