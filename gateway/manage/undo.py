@@ -7,8 +7,9 @@ from typing import Any, Final, final
 
 from gateway.common.changes import wording
 from gateway.common.changes.differences import KEY, ROW, Difference, changed_since, reverted, rows_at
+from gateway.common.changes.machine_keys import by_key
 from gateway.common.changes.records import Record
-from gateway.common.changes.snapshot import FINGERPRINT, is_stand_in, snapshot, values_of
+from gateway.common.changes.snapshot import FINGERPRINT, Values, is_stand_in, snapshot, values_of
 from gateway.common.errors import RefusedError
 from gateway.common.messages import message
 from gateway.common.settings import file
@@ -32,7 +33,10 @@ def reverting_edit(gateway: Gateway, record: Record, later: Sequence[Record]) ->
         return None
     edit, path = Edit(gateway), gateway.settings_file
     present = values_of(edit.text)
-    for found in changed_since(snapshot(present), differences):
+    masked_present = snapshot(present)
+    differences = [part for difference in differences for part in _parts_of(difference, masked_present)]
+    differences = _without_removed_rows(gateway, differences, masked_present, later)
+    for found in changed_since(masked_present, differences):
         # A secret also differs if the undo of a later change could not bring it back.
         if not is_stand_in(found["before"]) or _cause(found["path"], later):
             raise refusal(record, found["path"], later)
@@ -51,6 +55,37 @@ def reverting_edit(gateway: Gateway, record: Record, later: Sequence[Record]) ->
         else:
             edit.text = file.with_values(path, edit.text, {name: wanted.get(name)})
     return edit
+
+
+def _parts_of(difference: Difference, present: Values) -> list[Difference]:
+    """The row that came with a machine's label stays if it has got other keys since. Then only the label goes."""
+    parts = by_key(difference)
+    if parts and _has_row(present, difference["path"]) and any(changed_since(present, [difference])):
+        return parts
+    return [difference]
+
+
+def _without_removed_rows(
+    gateway: Gateway, differences: list[Difference], present: Values, later: Sequence[Record]
+) -> list[Difference]:
+    """A change of several machines can be taken back for those that are left, if any is."""
+    since = (one for record in later for one in record["differences"] if "text" not in one)
+    removals = (one["path"] for one in since if len(one["path"]) == ROW and one["after"] is None)
+    removed = [path for path in removals if not _has_row(present, path)]
+
+    def is_gone(difference: Difference) -> bool:
+        return len(difference["path"]) > ROW and difference["path"][:ROW] in removed
+
+    left = [one for one in differences if not is_gone(one)]
+    if not left:
+        return differences  # which are refused, with the reason
+    for name in dict.fromkeys(wording.thing_of(one["path"]) for one in differences if is_gone(one)):
+        gateway.draft.not_returned.append(f"{name} has been removed since. If it returns, it still has this change.")
+    return left
+
+
+def _has_row(present: Values, path: list[str]) -> bool:
+    return any(changed_since(present, [Difference(path=path, before=None, after=None)]))
 
 
 def refusal(record: Record, path: list[str], later: Sequence[Record]) -> RefusedError:

@@ -111,6 +111,38 @@ def test_undo_is_refused_with_the_change_that_is_in_its_way(tmp_path):
         run(gateway, changes.undo, number=2)
 
 
+def edited(gateway, old, new):
+    """Save a change of the file's text, and return the change."""
+    fresh = Gateway(gateway.sources, gateway.caller, gateway.warn)
+    fresh.ask = gateway.ask
+    settings_edit.save(fresh, gateway.settings_file.read_text().replace(old, new))
+    return fresh.draft.change
+
+
+def test_change_of_several_machines_is_undone_for_those_that_are_left(tmp_path):
+    gateway = prepared(tmp_path, OVEN + OVEN.replace('"oven"', '"oven2"'))
+    edited(gateway, ",0.1\n", ",7\n")
+    run(gateway, inputs.remove, name="oven2")
+    assert "oven2 has been removed since" in run(gateway, changes.undo, number=1)["not_returned"][-1]
+    assert [(row["name"], row["tags"]) for row in stored(gateway)["input"]] == [("oven", TAGS)]
+
+
+def test_change_of_several_machines_is_not_undone_in_part_after_a_rename(tmp_path):
+    gateway = prepared(tmp_path, OVEN + OVEN.replace('"oven"', '"oven2"'))
+    edited(gateway, ",0.1\n", ",7\n")
+    edited(gateway, "oven2", "kiln")
+    with pytest.raises(RefusedError, match="renamed to kiln"):
+        run(gateway, changes.undo, number=1)
+
+
+def test_undo_of_a_first_label_keeps_the_later_keys_of_the_machine(tmp_path):
+    gateway = prepared(tmp_path, OVEN)
+    run(gateway, source_changes.rename, name="oven", to="oven", label="Kiln")
+    edited(gateway, 'label = "Kiln"', 'label = "Kiln"\nworking_hours = "irregular"')
+    run(gateway, changes.undo, number=1)
+    assert stored(gateway)["source"] == [{"name": "oven", "input": "oven", "working_hours": "irregular"}]
+
+
 def test_undo_needs_the_role_of_the_change_and_an_operator_learns_no_names(tmp_path):
     gateway = prepared(tmp_path)
     run(gateway, collectors.add, product="other", name="h", topics=["#"])
