@@ -7,8 +7,10 @@ from typing import Any, Final
 
 from gateway.common.base.wording import first_few
 from gateway.common.changes.differences import CELL, KEY, ROW, SETTING, TAG, Difference, Path, key_at, tags_at
+from gateway.common.changes.machine_keys import by_key
 from gateway.common.changes.snapshot import is_stand_in, public
-from gateway.common.settings.groups.source import has_only_tags
+from gateway.common.settings.effects import Cells
+from gateway.common.settings.groups.source import LINKS
 from gateway.common.settings.row_kinds import Unset
 from gateway.common.settings.table import TABLE
 
@@ -20,7 +22,7 @@ _VALUE_CHARS_MAX: Final = 200
 def summary(differences: Sequence[Difference]) -> list[str]:
     """Return a few lines. The tags that a PLC gains share one line, and so do those that it loses."""
     groups: dict[object, list[Difference]] = {}
-    for number, difference in enumerate(_with_first_tags(differences)):
+    for number, difference in enumerate(_told(differences)):
         path = difference["path"]
         is_whole_tag = len(path) == TAG and path[0] == "input" and tags_at(path)  # a device's row is an edit of a value
         groups.setdefault((*path[:KEY], difference["after"] is None) if is_whole_tag else number, []).append(difference)
@@ -30,21 +32,33 @@ def summary(differences: Sequence[Difference]) -> list[str]:
     return [*lines, f"and {sum(map(len, rest))} more"] if rest else lines
 
 
-def _with_first_tags(differences: Sequence[Difference]) -> Iterator[Difference]:
-    """A device's first tags come with a new source. They are told too, or alone if it has nothing else."""
+def _told(differences: Sequence[Difference]) -> Iterator[Difference]:
+    """Yield what the owner has changed, without the keys that the gateway writes down along with it."""
+    edits = [one["path"] for one in differences if len(one["path"]) >= KEY and one["path"][0] == "source"]
+    edited = {path[ROW - 1] for path in edits if path[KEY - 1] not in LINKS}
+    with_new_topics = {path[ROW - 1] for path in edits if path[KEY - 1] in ("topic", "node")}
     for difference in differences:
-        path, row = difference["path"], difference["after"]
-        is_new_source = len(path) == ROW and path[0] == "source" and difference["before"] is None
-        first_tags = []
-        if is_new_source and isinstance(row, dict) and (tags := tags_at([*path, "tags"])):
-            with contextlib.suppress(ValueError):
-                first_tags = [
-                    Difference(path=[*path, "tags", tags.name_of(tag)], before=None, after=tag)
-                    for tag in tags.cells(str(row.get("tags", "")))
-                ]
-        if not (first_tags and has_only_tags(row)):
-            yield difference
-        yield from first_tags
+        path, values = difference["path"], (difference["before"], difference["after"])
+        if len(path) == KEY and path[0] == "source":
+            name, key = path[ROW - 1], path[-1]
+            if key in LINKS and name in edited and values in ((None, name), (name, None)):  # that is the default
+                continue
+            if key == "silence" and name in with_new_topics and values in ((None, "never"), ("never", None)):
+                continue  # a source without topics has no silence alarm either
+        yield from by_key(difference) or (difference, *_first_tags(difference))
+
+
+def _first_tags(difference: Difference) -> list[Difference]:
+    """List the tags of a new source."""
+    path, row = difference["path"], difference["after"]
+    is_new_source = len(path) == ROW and path[0] == "source" and difference["before"] is None
+    if is_new_source and isinstance(row, dict) and (tags := tags_at([*path, "tags"])):
+        with contextlib.suppress(ValueError):
+            return [
+                Difference(path=[*path, "tags", tags.name_of(tag)], before=None, after=tag)
+                for tag in tags.cells(str(row.get("tags", "")))
+            ]
+    return []
 
 
 def effects(differences: Sequence[Difference]) -> list[str]:
@@ -63,6 +77,10 @@ def line(difference: Difference) -> str:
     thing = thing_of(path)
     if "is_order" in difference:
         return f"{thing}: order of the {path[-1] if len(path) == KEY else 'rows'} changed"
+    if told := _as_action(difference):
+        return f"{thing}: {told}"
+    if len(path) == ROW and (keys := by_key(difference)) and len(keys[0]["path"]) == KEY:
+        return "; ".join(map(line, keys))
     if len(path) == ROW:
         return f"{thing}: {path[0].replace('_', ' ')} {_verb(difference)}{_keys(after or before, path)}"
     if len(path) == TAG and tags_at(path):
@@ -72,6 +90,26 @@ def line(difference: Difference) -> str:
     if len(path) == CELL and path[-1] == "name" and path[TAG - 1] == after and before:
         return f"{thing}: tag {before} renamed to {after}"
     return f"{place_of(path)}{':' if len(path) == SETTING else ''} {_from_to(path, before, after)}"
+
+
+def _as_action(difference: Difference) -> str:
+    """Word a difference whose key would tell the owner little, or return ""."""
+    path, before, after = difference["path"], difference["before"], difference["after"]
+    if len(path) == KEY and (path[0], path[-1]) == ("output", "paused") and bool(before) != bool(after):
+        return "delivery paused" if after else "delivery resumed"
+    if path[0] != "source":
+        return ""
+    if len(path) == KEY and path[-1] in ("login", "input") and None in (before, after):
+        return f"linked to the {path[-1]} {after}" if after else f"no longer linked to the {path[-1]} {before}"
+    is_store_cell = len(path) == CELL and path[-1] == "store"
+    is_only_left_out = len(path) == TAG and tags_at(path) and _only_leaves_out(after or before)
+    if is_store_cell or is_only_left_out:
+        return f"tag {path[TAG - 1]} is {'no longer stored' if after else 'stored again'}"
+    return ""
+
+
+def _only_leaves_out(tag: Cells) -> bool:
+    return tag.keys() - {"topic"} == {"name", "address", "store"} and tag["name"] == tag["address"]
 
 
 def thing_of(path: Path) -> str:

@@ -143,6 +143,46 @@ def test_undo_of_a_first_label_keeps_the_later_keys_of_the_machine(tmp_path):
     assert stored(gateway)["source"] == [{"name": "oven", "input": "oven", "working_hours": "irregular"}]
 
 
+SENSOR = '[[source]]\nname = "sensor"\n'
+LEFT_OUT = 'tags = "address,store\\nrssi,no"\n'
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "line", "line_of_undo"),
+    [
+        (
+            SENSOR + 'topic = "s"\n',
+            SENSOR + 'topic = "s"\nlogin = "sensor"\n' + LEFT_OUT,
+            "sensor: tag rssi is no longer stored",
+            "sensor: tag rssi is stored again",
+        ),
+        (
+            SENSOR + 'topic = "s"\n',
+            SENSOR + 'topic = "s"\nlogin = "shelly"\n',
+            "sensor: linked to the login shelly",
+            "sensor: no longer linked to the login shelly",
+        ),
+        (
+            SENSOR + 'login = "sensor"\n',
+            SENSOR + 'login = "sensor"\ntopic = "s"\nsilence = "never"\n',
+            "sensor: topic from none to s",
+            "sensor: topic from s to none",
+        ),
+        (
+            OVEN,
+            OVEN + '[[source]]\nname = "oven"\ninput = "oven"\nlabel = "Kiln"\n',
+            "oven: label from none to Kiln",
+            "oven: label from Kiln to none",
+        ),
+        (DATABASE, DATABASE + "paused = true\n", "db: delivery paused", "db: delivery resumed"),
+    ],
+)
+def test_change_is_told_as_what_the_owner_has_done(tmp_path, before, after, line, line_of_undo):
+    gateway = prepared(tmp_path, before)
+    assert edited(gateway, before, after)["lines"] == [line]
+    assert run(gateway, changes.undo)["lines"] == [line_of_undo]
+
+
 def test_undo_needs_the_role_of_the_change_and_an_operator_learns_no_names(tmp_path):
     gateway = prepared(tmp_path)
     run(gateway, collectors.add, product="other", name="h", topics=["#"])
