@@ -15,10 +15,13 @@ from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.broker.services.report.sources import ANY, of_node
 from gateway.broker.services.report.stops import RETURN_MS
 from gateway.common.base.wording import first_few
+from gateway.common.settings.table import Settings
 from gateway.common.status.report import (
     CONNECTION,
     CRASH,
+    FAILING_TAGS,
     GATEWAY_DOWN,
+    INPUT_SHORTFALL,
     OFFLINE,
     PAUSED,
     REJECTED,
@@ -40,6 +43,7 @@ MACHINES_MAX: Final = 50  # that one row lists
 NAMED_MAX: Final = 10  # in a text
 _OF_GATEWAY: Final = (GATEWAY_DOWN, CRASH)
 _AFTER_A_START: Final = (CONNECTION, OFFLINE, SEQ_GAP)  # these follow from a restart if they lie close around it
+_WITH_AN_ALARM: Final = (FAILING_TAGS, INPUT_SHORTFALL)  # however short they are
 
 
 @dataclass(slots=True)
@@ -64,8 +68,14 @@ def name_machines(rows: Iterable[Row], machines: Machines, labels: Mapping[str, 
             row["labels"] = own
 
 
-def assign_events(found: Report, silences_ms: Mapping[str, int] | None = None) -> None:
-    """Call it after ``name_machines``. ``silences_ms`` has the permitted silences, by the names of the machines."""
+def alarm_delays_ms(settings: Settings) -> dict[str, int]:
+    """Return how long a machine may be off without an alarm, by a source's name or a PLC's topic. 0 = no limit."""
+    silences = {rule.name: 1000 * rule.silence for rule in settings.source}
+    return silences | {row.topic: 1000 * settings.alarms_offline_after for row in settings.input}
+
+
+def assign_events(found: Report, delays_ms: Mapping[str, int] | None = None) -> None:
+    """Call it after ``name_machines``. ``delays_ms`` is from ``alarm_delays_ms``."""
     restarts = [
         _new_event(GATEWAY_DOWN, row)
         for row in found["interruptions"]
@@ -89,7 +99,7 @@ def assign_events(found: Report, silences_ms: Mapping[str, int] | None = None) -
     for row in found["interruptions"]:
         if row.get("planned"):
             continue
-        if pause := _pause_after(row, in_pauses.get((row["source"], row["cause"]), []), silences_ms or {}):
+        if pause := _pause_after(row, in_pauses.get((row["source"], row["cause"]), []), delays_ms or {}):
             row["event"] = pause
             continue
         # One connection can carry several machines, and one machine has a row for each topic.
@@ -115,12 +125,15 @@ def _assign_pauses(planned: list[InterruptionRow]) -> None:
             row["event"] = own[0]["event"] if own else _new_event(PAUSED, row).id
 
 
-def _pause_after(row: InterruptionRow, planned: list[InterruptionRow], silences_ms: Mapping[str, int]) -> str | None:
-    """Return the event of the pause for which a machine was switched off a moment early.
+def _pause_after(row: InterruptionRow, planned: list[InterruptionRow], delays_ms: Mapping[str, int]) -> str | None:
+    """Return the event of the pause for which a machine was switched off a moment early, without raising an alarm.
 
     ``planned`` has the parts of the same source's interruptions that lie within pauses.
     """
-    limit_ms = min((silences_ms.get(name) or QUIET_MS for name in names_in(row)), default=QUIET_MS)
+    if row["cause"] in _WITH_AN_ALARM:
+        return None
+    limit_ms = min(delays_ms.get(name) or QUIET_MS for name in names_in(row))
+    limit_ms = min(limit_ms, delays_ms.get(row["source"]) or limit_ms)
     end = row["to"] - PADDING_MS
     if end - (row["from"] + PADDING_MS) >= limit_ms:
         return None

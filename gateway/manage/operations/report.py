@@ -37,7 +37,7 @@ from gateway.manage.destination_names import label_of
 from gateway.manage.gap_ids import gap_id
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
-from gateway.manage.report_events import Row, assign_events, name_machines
+from gateway.manage.report_events import Row, alarm_delays_ms, assign_events, name_machines
 from gateway.manage.source_lookup import read_machines, read_titles, topics_of, traffic_rows
 
 DEFAULT_PERIOD: Final = "7d"
@@ -88,7 +88,7 @@ def _add_events(gateway: Gateway, found: Report) -> None:
     if rows:
         settings = current_settings(gateway)
         name_machines(rows, read_machines(gateway), settings.machines.labels())
-        assign_events(found, {rule.name: 1000 * rule.silence for rule in settings.source})
+        assign_events(found, alarm_delays_ms(settings))
 
 
 def _qualify_proofs(gateway: Gateway, found: Report) -> None:

@@ -4,9 +4,11 @@ import pytest
 
 from gateway.broker.services.report.period_records import PADDING_MS
 from gateway.common.problems import catalogue
+from gateway.common.settings.groups.input import Inputs
+from gateway.common.settings.table import Settings
 from gateway.manage.doctor.gaps import QUIET_MS, Present, check
 from gateway.manage.gap_ids import is_named
-from gateway.manage.report_events import assign_events, by_event, machines_text
+from gateway.manage.report_events import alarm_delays_ms, assign_events, by_event, machines_text
 
 STOP, START, HOUR = 1_000_000, 1_010_000, 3_600_000
 
@@ -83,3 +85,24 @@ def test_a_machine_that_stops_just_before_a_pause_belongs_to_it(early_ms, silenc
     ]
     assign_events({"gaps": [], "interruptions": rows}, {"plug": silence_ms})
     assert len(by_event(rows)) == count
+
+
+@pytest.mark.parametrize(
+    ("cause", "early_s", "offline_after_s", "is_planned"),
+    [
+        ("connection", 83, 60, False),
+        ("connection", 59, 60, True),
+        ("connection", 83, 0, True),
+        ("connection", 400, 900, False),
+        ("failing_tags", 20, 60, False),
+    ],
+)
+def test_a_pause_does_not_explain_a_failure_that_has_raised_its_alarm(cause, early_s, offline_after_s, is_planned):
+    plc = Inputs().parse([{"name": "oven", "address": "modbus://plc"}])
+    within = {"first": START - PADDING_MS, "last": HOUR, "planned": True}
+    own = {"cause": cause, "machines": ["renamed"]}
+    failure = interruption("inputs/oven", START - 1000 * early_s - PADDING_MS, START + PADDING_MS, **own)
+    pause = interruption("#", cause="paused", **within)
+    found = {"gaps": [], "interruptions": [failure, pause, interruption("inputs/oven", **own, **within)]}
+    assign_events(found, alarm_delays_ms(Settings(input=plc, alarms_offline_after=offline_after_s)))
+    assert (failure["event"] == pause["event"]) == is_planned
