@@ -7,11 +7,13 @@ import dataclasses
 import os
 import re
 import socket
+import stat
 import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, final
 
+from gateway.common.settings.file import read as read_settings
 from gateway.common.settings.ports import displaced
 from gateway.common.settings.table import Settings, Sources, load
 from gateway.common.util.files import replace, set_owner
@@ -151,6 +153,8 @@ def install(machine: Machine, prefix: Path, base: Path, config: Path) -> Iterato
         yield machine.tool("systemd-tmpfiles", "--create", TMPFILES.name)
     if settings is None:
         yield Write(machine.at(config), f'data_dir = "{data_dir}"\n', 0o640, USER)
+    elif _is_only_for_root(machine.at(config)):  # as after forebay init, while the service had no account
+        yield Write(machine.at(config), read_settings(machine.at(config)), 0o640, USER)
     yield from _set_going(machine, changed, packaged)
 
 
@@ -278,6 +282,11 @@ def held(shown: str) -> list[str]:
 def _settings(machine: Machine, config: Path) -> Settings | None:
     place = machine.at(config)
     return load(Sources(place), {}) if place.exists() else None  # without this process's environment
+
+
+def _is_only_for_root(file: Path) -> bool:
+    found = file.stat()
+    return found.st_uid == 0 and not found.st_mode & (stat.S_IRGRP | stat.S_IROTH)
 
 
 def _check(prefix: Path, config: Path, data_dir: Path) -> None:

@@ -1,7 +1,6 @@
 """``forebay init``: make this machine a gateway that the network can reach."""
 
 import json
-import os
 import shlex
 import socket
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import Annotated, Any, Final, TypedDict
 
 import typer
 
+from gateway.cli.common.account import let_broker_read
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.discovery import belongs_to_another_user, default_file
 from gateway.cli.common.options import PasswordFileOption, read_password
@@ -81,11 +81,13 @@ def init(
     if not is_new and cli.config is None and belongs_to_another_user(path):
         raise RefusedError(f"{path}: belongs to another user; name it or a new file with --config")
     if is_new:
-        # It will hold the passwords of outputs and uplinks. Root may be writing it for the service's account to read.
-        path.touch(0o666 if os.geteuid() == 0 else 0o600)
+        path.touch(0o600)  # it will hold the passwords of outputs and uplinks
         path.write_text("# Forebay settings. forebay config show lists all of them.\n")
     try:
-        setup = _set_up(path, cli.data_dir, listeners, user, role, password, hosts or [], rsa)
+        local = _gateway_of(path, cli.data_dir)
+        if is_new:
+            let_broker_read(path, local.gateway.sources)
+        setup = _set_up(path, local, listeners, user, role, password, hosts or [], rsa)
     except BaseException:
         if is_new:
             path.unlink()
@@ -93,9 +95,15 @@ def init(
     typer.echo(json.dumps(setup, indent=2, ensure_ascii=False) if cli.as_json else _summary(setup, cli.config))
 
 
+def _gateway_of(path: Path, data_dir: str | None) -> Local:
+    local = gateway_at(path, data_dir and str(Path(data_dir).expanduser().absolute()))  # as the file will have it
+    assert isinstance(local, Local)
+    return local
+
+
 def _set_up(
     path: Path,
-    data_dir: str | None,
+    local: Local,
     listeners: dict[str, list[str]],
     user: str,
     role: str,
@@ -104,8 +112,6 @@ def _set_up(
     rsa: bool,
 ) -> SetUp:
     """Set up the gateway. The listeners are opened last, once a user exists to keep anonymous clients out."""
-    local = gateway_at(path, data_dir and str(Path(data_dir).expanduser().absolute()))  # as the file will have it
-    assert isinstance(local, Local)
     settings = local.gateway.settings
     if settings.tls_cert is not None:
         raise RefusedError(f"{path}: is already set up with tls.cert; use forebay config set and forebay user add")

@@ -13,6 +13,7 @@ from gateway.appliance.service_install import USER
 from gateway.common.settings.kinds import KEY_PREFIX, KEYS
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.common.system.impersonate import as_user, is_root
+from gateway.common.util.files import set_owner
 
 
 class _Account(NamedTuple):
@@ -35,6 +36,19 @@ def as_broker(sources: Sources) -> Iterator[None]:
             if not all(os.access(path, os.R_OK, effective_ids=True) for path in (os.__file__, __file__)):
                 stack.enter_context(_importing_as_root())
         yield
+
+
+def let_broker_read(file: Path, sources: Sources) -> None:
+    """Open a private file of root's to the group of the broker's account, unless the broker runs as root."""
+    account = _account(sources) if is_root() else None
+    if account is None or account.uid == 0:
+        return
+    descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW)
+    try:
+        set_owner(descriptor, 0, account.gid)
+        os.fchmod(descriptor, 0o640)
+    finally:
+        os.close(descriptor)
 
 
 def _account(sources: Sources) -> _Account | None:

@@ -272,3 +272,13 @@ def test_socket_unit_holds_every_kind_of_mqtt_listener():
     kinds = ("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss")
     settings = Settings(**{kind: [("127.0.0.1", port)] for port, kind in enumerate(kinds, 2000)})
     assert listening(settings).split()[2:] == [f"ListenStream=127.0.0.1:{port}" for port in range(2000, 2005)]
+
+
+@pytest.mark.parametrize(("mode", "uid"), [(0o600, 5883), (0o644, 0)])
+def test_settings_that_only_root_can_read_are_given_to_the_service(station: Station, mode: int, uid: int) -> None:
+    settings, text = station.machine.at(CONFIG), '# Härterei\ndata_dir = "/var/lib/forebay"\n'
+    settings.parent.mkdir()
+    settings.write_text(text)
+    settings.chmod(mode)
+    station.install()
+    assert (settings.stat().st_uid, settings.read_text()) == (uid, text)

@@ -1,12 +1,13 @@
 """``forebay init`` gives its user a role, and says what the user may do."""
 
 import os
-from types import SimpleNamespace
 
 import pytest
 
+from gateway.cli.common.account import let_broker_read
 from gateway.cli.init import PERMISSIONS
 from gateway.common.base.acl import ROLES
+from gateway.common.settings.table import Sources
 from tests.support.process.command import Forebay
 from tests.support.process.harness import free_port
 
@@ -31,11 +32,21 @@ def test_relative_data_dir_gives_no_warning(forebay: Forebay) -> None:
     assert (code, err) == (0, "")
 
 
-def test_settings_of_an_ordinary_user_are_private(forebay: Forebay, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("gateway.cli.init.os", SimpleNamespace(geteuid=lambda: 1000))
+def test_new_settings_are_private(forebay: Forebay, tmp_path) -> None:
     ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
     assert forebay("init", "--bind", "127.0.0.1", *ports, "--config", str(tmp_path / "new.toml")).code == 0
     assert (tmp_path / "new.toml").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give away a folder")
+def test_private_settings_of_root_are_opened_to_the_group_of_the_broker(tmp_path) -> None:
+    file, data = tmp_path / "new.toml", tmp_path / "own"
+    data.mkdir()
+    os.chown(data, 54321, 54322)
+    file.touch(0o600)
+    file.write_text(f'data_dir = "{data}"\n')
+    let_broker_read(file, Sources(file))
+    assert (file.stat().st_uid, file.stat().st_gid, file.stat().st_mode & 0o777) == (0, 54322, 0o640)
 
 
 @pytest.mark.parametrize(
