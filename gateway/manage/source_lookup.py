@@ -67,6 +67,12 @@ def read_overview(gateway: Gateway) -> SourceOverview:
     return found if gateway.caller.is_admin else without_accounts(found)
 
 
+def declared_sources(gateway: Gateway, seen: Mapping[str, Seen]) -> dict[str, SourceSummary]:
+    """Return the machine of each ``[[source]]``, by that row's name."""
+    found = _joined(gateway, read_facts(gateway), seen)["sources"]
+    return {source["declaration"]: source for source in found if source["declaration"]}
+
+
 def read_machines(gateway: Gateway) -> Machines:
     """Return what names the machines behind topics."""
     return Machines(_settings(gateway).expected_sources, stored_sources(read_facts(gateway)["known"]))

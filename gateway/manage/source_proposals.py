@@ -1,6 +1,6 @@
 """Propose the filter by which to expect each machine: that of the topics with its values."""
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.broker.services.report.coverage import FilterIndex
@@ -9,6 +9,7 @@ from gateway.broker.services.report.machines import OVERLAP_MS, Machine, Machine
 from gateway.broker.services.report.sources import ANY, common, node_of
 from gateway.broker.services.report.traffic_summary import Seen, topic_group
 from gateway.common.base.acl import covers
+from gateway.common.base.source_tags import head_of, series_filter
 from gateway.common.settings.groups.source import SourceRule
 
 MESSAGES_MIN: Final = 2  # a single message is a person's test, unless an added device has sent it
@@ -24,10 +25,12 @@ def propose(
     undeclared: Mapping[str, Seen],
     declared: Container[str],
     known: Mapping[str, KnownSource],
-    rules: Iterable[SourceRule],
+    rules: Sequence[SourceRule],
 ) -> list[Proposal]:
     """``undeclared`` and ``declared`` have the recorded topics. Those without a known client are grouped by parent."""
     names, found, rest = Machines(rules, known), [], _without_retired(undeclared, known)
+    replaced = _of_replaced_devices(rest, rules)
+    rest = {topic: traffic for topic, traffic in rest.items() if topic not in replaced}
     for key, source in known.items():
         if key == NO_LOGIN or source.retired:
             continue
@@ -37,7 +40,7 @@ def propose(
                 continue
             if any(topic in declared or node_of(topic) for topic in machine.topics):
                 rest |= {topic: own[topic] for topic in own if _is_further_machine(topic, machine, declared)}
-            elif filter := value_filter(machine, own, names):
+            elif replaced.isdisjoint(machine.topics) and (filter := value_filter(machine, own, names)):
                 traffic = [seen for topic, seen in own.items() if covers(filter, topic)]
                 if machine.is_login:
                     has_more = not all(covers(filter, topic) for topic in machine.topics)
@@ -71,6 +74,18 @@ def _without_retired(seen: Mapping[str, Seen], known: Mapping[str, KnownSource])
         for topic in source.topics if source.retired else ():
             retired.add(topic, source.retired)
     return {topic: own for topic, own in seen.items() if own.last >= max(retired.overlapping(topic), default=0)}
+
+
+def _of_replaced_devices(topics: Iterable[str], rules: Iterable[SourceRule]) -> set[str]:
+    """Return the topics whose series another device continues."""
+    filters = [_former_filter(rule) for rule in rules if rule.series]
+    return {topic for topic in topics if any(covers(filter, topic) for filter in filters)}
+
+
+def _former_filter(rule: SourceRule) -> str:
+    if rule.node:
+        return series_filter(rule.filter, rule.series)
+    return rule.series + rule.topic.removeprefix(head_of(rule.topic))
 
 
 def _is_further_machine(name: str, machine: Machine, declared: Container[str]) -> bool:

@@ -2,7 +2,7 @@
 
 import contextlib
 import inspect
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypedDict
 
 from gateway.broker.core.model.outcomes import HOUR_MS
@@ -10,7 +10,7 @@ from gateway.broker.services.report.coverage import Coverage, as_declared, index
 from gateway.broker.services.report.known_sources import KnownSource, stored_sources
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
-from gateway.broker.services.report.traffic_summary import members, seen_in
+from gateway.broker.services.report.traffic_summary import Seen, members, seen_in
 from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
 from gateway.common.base.source_tags import series_filter
@@ -19,6 +19,7 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.messages import message
 from gateway.common.problems.catalogue import SOURCE_SILENT, SOURCE_UNCOLLECTED
+from gateway.common.problems.states import OFFLINE
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.groups.source import (
     FIELDS,
@@ -31,6 +32,7 @@ from gateway.common.settings.groups.source import (
 )
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
+from gateway.common.status.inputs import INPUT_DOWN
 from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary, StoppedField
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.times import utc_ms
@@ -41,7 +43,15 @@ from gateway.manage.machine_rows import link_of, says_nothing, with_keys
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
 from gateway.manage.row_editor import INPUTS, SOURCES, ChangedRow, Edit
-from gateway.manage.source_lookup import look_up, read_facts, read_machines, read_overview, require_source, traffic_rows
+from gateway.manage.source_lookup import (
+    declared_sources,
+    look_up,
+    read_facts,
+    read_machines,
+    read_overview,
+    require_source,
+    traffic_rows,
+)
 from gateway.manage.source_proposals import Proposal, propose, value_filter
 
 SUGGESTIONS_MAX: Final = 200
@@ -69,7 +79,7 @@ class Source(TypedDict):
 
 
 class DeclaredSource(Source):
-    state: str | None  # ok, silent or uncollected; None while the broker is not running
+    state: str | None  # ok, silent, uncollected or, for a PLC, offline; None while the broker is not running
     settings: dict[str, Any]  # the keys of its [[source]] that differ from their defaults
 
 
@@ -102,10 +112,25 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
         }
         for rule in rules
     ]
+    _add_linked_machines(gateway, declared, seen)
     known = {name for names in own.values() for name in names} | {row.topic for row in gateway.settings.input}
     others = {name: traffic for name, traffic in seen.items() if suggest and traffic.messages and name not in known}
     proposals = propose(others, known, _known(gateway), gateway.settings.expected_sources) if others else []
     return {"sources": declared, "suggestions": _suggestions(proposals, set(own))}
+
+
+def _add_linked_machines(gateway: Gateway, declared: list[DeclaredSource], seen: Mapping[str, Seen]) -> None:
+    """A row without a topic has the messages of its machine, and a PLC's row is offline with the PLC."""
+    if not any(machine.input or not machine.source.has_topics for machine in gateway.settings.machines):
+        return
+    machines = declared_sources(gateway, seen)
+    for row in declared:
+        if (machine := machines.get(row["name"])) is None:
+            continue
+        if not (row["topic"] or row["node"]):
+            row["messages"], row["last_seen"] = machine["messages"], machine["last_seen"]
+        if row["state"] == "ok" and machine["input"] and machine["state"] in (OFFLINE, *INPUT_DOWN):
+            row["state"] = OFFLINE
 
 
 def _known(gateway: Gateway) -> dict[str, KnownSource]:

@@ -6,6 +6,7 @@ import pytest
 
 from gateway.broker.services.report.traffic_summary import Seen
 from gateway.manage.operations import sources
+from gateway.manage.source_directory import NO_FACTS
 from tests.unit.gateway.manage.prepared import prepared
 
 PRESS = '[[source]]\nname = "press"\ntopic = "line/press/#"\n'
@@ -51,3 +52,27 @@ def test_change_of_the_reading_options_keeps_the_permitted_silence(tmp_path, bef
 )
 def test_device_is_declared_by_its_node_or_its_common_level(topics, subject):
     assert sources.subject_of({"topics": topics}) == subject
+
+
+@pytest.mark.parametrize(
+    ("keys", "former"),
+    [
+        ('topic = "tele/new/#"\nseries = "tele/old"', "tele/old/SENSOR"),
+        ('topic = "line"\nseries = "hall"', "hall"),
+        ('node = "G/new"\nseries = "G/old"', "spBv1.0/G/+/old/#"),
+    ],
+)
+def test_replaced_device_is_not_suggested(tmp_path, monkeypatch, keys, former):
+    monkeypatch.setattr(sources, "seen_in", lambda *_: {former: Seen(9, last=20), "hall/fan/rpm": Seen(9, last=20)})
+    gateway = prepared(tmp_path, f'[[source]]\nname = "meter"\n{keys}', health={"alarms": []})
+    assert [row["topic"] for row in sources.list_.function(gateway, suggest=True)["suggestions"]] == ["hall/fan/#"]
+
+
+@pytest.mark.parametrize(("connection", "state"), [("connected", "ok"), ("disconnected", "offline")])
+def test_row_that_only_labels_a_plc_has_its_messages_and_state(tmp_path, monkeypatch, connection, state):
+    monkeypatch.setattr(sources, "seen_in", lambda *_: {"inputs/oven": Seen(732, last=20)})
+    text = '[[input]]\nname = "oven"\naddress = "modbus://plc"\n'
+    text += '[[source]]\nname = "oven"\ninput = "oven"\nlabel = "Ofen"'
+    facts = NO_FACTS | {"inputs": {"oven": connection}}
+    (row,) = sources.list_.function(prepared(tmp_path, text, health={"alarms": []}, source_facts=facts))["sources"]
+    assert (row["state"], row["messages"], row["last_seen"]) == (state, 732, 20)
