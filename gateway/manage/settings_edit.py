@@ -24,6 +24,7 @@ from gateway.common.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, port
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, flat, load
 from gateway.common.system.clock import read_clocks
+from gateway.common.util.working_hours import gateway_zone, lacks_zone
 from gateway.manage import output_warnings
 from gateway.manage.backlog_guard import deletions
 from gateway.manage.gateway import Gateway
@@ -106,6 +107,7 @@ def save(
         if old is not None:
             for warning in output_warnings.of_change(old, new):
                 gateway.warn(warning)
+            _warn_of_hours_without_zone(gateway, old, new)
         recording = Recording(gateway, in_force, text)
         recording.review()
         if dry_run:
@@ -144,6 +146,19 @@ def save(
         result["confirm_within_s"] = gateway.settings.http_confirm_within
         result["listen_tls"] = list(gateway.settings.http_listen_tls)
     return result
+
+
+def _warn_of_hours_without_zone(gateway: Gateway, old: Settings, new: Settings) -> None:
+    """Whoever has typed them may be in another zone than the gateway."""
+    for hours in sorted(filter(lacks_zone, _hours_in(new) - _hours_in(old))):
+        gateway.warn(
+            f"the working hours {hours} are in the gateway's time zone, {gateway_zone()}; "
+            f"for another zone, add its name, as in '{hours} Europe/Berlin'"
+        )
+
+
+def _hours_in(settings: Settings) -> set[str]:
+    return {row.working_hours for row in settings.source} | {row.working_hours for row in settings.input}
 
 
 def warn_of_open_secrets(gateway: Gateway, text: str) -> None:

@@ -17,6 +17,7 @@ from gateway.common.messages import message
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.status.sources import ADDED, SourceFacts, SourceOverview, SourceSummary
 from gateway.common.util.times import utc_ms
+from gateway.common.util.working_hours import ALWAYS, with_gateway_zone
 from gateway.manage.gateway import Gateway
 from gateway.manage.source_directory import (
     LISTED_MS,
@@ -95,6 +96,15 @@ def _settings(gateway: Gateway) -> Settings:
 def _joined(gateway: Gateway, facts: SourceFacts, seen: Mapping[str, Seen]) -> SourceOverview:
     settings = _settings(gateway)
     return overview_of(settings, facts, read_accounts(settings, facts), seen, utc_ms())
+
+
+def working_hours_of(settings: Settings, source: SourceSummary) -> str:
+    """Return a machine's hours with their zone, whether its source or its input has them."""
+    machine = settings.machines.of_source(source["declaration"] or "")
+    if machine is not None:
+        return with_gateway_zone(machine.working_hours)
+    row = next((row for row in settings.input if row.name == source["input"]), None)
+    return ALWAYS if row is None else with_gateway_zone(row.working_hours)
 
 
 def look_up(gateway: Gateway, name: str) -> SourceSummary | None:

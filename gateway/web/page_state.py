@@ -31,6 +31,7 @@ from gateway.common.status.sources import (
 from gateway.common.util.log import Log
 from gateway.common.util.times import utc_ms
 from gateway.common.util.units import count
+from gateway.common.util.working_hours import ALWAYS
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import Profile
 from gateway.manage.doctor import doubts, sample_review, stopped_fields
@@ -42,6 +43,7 @@ from gateway.manage.operations.health import Examination
 from gateway.manage.operations.sources import details_of
 from gateway.manage.resend_offer import Offer, offer_for
 from gateway.manage.source_directory import REFUSED_MS, find_source
+from gateway.manage.source_lookup import working_hours_of
 from gateway.web.access import Access
 from gateway.web.callers import Callers
 from gateway.web.control import Control, NoBrokerError, RefusedError
@@ -363,6 +365,8 @@ async def _source(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         raise RefusedError(f"{wanted.subject} is not a known source")
     row = next(listed.row for listed in found if listed.source is source)
     details = await state.details_of(source)
+    if (hours := working_hours_of(await state.saved.last_valid(), source)) != ALWAYS:
+        row = row._replace(facts=(*row.facts, ("working hours", hours)))
     return "source", sources.page(source, row, details, utc_ms(), wanted.is_admin) | wanted._asdict()
 
 

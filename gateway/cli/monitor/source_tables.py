@@ -9,9 +9,11 @@ from gateway.broker.services.report.sources import topics_text
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table, time_of
 from gateway.common.problems.states import PAUSED
-from gateway.common.status.sources import PauseRow, RefusalRow, SourceDetails, SourceSummary
+from gateway.common.status.sources import PauseRow, RefusalRow, SourceSummary
 from gateway.common.util.units import rate
+from gateway.common.util.working_hours import ALWAYS
 from gateway.manage.doctor.stopped_fields import what_stopped
+from gateway.manage.operations.sources import ShownSource
 from gateway.manage.report_events import by_event, cause_text
 
 LINES_MAX: Final = 10  # of one kind; --json has all
@@ -52,13 +54,15 @@ def refusal_table(refusals: list[RefusalRow]) -> RenderableType:
     return table(("refused", "user", "client id", "why", "times", "last"), rows[:LINES_MAX], right=("times",))
 
 
-def detail_rows(source: SourceDetails) -> Iterator[tuple[str, str]]:
+def detail_rows(source: ShownSource) -> Iterator[tuple[str, str]]:
     yield "source", f"{source['name']} ({source['kind']})"
     if source.get("label"):
         yield "label", source["label"]
     yield "state", source["state"]
     if pause := source.get("pause"):
         yield "pause", pause_text(pause) + (", with all machines" if pause["is_for_all"] else "")
+    if source.get("working_hours", ALWAYS) != ALWAYS:
+        yield "working hours", source["working_hours"]
     if cause := source.get("cause"):
         yield "cause", cause
         yield "next step", for_target(source["next_step"] or "")

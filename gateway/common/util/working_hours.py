@@ -1,11 +1,14 @@
 """When a machine is expected to run, such as ``mon-fri 06:00-22:00, sat 06:00-14:00 Europe/Berlin``."""
 
 import functools
+import os
 import re
 import zoneinfo
 from collections.abc import Iterator
 from datetime import datetime, time, timedelta, tzinfo
 from typing import Final, NamedTuple
+
+from gateway.common.util.times import utc_ms, zone_text
 
 ALWAYS: Final = "always"
 IRREGULAR: Final = "irregular"  # it may be off whenever it likes
@@ -73,6 +76,31 @@ def working_hours(text: str) -> WorkingHours | None:
     else:
         shifts = text
     return WorkingHours(tuple(shift for part in shifts.split(",") for shift in _shifts(part.strip())), zone)
+
+
+def lacks_zone(text: str) -> bool:
+    """Tell whether these are valid shifts without a zone, which are in the gateway's."""
+    try:
+        hours = working_hours(text)
+    except ValueError:
+        return False
+    return hours is not None and bool(hours.shifts) and hours.zone is None
+
+
+def with_gateway_zone(text: str) -> str:
+    """Spell out the zone of hours that have none. Call it only on the gateway."""
+    return f"{text} {gateway_zone()}" if lacks_zone(text) else text
+
+
+def gateway_zone() -> str:
+    """Name this machine's zone, such as Europe/Berlin. If it has no name, return its abbreviation."""
+    place = os.environ.get("TZ", "").removeprefix(":") or os.path.realpath("/etc/localtime")
+    name = place.rpartition("zoneinfo/")[2]
+    try:
+        zoneinfo.ZoneInfo(name)
+    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+        return zone_text(datetime.fromtimestamp(utc_ms() / 1000).astimezone())
+    return "UTC" if name == "Etc/UTC" else name
 
 
 def _shifts(text: str) -> Iterator[Shift]:

@@ -51,6 +51,7 @@ from gateway.manage.source_lookup import (
     read_overview,
     require_source,
     traffic_rows,
+    working_hours_of,
 )
 from gateway.manage.source_proposals import Proposal, propose, value_filter
 
@@ -80,7 +81,12 @@ class Source(TypedDict):
 
 class DeclaredSource(Source):
     state: str | None  # ok, silent, uncollected or, for a PLC, offline; None while the broker is not running
+    working_hours: str  # of its machine, so they may be its input's
     settings: dict[str, Any]  # the keys of its [[source]] that differ from their defaults
+
+
+class ShownSource(SourceDetails):
+    working_hours: str  # always, irregular, or shifts with their zone
 
 
 class SourceList(TypedDict):
@@ -108,9 +114,10 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
             "messages": sum(seen[name].messages for name in own[rule.name]),
             "last_seen": max((seen[name].last for name in own[rule.name]), default=None),
             "state": states.get(rule.name),
+            "working_hours": machine.working_hours,
             "settings": _table(rule),
         }
-        for rule in rules
+        for rule, machine in zip(rules, gateway.settings.machines, strict=True)
     ]
     _add_linked_machines(gateway, declared, seen)
     known = {name for names in own.values() for name in names} | {row.topic for row in gateway.settings.input}
@@ -144,9 +151,10 @@ def overview(gateway: Gateway) -> SourceOverview:
 
 
 @operation("GET", "/sources/show", READ_ONLY)
-def show(gateway: Gateway, name: str) -> SourceDetails:
+def show(gateway: Gateway, name: str) -> ShownSource:
     """Return a source with its destinations and gaps. `name` may also be its login, its input or a client id."""
-    return details_of(gateway, require_source(read_overview(gateway)["sources"], name))
+    source = require_source(read_overview(gateway)["sources"], name)
+    return {**details_of(gateway, source), "working_hours": working_hours_of(report.current_settings(gateway), source)}
 
 
 def details_of(gateway: Gateway, source: SourceSummary) -> SourceDetails:

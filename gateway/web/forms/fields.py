@@ -4,8 +4,10 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any, Final, NamedTuple, final
+from zoneinfo import ZoneInfo
 
 from gateway.common.util.times import parse_time, utc_ms
+from gateway.common.util.working_hours import lacks_zone, with_gateway_zone
 from gateway.web.render import Values
 from gateway.web.views.times import local, zone
 
@@ -54,7 +56,14 @@ def _local(time: str) -> str:
         return ""
 
 
+def _hours(text: str) -> str:
+    """Working hours are typed in the zone in which the pages show times."""
+    hours, own = _unquoted(text), zone()
+    return f"{hours} {own.key}" if lacks_zone(hours) and isinstance(own, ZoneInfo) else hours
+
+
 TEXT: Final = Kind("text", _unquoted)
+HOURS: Final = Kind("text", _hours, with_gateway_zone)
 HIDDEN_WORDS: Final = Kind("hidden", str.split, " ".join, [])  # returns what the page was loaded with
 SECRET: Final = Kind("password")
 NUMBER: Final = Kind("text", _number)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from gateway.common.settings.kinds import Choice, FilePath
 from gateway.common.settings.presentation import FormField
 from gateway.common.settings.row_kinds import Key
-from gateway.web.forms.fields import CHOICE, LINES, NUMBER, SECRET, SWITCH, TEXT, Field, Kind, Options
+from gateway.web.forms.fields import CHOICE, HOURS, LINES, NUMBER, SECRET, SWITCH, TEXT, Field, Kind, Options
 from gateway.web.forms.form import Note
 from gateway.web.render import Values
 
@@ -36,7 +36,7 @@ def stored_secrets(row: Values) -> list[Note]:
 
 
 def _field(name: str, key: Key, form: FormField) -> Field:
-    kind = _kind(key, form)
+    kind = HOURS if name == "working_hours" else _kind(key, form)
     preset = key.default if form.preset is None and (form.shows_default or kind is SWITCH) else form.preset
     return Field(
         name,

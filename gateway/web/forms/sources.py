@@ -4,6 +4,7 @@ import dataclasses
 from typing import Final
 
 from gateway.common.settings.groups.source import FIELDS, SILENCE
+from gateway.common.util.working_hours import ALWAYS
 from gateway.manage.operations import broker, sources
 from gateway.web.callers import HttpError
 from gateway.web.forms import payloads
@@ -39,7 +40,10 @@ async def _suggestions(job: Job) -> Content:
 
 async def _source(job: Job) -> Content:
     row = row_named((await job.run(sources.list_))["sources"], job.name, "source")
-    return Content(values=row["settings"] | _texts(row) | spread(payloads.VALUES, row["settings"].get("values")))
+    keys = row["settings"] | _texts(row)
+    if row["working_hours"] != ALWAYS:
+        keys["working_hours"] = row["working_hours"]
+    return Content(values=keys | spread(payloads.VALUES, row["settings"].get("values")))
 
 
 def _changes(job: Job) -> Values:

@@ -56,7 +56,10 @@ def working_hours_key() -> Any:
         ALWAYS,
         "When it is [expected to run](monitoring.md#machines-that-are-off-at-times).",
         option=Option("HOURS", "When it runs: always, irregular, or such as 'mon-fri 06:00-22:00 Europe/Berlin'."),
-        form=FormField("Working hours", "Such as mon-fri 06:00-22:00 Europe/Berlin, or irregular. Empty for always."),
+        form=FormField(
+            "Working hours",
+            "Such as mon-fri 06:00-22:00, or irregular. Empty for always. Without a zone, they get your browser's.",
+        ),
         since="0.5.0",
     )
 

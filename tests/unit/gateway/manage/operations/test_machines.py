@@ -150,3 +150,14 @@ def test_refused_copy_changes_nothing(tmp_path, name, to, identity, error):
     with pytest.raises(UsageError, match=error):
         copies.copy.function(gateway, name, to, **identity)
     assert gateway.settings_file.read_text() == before
+
+
+@pytest.mark.parametrize("declaration", ["", DECLARED_OVEN])
+def test_hours_without_a_zone_are_saved_and_shown_with_a_word_on_their_zone(tmp_path, monkeypatch, declaration):
+    monkeypatch.setenv("TZ", "UTC")
+    gateway = gateway_with(tmp_path, OVEN + declaration)
+    inputs.set_.function(gateway, "oven", {"working_hours": "mon 06:00-14:00"})
+    inputs.set_.function(gateway, "oven", {"interval": "2s"})
+    assert sum("in the gateway's time zone, UTC" in warning for warning in gateway.warnings) == 1
+    assert sources.show.function(gateway, "oven")["working_hours"] == "mon 06:00-14:00 UTC"
+    assert hours_of(gateway) == {"mon 06:00-14:00"}
