@@ -77,7 +77,9 @@ class TagsPage:
         except HttpError as error:
             return self._pages.message(visitor, "Tags", "/sources", str(error), error.status)
         values = _values(page, place, form, attempt) | {"can_edit": job.caller.has(tags.set_.role)}
-        frame = self._pages.frame(visitor, f"Tags of {page['source']}", "/sources", help_for=PATH, **values)
+        is_refresh = "refresh" in request.query_params  # tags.js takes only the last values from it
+        title = f"Tags of {page['source']}"
+        frame = self._pages.frame(visitor, title, "/sources", takes_result=not is_refresh, help_for=PATH, **values)
         return HTMLResponse(self._state.pages.page("tags", frame), attempt.status)
 
     async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:

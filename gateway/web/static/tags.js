@@ -3,6 +3,27 @@
 (() => {
   const form = document.getElementById("tags");
   const pending = document.getElementById("pending");
+
+  // A PLC is read anew after each save, so its values come a moment after this page. Only their cells are replaced.
+  const WAIT_MS_MAX = 30000;
+  const fillAwaited = async () => {
+    const answer = await fetch(form.dataset.refresh);
+    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const known = new Map([...page.querySelectorAll("td[data-tag]:not([data-awaited])")].map((cell) => [cell.dataset.tag, cell]));
+    for (const cell of form.querySelectorAll("td[data-awaited]")) {
+      if (known.has(cell.dataset.tag)) cell.replaceWith(known.get(cell.dataset.tag));
+    }
+  };
+  const awaitValues = (waitMs) => {
+    if (!form.querySelector("td[data-awaited]")) return;
+    setTimeout(async () => {
+      // The page says by itself when the gateway does not answer.
+      if (!document.hidden) await fillAwaited().catch(() => null);
+      awaitValues(Math.min(1.5 * waitMs, WAIT_MS_MAX));
+    }, waitMs);
+  };
+  awaitValues(1000);
+
   // The visitor can only look.
   if (!pending) return;
   const body = form.querySelector("tbody");

@@ -20,3 +20,14 @@ async def test_page_has_the_working_hours_with_their_zone(rig, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
     add_oven(rig)
     assert "<dt>working hours</dt><dd>mon-fri 06:00-22:00 UTC</dd>" in (await rig.get("/source?name=oven")).text
+
+
+async def test_table_marks_the_values_to_wait_for_and_its_refresh_leaves_a_saves_result(rig, monkeypatch):
+    add_oven(rig)
+    taken = []
+    monkeypatch.setattr(rig.site.results, "take", taken.append)
+    text = (await rig.get("/sources/tags?name=oven")).text
+    assert 'data-tag="Heat" data-awaited><span class="soft">none yet' in text
+    assert 'data-refresh="/sources/tags?name=oven&amp;refresh=1"' in text
+    assert 'data-tag="Heat"' in (await rig.get("/sources/tags?name=oven&refresh=1")).text
+    assert len(taken) == 1
