@@ -123,12 +123,12 @@ def retired_parts(retired: Retired) -> list[str]:
     parts = {
         "login": retired["login"],
         "input": retired["input"],
-        "declaration": retired["declaration"],
+        "source settings": retired["declaration"],
         "certificates": retired["certificates"],
         "sessions": retired["sessions"],
         "messages that are queued for it": retired["queued"],
         "retained messages": retired["retained"],
-        "births": ", ".join(retired["nodes"]),
+        "Sparkplug tag lists (births)": ", ".join(retired["nodes"]),
     }
     return [f"{part}: {value}" for part, value in parts.items() if value]
 

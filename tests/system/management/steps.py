@@ -219,7 +219,7 @@ TRIALS = (
     Trial("source list --suggest", "line"),
     Trial(
         "source retire press",
-        "declaration: press",
+        "source settings: press",
         ends="source_uncollected",
         typed=lambda operator, line: operator.run(f"{line} --yes"),
     ),

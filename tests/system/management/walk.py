@@ -104,7 +104,7 @@ WALK = [
     ("source tags kiln --add Heat=ai1,unit=K", "0", "Heat"),
     ("source replace kiln --topic line/kiln3/#", "0", "line/kiln"),
     ("source rename kiln furnace", "0", "renamed"),
-    ("source retire furnace --yes", "0", "declaration: furnace"),
+    ("source retire furnace --yes", "0", "source settings: furnace"),
     ("sessions prune --yes", "0", "removed 0 sessions"),
     ("collector set historian --max-inflight 50", "0", "changed"),
     ("collector show historian", "0", "max_undelivered_messages = 50"),

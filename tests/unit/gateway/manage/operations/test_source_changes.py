@@ -5,7 +5,7 @@ import pytest
 from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import certificates, users
-from gateway.manage.operations.source_changes import rename, retire
+from gateway.manage.operations.source_changes import rename, retire, retired_parts
 from tests.unit.gateway.manage.prepared import prepared
 
 NESTED = 'source = [{name = "hall", topic = "a/#"}, {name = "line", topic = "a/b/#"}, {name = "saw", topic = "a/b/c"}]'
@@ -50,3 +50,9 @@ def test_device_is_renamed_in_its_declaration_and_in_the_broker(tmp_path):
         [{"user": "saw", "name": "cutter"}],
         [{"id": 4}],
     )
+
+
+def test_retirement_names_what_goes_in_the_owners_words():
+    retired = dict.fromkeys(("login", "input", "certificates", "sessions", "queued", "retained"))
+    parts = retired_parts(retired | {"declaration": "robot", "nodes": ["Plant/robot"]})
+    assert parts == ["source settings: robot", "Sparkplug tag lists (births): Plant/robot"]
