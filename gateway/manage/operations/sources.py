@@ -309,8 +309,9 @@ def _changed_keys(rule: SourceRule, arguments: dict[str, Any]) -> dict[str, Any]
 def _completion(rule: SourceRule, source: SourceSummary, keys: dict[str, Any]) -> dict[str, str]:
     """Return what a row lacks for these keys: its machine's topics, or the link that the gateway has only guessed."""
     if not rule.has_topics:
-        needs_topic = not keys.keys() <= _NEED_NO_TOPIC and not (keys.get("topic") or keys.get("node"))
-        return {"silence": "never"} | (subject_of(source) if needs_topic else {})
+        if keys.keys() <= _NEED_NO_TOPIC:
+            return {}
+        return {"silence": "never"} | ({} if keys.get("topic") or keys.get("node") else subject_of(source))
     is_linked = rule.has_link or rule.name in (source["login"], source["input"]) or not keys.keys().isdisjoint(LINKS)
     return link_of(source) if source["login"] and not is_linked and settings_gate.is_open() else {}
 

@@ -15,7 +15,17 @@ from gateway.common.settings.table import SettingsError
 from gateway.manage import settings_edit
 from gateway.manage.catalog import catalog
 from gateway.manage.gateway import Caller, Gateway
-from gateway.manage.operations import changes, collectors, config, inputs, outputs, source_changes, uplinks, users
+from gateway.manage.operations import (
+    changes,
+    collectors,
+    config,
+    inputs,
+    outputs,
+    source_changes,
+    sources,
+    uplinks,
+    users,
+)
 from tests.support.process.harness import free_port
 from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 
@@ -138,7 +148,8 @@ def test_change_of_several_machines_is_not_undone_in_part_after_a_rename(tmp_pat
 def test_undo_of_a_first_label_keeps_the_later_keys_of_the_machine(tmp_path):
     gateway = prepared(tmp_path, OVEN)
     run(gateway, source_changes.rename, name="oven", to="oven", label="Kiln")
-    edited(gateway, 'label = "Kiln"', 'label = "Kiln"\nworking_hours = "irregular"')
+    change = run(gateway, sources.set_, name="oven", working_hours="irregular")
+    assert change["lines"] == ["oven: working_hours from always (default) to irregular"]
     run(gateway, changes.undo, number=1)
     assert stored(gateway)["source"] == [{"name": "oven", "input": "oven", "working_hours": "irregular"}]
 
