@@ -16,7 +16,7 @@ import pytest
 from gateway.appliance.image.plan import ARCHITECTURES
 from tests.compat.aged import open_with, what_it_holds
 from tests.image.conftest import BUILD
-from tests.image.moved_folder import LAST_PAYLOADS, RECORD, RETAINED_PAYLOAD, RETAINED_TOPIC
+from tests.image.moved_folder import LAST_PAYLOADS, PANEL, RECORD, RETAINED_PAYLOAD, RETAINED_TOPIC
 from tests.support.aged import life
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
@@ -51,8 +51,8 @@ def test_a_data_folder_of_another_architecture_opens_whole(tmp_path):
         holds = what_it_holds(gateway)
         *holds["holes"], of_the_kill = holds["holes"]
         assert holds == record["holds"] and of_the_kill["cause"] == "crash"
-        with Wire.connect(gateway.broker.port, life.FORGOTTEN, clean=False, present=1, timeout=ANSWER_S) as panel:
-            for payload in (b"running", *LAST_PAYLOADS):
+        with Wire.connect(gateway.broker.port, PANEL, clean=False, present=1, timeout=ANSWER_S) as panel:
+            for payload in LAST_PAYLOADS:
                 packet = panel.wait_for(mqtt.PUBLISH, ANSWER_S)
                 panel.puback(packet["pid"])
                 assert packet["payload"] == payload
