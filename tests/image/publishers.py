@@ -20,13 +20,28 @@ except privileged.PrivilegedError as error:
     print(error)
 assert before and privileged.update_trusted() == before
 """
+# RAUC's service cannot start until an installation has written its configuration.
+CONFIGURE_RAUC = """
+from pathlib import Path
+from gateway.appliance.updates import rauc
+from gateway.common.installation.slots import appliance
+
+rauc.write_conf(appliance(Path("/")))
+"""
 
 
-def check_that_the_gateways_user_cannot_add_a_ca(gateway: Machine) -> None:
-    """That user has three ways: the root service, RAUC itself and the files."""
+def python(*words: str) -> str:
+    return shlex.join(["/opt/forebay/bin/python3", "-I", "-c", *words])
+
+
+def check_that_the_root_service_adds_no_ca(gateway: Machine) -> None:
     certificate = create_signing(gateway.disk.with_name("stranger")).authority.read_text()
-    command = shlex.join(["/opt/forebay/bin/python3", "-I", "-c", ASK_ROOT_SERVICE, certificate])
-    assert "the publishers of updates are locked" in ssh(gateway, f"{AS_GATEWAY} {command}")
+    answer = ssh(gateway, f"{AS_GATEWAY} {python(ASK_ROOT_SERVICE, certificate)}")
+    assert "the publishers of updates are locked" in answer
+
+
+def check_that_only_root_reaches_rauc_and_the_cas(gateway: Machine) -> None:
+    ssh(gateway, python(CONFIGURE_RAUC))
     assert "forebay-" in ssh(gateway, ASK_RAUC)
     assert "Access denied" in ssh(gateway, f"! {AS_GATEWAY} {ASK_RAUC} 2>&1")
     ssh(gateway, f"ls -d {OF_THE_LOCK}")

@@ -8,7 +8,7 @@ import pytest
 from tests.image.conftest import BUILD
 from tests.image.laptop import allow_ssh, boot, shut_down, ssh
 from tests.image.machine import BOOT_S, Machine
-from tests.image.publishers import check_that_the_gateways_user_cannot_add_a_ca
+from tests.image.publishers import check_that_the_root_service_adds_no_ca
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 
@@ -41,4 +41,4 @@ def test_image_boots_and_keeps_a_message_over_a_restart(gateway: Machine) -> Non
 
 
 def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> None:
-    check_that_the_gateways_user_cannot_add_a_ca(gateway)
+    check_that_the_root_service_adds_no_ca(gateway)

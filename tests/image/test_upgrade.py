@@ -19,7 +19,7 @@ from gateway.appliance.image.keys import create_signing
 from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
-from tests.image.publishers import check_that_the_gateways_user_cannot_add_a_ca
+from tests.image.publishers import check_that_only_root_reaches_rauc_and_the_cas, check_that_the_root_service_adds_no_ca
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 
@@ -220,5 +220,6 @@ def test_once_the_publishers_are_locked_neither_an_admin_nor_the_gateways_user_a
     latecomer = create_signing(site.laptop.folder / "latecomer")
     refused = site.laptop.attempt(f"--gateway line update trust {latecomer.authority} --yes")
     assert refused.returncode and "the publishers of updates are locked" in refused.stderr, refused
-    check_that_the_gateways_user_cannot_add_a_ca(site.gateway)
+    check_that_the_root_service_adds_no_ca(site.gateway)
+    check_that_only_root_reaches_rauc_and_the_cas(site.gateway)
     assert len(json.loads(site.cli("update trusted --json"))) == 2
