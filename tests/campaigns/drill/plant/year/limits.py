@@ -37,7 +37,7 @@ LIMITS: Final = (
     Limit("broker.history.file_reader.BIRTH_CACHE_BYTES", 600),
     _entries("broker.history.file_writer.BIRTHS_MAX", 2),
     _entries("broker.net.admission.KNOWN_MAX", 4),
-    _entries("broker.services.alarms.clients.IDS_MAX", 64),
+    _entries("broker.services.alarms.clients.IDS_MAX", 32),
     _entries("broker.services.alarms.known_topics.TOPICS_MAX", 10),
     Limit("broker.services.alarms.known_topics.FORGET_MS", 56 * DAY_MS, 10),
     Limit("broker.services.alarms.takers.ANSWERS_MAX", 16),
