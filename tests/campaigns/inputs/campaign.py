@@ -23,11 +23,12 @@ class Campaign:
         # The faults need a short timeout, which browsing the folder could miss on a busy machine.
         plant.run(f"input add plc opc.tcp://127.0.0.1:{self.relay.port} {tags} --timeout 30 {options}")
         plant.reaches("connected")
-        first_pid = plant.status()["pid"]
+        first_pid, changed_at = plant.status()["pid"], utc_ms()
         plant.run(f"input set plc --timeout {timeout_s} --json")
         plant.until(lambda: plant.status()["pid"] != first_pid, "the input restarts with the short timeout")
         plant.reaches("connected")
         self.begin = utc_ms()
+        self.strikes.append((changed_at, self.begin))  # a server's short queues can overflow during that restart too
         self.await_new_value()
 
     def await_new_value(self):
