@@ -37,7 +37,6 @@ LIMITS: Final = (
     Limit("broker.history.file_reader.BIRTH_CACHE_BYTES", 600),
     _entries("broker.history.file_writer.BIRTHS_MAX", 2),
     _entries("broker.net.admission.KNOWN_MAX", 4),
-    _entries("broker.services.alarms.clients.IDS_MAX", 32),
     _entries("broker.services.alarms.known_topics.TOPICS_MAX", 10),
     Limit("broker.services.alarms.known_topics.FORGET_MS", 56 * DAY_MS, 10),
     Limit("broker.services.alarms.takers.ANSWERS_MAX", 16),
@@ -55,11 +54,12 @@ LIMITS: Final = (
     _entries("connectors.outputs.expected.SAMPLES_MAX", 10),
     _entries("connectors.outputs.expected.RESENDS_MAX", 3),
 )
-# The gateway calculates with these, or cuts lists at them.
+# The gateway calculates with these or cuts lists at them, or a year with restarts seldom reaches them.
 UNCOUNTED: Final = {
     "broker.core.model.arrival_clock.ENTRIES_MAX": 2,
     "broker.core.model.sparkplug_nodes.NODES_MAX": 10,
     "broker.core.routing.route_cache.CACHE_BYTES_MAX": 12_000,
+    "broker.services.alarms.clients.IDS_MAX": 32,
     "broker.services.alarms.known_topics.RETIRED_MAX": 3,
     "broker.services.alarms.value_marks.SAVED_MAX": 100,
     "broker.services.backlog.backlog_log.EVENTS_MAX": 2,
