@@ -11,7 +11,7 @@ from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Messa
 from gateway.broker.core.outbound.permissions import apply_all
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.features.stream_port import StreamPort
-from gateway.broker.history.keeper import Keeper
+from gateway.broker.history.revisions.keeper import RevisionKeeper
 from gateway.broker.history.revisions.revisions import Revisions
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
@@ -69,7 +69,7 @@ async def test_resend_that_rereads_a_source_resends_no_other(reread, resent):
         plc.publish(f"line/{name}/t", b"%04d" % number, 1)
     site.wait(1000)
     assert received(site) == [0, 1, 2]
-    await resend(site, keeper=Mock(spec=Keeper, revisions=revisions), reread=reread)
+    await resend(site, keeper=Mock(spec=RevisionKeeper, revisions=revisions), reread=reread)
     assert received(site) == resent
 
 
