@@ -5,6 +5,8 @@ Valid TOML keeps its meaning. In invalid TOML, these are repaired: curly quotes,
 """
 
 import contextlib
+import copy
+import functools
 import re
 import tomllib
 from collections.abc import Iterator
@@ -55,14 +57,20 @@ def parse(data: bytes) -> Document:
 def load(data: bytes) -> dict[str, Any]:
     """Return a file's tables. Raises TextError, also for a value that may have been misread."""
     with contextlib.suppress(ValueError, RecursionError):
-        return tomllib.loads(data.decode("utf-8-sig"))
+        return copy.deepcopy(_shared_tables(data.decode("utf-8-sig")))
     return _table(repaired(data))
+
+
+@functools.lru_cache(maxsize=2)
+def _shared_tables(toml: str) -> dict[str, Any]:
+    """A reload or a change reads the same settings several times, and with many tags each parse takes long."""
+    return tomllib.loads(toml)
 
 
 def repaired(data: bytes) -> str:
     """Return the text as ``load`` reads it, for editing; it need not be valid. Raises TextError."""
     with contextlib.suppress(ValueError, RecursionError):
-        tomllib.loads(valid := data.decode("utf-8-sig"))
+        _shared_tables(valid := data.decode("utf-8-sig"))
         return valid.replace("\r\n", "\n")
     if data.endswith(bytes(4)):  # read as it is, it would silently lack its last settings or rules
         raise TextError("the file is damaged: it ends with NUL bytes, as after a power cut")

@@ -5,6 +5,7 @@ import tomlkit
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from gateway.common.util import typed_toml
 from gateway.common.util.text import TextError, decode
 from gateway.common.util.typed_toml import parse
 
@@ -89,3 +90,13 @@ def test_valid_toml_keeps_its_meaning(table: dict[str, object]) -> None:
 def test_repeated_section_is_explained() -> None:
     with pytest.raises(TextError, match=r"line 2: .*appears twice"):
         parse(b"[wifi]\n[wifi]\n")
+
+
+def test_same_text_is_parsed_once_and_each_reader_gets_its_own_tables(monkeypatch):
+    parsed, loads = [], tomllib.loads
+    monkeypatch.setattr(tomllib, "loads", lambda text: parsed.append(text) or loads(text))
+    data = b'[[input]]\nname = "parsed once"\n'
+    typed_toml.load(data)["input"][0]["name"] = "changed by a reader"
+    assert typed_toml.repaired(data) == data.decode()
+    assert typed_toml.load(data) == {"input": [{"name": "parsed once"}]}
+    assert len(parsed) == 1
