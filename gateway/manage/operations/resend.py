@@ -13,7 +13,7 @@ from gateway.broker.services.report.closures import Entry, entry_of
 from gateway.broker.services.report.known_sources import stored_sources
 from gateway.broker.services.report.query import Stored
 from gateway.broker.services.report.records import Gap
-from gateway.broker.services.report.sources import ANY, concerns, node_of
+from gateway.broker.services.report.sources import ANY, collects, concerns, node_of
 from gateway.broker.services.report.state import stored_destinations
 from gateway.broker.services.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
@@ -292,6 +292,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
         for gap in found["gaps"]
         if gap["cause"] in OUTSIDE_LOG
         and gap["to"] + LATE_MS >= start
+        and _may_have_topics_of(gap, state)
         and (gap["destination"] in state["queues"] or (gap["destination"] is None and gap["source"] == ANY))
     ][-_GAPS_MAX:]
     own = (row for row in found["destinations"] if row["name"] in state["queues"] and row["kind"] != SPARKPLUG_HOST)
@@ -301,6 +302,11 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
+
+
+def _may_have_topics_of(gap: GapRow, state: Resend) -> bool:
+    """The resend of one source lacks nothing because another source has a gap."""
+    return "only_topics" not in state or any(collects(filter, gap["source"]) for filter in state["only_topics"])
 
 
 def _has_topics_of(gap: Gap, state: Resend) -> bool:

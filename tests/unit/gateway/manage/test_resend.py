@@ -288,3 +288,13 @@ def test_unnamed_copies_that_reach_beyond_their_gaps_replace_each_message_once()
 @pytest.mark.parametrize(("source", "may_close"), [("a/b", True), ("c/d", False), ("#", False)])
 def test_resend_of_one_source_closes_only_its_own_gaps(source, may_close):
     assert resend._has_topics_of(EVICTED._replace(source=source), {"only_topics": ["a/#"]}) is may_close
+
+
+def test_resend_of_some_sources_names_only_the_gaps_that_they_may_share(tmp_path, monkeypatch):
+    sources = ["#", "a/b", "line/press", "c/d", "line/oven"]
+    gaps = [{"destination": "historian", "source": source, "cause": "crash", "to": 1} for source in sources]
+    monkeypatch.setattr(resend.summary, "summarize", lambda *_: {"gaps": gaps, "destinations": [], "interruptions": []})
+    running = gateway(tmp_path, True)
+    state = running.ask("resend") | {"only_topics": ["a/#", "spBv1.0/line/+/press/#"]}
+    running.ask = lambda *_, **__: state
+    assert resend.resend.run(running, ARGUMENTS)["gaps"] == gaps[:3]
