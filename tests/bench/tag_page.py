@@ -4,6 +4,7 @@ Each size has a gateway of its own, which polls libmodbus, so that each row of t
 """
 
 import contextlib
+import re
 import statistics
 import sys
 import tempfile
@@ -44,7 +45,7 @@ def gateway_with(folder, address, count):
 
 
 def has_values(answer):
-    return answer.text.count('<td class="last"><b>') == 100
+    return len(re.findall('<td class="last"[^>]*><b>', answer.text)) == 100
 
 
 def time_ms(page, query):
