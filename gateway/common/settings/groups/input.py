@@ -94,13 +94,19 @@ class _Deadband(Kind):
 
 
 @final
+@functools.lru_cache(maxsize=2)
+def _tags_of(text: str) -> tuple[Tag, ...]:
+    """A change of tags is read to apply it, and again, with the former tags, to record it."""
+    return tuple(read_table(text))
+
+
 class _Tags(TagTable, Kind):
     allowed = "the text of a CSV table"
     removal = STOPS_READING
     effects = dict.fromkeys(set(Tag._fields) - {"unit"}, ALTERS) | {"name": RENAMES, "deadband": THINS}
 
     def cells(self, text: str) -> list[Cells]:
-        return [{column: cell for column, cell in tag._asdict().items() if cell} for tag in read_table(text)]
+        return [{column: cell for column, cell in tag._asdict().items() if cell} for tag in _tags_of(text)]
 
     def text(self, tags: list[Cells]) -> str:
         return write_table(Tag(**cells) for cells in tags)
@@ -109,7 +115,7 @@ class _Tags(TagTable, Kind):
         if not isinstance(value, str):
             raise ValueError
         try:
-            return tuple(read_table(value))
+            return _tags_of(value)
         except TagError as error:
             raise _unusable("", error) from None
 
