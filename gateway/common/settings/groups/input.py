@@ -93,13 +93,13 @@ class _Deadband(Kind):
         return repr(value)
 
 
-@final
 @functools.lru_cache(maxsize=2)
 def _tags_of(text: str) -> tuple[Tag, ...]:
     """A change of tags is read to apply it, and again, with the former tags, to record it."""
     return tuple(read_table(text))
 
 
+@final
 class _Tags(TagTable, Kind):
     allowed = "the text of a CSV table"
     removal = STOPS_READING
