@@ -2,7 +2,7 @@
 
 import re
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
@@ -24,6 +24,9 @@ UNITS: Final = {
     "delay_ms": "mean ms from device to collector",
     "drain": "messages/s out of a backlog",
 }
+# The manual shows only what has a peer beside it.
+_COMPARED_ROWS: Final = tuple(row for row in ROWS if FOREBAY in row.brokers and MOSQUITTO in row.brokers)
+_COMPARED_BROKERS: Final = (FOREBAY, PI, MOSQUITTO, NATS)
 MARKED: Final = re.compile(r"(?<=<!-- bench -->\n).*?(?=<!-- /bench -->)", re.DOTALL)
 
 
@@ -120,19 +123,26 @@ def judged(figures: Figures) -> str:
     return "\n".join(lines) + "\n"
 
 
-def markdown(figures: Figures) -> str:
+def markdown(figures: Figures, brokers: Sequence[str] = BROKERS) -> str:
     """Return the results, without targets."""
     lines = [textwrap.fill(figures["title"], 130), "", "| Figure | Result |", "|---|--:|"]
     lines += [f"| {target.text} | {number(found)} |" for target, found in verdicts(figures) if not target.in_table]
-    lines += ["", f"| Row | Figure | {' | '.join(BROKERS)} |", "|---|---|" + "--:|" * len(BROKERS)]
+    lines += ["", f"| Row | Figure | {' | '.join(brokers)} |", "|---|---|" + "--:|" * len(brokers)]
     for row in ROWS:
         runs = figures["runs"].get(row.name, {})
         for key in row.shown if runs else ():
-            cells = [number(value(figures, row.name, one, key)) if one in runs else "" for one in BROKERS]
+            cells = [number(value(figures, row.name, one, key)) if one in runs else "" for one in brokers]
             lines.append(f"| {row.name} | {UNITS[key]} | {' | '.join(cells)} |")
     if "sync" in figures:
         lines += ["", f"A bare write and `fdatasync` ran {number(figures['sync'])} times a second on this disk."]
     return "\n".join(lines) + "\n"
+
+
+def comparison(figures: Figures) -> str:
+    """Return the results for the manual."""
+    names = [row.name for row in _COMPARED_ROWS]
+    runs = {name: found for name, found in figures["runs"].items() if name in names}
+    return markdown({**figures, "runs": runs}, _COMPARED_BROKERS)
 
 
 def headline(figures: Figures) -> str:
@@ -154,6 +164,6 @@ def headline(figures: Figures) -> str:
 
 def update_docs(figures: Figures, repository: Path) -> None:
     """Replace the text between the bench markers of the README and the benchmark page."""
-    for name, text in (("README.md", headline(figures)), ("docs/reference/benchmarks.md", markdown(figures))):
+    for name, text in (("README.md", headline(figures)), ("docs/reference/benchmarks.md", comparison(figures))):
         before, after = MARKED.split((repository / name).read_text())
         (repository / name).write_text(before + text + after)

@@ -73,4 +73,6 @@ def test_report_checks_the_targets_and_updates_the_docs(tmp_path: Path) -> None:
         shutil.copy(REPO / name, tmp_path / name)
     report.update_docs(figures, tmp_path)
     assert report.headline(figures) in (tmp_path / "README.md").read_text()
-    assert report.markdown(figures) in (tmp_path / "docs/reference/benchmarks.md").read_text()
+    page = (tmp_path / "docs/reference/benchmarks.md").read_text()
+    assert report.comparison(figures) in page
+    assert "| away-50 | messages/s |" in page and "| spb-slow |" not in page
