@@ -40,7 +40,14 @@ class _Key(NamedTuple):
     time: int
 
 
-_Rows = dict[_Key, tuple[Scalar, int, str]]
+class _Row(NamedTuple):
+    value: Scalar
+    quality: int
+    unit: str
+    address: str  # the name that the device has sent
+
+
+_Rows = dict[_Key, _Row]
 
 
 def differences(
@@ -117,10 +124,11 @@ def _place_of(series: str) -> str:
 
 
 def _doubled(before: _Rows, after: _Rows) -> set[str]:
-    """Name the readings of one message whose old row stays beside a new row, which has the same name or value."""
-    added = after.keys() - before.keys()
-    names, values = {key.name for key in added}, {after[key][0] for key in added}
-    return {key.name for key in before.keys() - after.keys() if key.name in names or before[key][0] in values}
+    """Name the readings of one message whose old row stays beside a new row of the same address or value."""
+    added = [after[key] for key in after.keys() - before.keys()]
+    addresses, values = {row.address for row in added}, {row.value for row in added}
+    left = before.keys() - after.keys()
+    return {key.name for key in left if before[key].address in addresses or before[key].value in values}
 
 
 def _samples(gateway: Gateway, period: _Period, is_taken: Callable[[str], bool]) -> list[StoredMessage]:
@@ -143,6 +151,6 @@ def _rows(values: StoredValues, stored: StoredMessage, rules_of: RulesOf) -> _Ro
     rules = rules_of(topic, place_of(stored.message, stored.arrived))
     series = topic if rules.tags is None else rules.tags.topic
     return {
-        _Key(series, value.name, value.time or stored.arrived): (value.value, value.quality, value.unit)
-        for value in values.of(stored, topic, rules).values
+        _Key(series, value.name, value.time or stored.arrived): _Row(value.value, value.quality, value.unit, sent.name)
+        for sent, value in values.pairs(stored, topic, rules)
     }

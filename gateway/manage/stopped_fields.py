@@ -36,6 +36,7 @@ _SEARCHED_MAX: Final = 5000  # messages in one period
 _RUN: Final = 10  # messages of a topic, at each end of a period
 _BYTES_MAX: Final = 16_384  # of a plain message that is sampled
 _NEW_NAMES_MAX: Final = 10
+_PRECISION_MS: Final = 1000  # of the time at which a field was renamed
 
 
 class _Sample(NamedTuple):
@@ -83,19 +84,41 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
     history_flush.flush(gateway.ask)  # the change may be only seconds old
     rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
     values = StoredValues()
-    last_with_former: dict[str, int] = {}  # by topic
-    starts: dict[str, int] = {}
-    for stored in sorted(_sampled_messages(gateway, is_wanted), key=lambda stored: stored.message.offset):
+
+    def fields_of(stored: StoredMessage) -> set[str]:
         if ends_in(stored.message.props):  # the gateway's own
-            continue
+            return set()
         topic = stored.message.topic.decode(errors="replace")
         options = rules_of(topic, place_of(stored.message, stored.arrived)).options
-        sent = {value.name for value in values.of(stored, topic, Rules(options, None)).values}
+        return {value.name for value in values.of(stored, topic, Rules(options, None)).values}
+
+    def last_former_between(topic: str, start: int, end: int) -> int:
+        """Bisect the time between two samples."""
+        while end - start > _PRECISION_MS:
+            middle = (start + end) // 2
+            later = _readable(Reading(gateway.data_dir, Selection(middle, end, topic.__eq__)))
+            first = next((stored for stored in later if fields_of(stored) & {*former, *new}), None)
+            if first is None or fields_of(first) & new:
+                end = middle
+            else:
+                start = first.arrived
+        return start
+
+    last_with_former: dict[str, int] = {}  # by topic
+    first_with_new: dict[str, int] = {}
+    for stored in sorted(_sampled_messages(gateway, is_wanted), key=lambda stored: stored.message.offset):
+        topic, sent = stored.message.topic.decode(errors="replace"), fields_of(stored)
         if sent & new:
-            starts.setdefault(topic, last_with_former.get(topic, 0))
-        elif sent & former:
+            first_with_new.setdefault(topic, stored.arrived)
+        elif sent & former and topic not in first_with_new:
             last_with_former[topic] = stored.arrived
-    return min(starts.values(), default=None)
+    if not first_with_new:
+        return None
+    start = min(last_with_former.get(topic, 0) for topic in first_with_new)
+    if not start or len(first_with_new) > 1:  # a search in each of many topics would be slow
+        return start
+    [(topic, end)] = first_with_new.items()
+    return last_former_between(topic, start, end)
 
 
 def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> Iterator[StoredMessage]:
@@ -137,15 +160,20 @@ def _readable(reading: Reading) -> Iterator[StoredMessage]:
 
 
 def _read(stored: StoredMessage, values: StoredValues, rules_of: RulesOf, today: SourceOptions) -> tuple[str, _Sample]:
-    """Read all of a source's messages with its latest options, since a change of these is not the device's doing."""
+    """Read all of a source's messages with its latest options and tags, since their change is not the device's doing."""
     topic, place = stored.message.topic.decode(errors="replace"), place_of(stored.message, stored.arrived)
     rules = rules_of(topic, place)
-    stored_topic = data_topic(topic if rules.tags is None else rules.tags.topic)
+    stored_topic = _stored_topic(topic, rules)
     is_replaced = today.tags_for(topic) is None and any(own.for_series(stored_topic) for own in today.tag_sets)
     if not place.ends and not is_replaced:
-        rules = Rules(rules_of(topic, place._replace(for_options=0, arrived=0)).options, rules.tags)
+        rules = rules_of(topic, place._replace(for_options=0, for_tags=0, arrived=0))
     addresses = {tagged.name: read.name for read, tagged in values.pairs(stored, topic, rules)}
-    return stored_topic, _Sample(stored.message.offset, stored.arrived, data_topic(topic), addresses, bool(place.ends))
+    sample = _Sample(stored.message.offset, stored.arrived, data_topic(topic), addresses, bool(place.ends))
+    return _stored_topic(topic, rules), sample
+
+
+def _stored_topic(topic: str, rules: Rules) -> str:
+    return data_topic(topic if rules.tags is None else rules.tags.topic)
 
 
 def _judge(stored_topic: str, samples: list[_Sample], today: SourceOptions) -> Iterator[StoppedField]:

@@ -82,8 +82,7 @@ def _add_input(gateway: Gateway, edit: Edit, name: str, identity: dict[str, str]
     """Return the topic of the new input."""
     original, to = INPUTS.named(gateway.settings, name), identity["name"]
     row = {key: value for key, value in edit.stored(INPUTS, name).items() if key not in _OWN_INPUT_KEYS} | identity
-    if "://" not in row["address"]:
-        row["address"] = f"{str(original.address).partition('://')[0]}://{row['address']}"
+    row["address"] = original.address.completed(row["address"])
     for key in ("topic", "tag_topics"):
         if key in row:
             row[key] = _topic_of_copy(row[key], name, to)

@@ -21,7 +21,7 @@ from gateway.manage.destination_names import label_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations import inputs, sources
-from gateway.manage.row_editor import SOURCES, Edit
+from gateway.manage.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.source_lookup import read_overview, require_source, traffic_rows
 
 
@@ -133,9 +133,9 @@ def _replace_plc(gateway: Gateway, name: str, input_name: str, address: str, has
     """Its series are named by its topic and its tags, which stay."""
     if has_more:
         raise UsageError(f"{name}: a PLC keeps its topic and its tags; give its new address, or edit a tag's address")
-    inputs.set_.function(gateway, input_name, {"address": address})
-    series = next(row.topic for row in gateway.settings.input if row.name == input_name)
-    return Replaced(name=name, series=series, notes=[], resends=[])
+    plc = INPUTS.named(gateway.settings, input_name)
+    inputs.set_.function(gateway, input_name, {"address": plc.address.completed(address)})
+    return Replaced(name=name, series=plc.topic, notes=[], resends=[])
 
 
 def _filter_of(topic: str, node: str) -> str:

@@ -131,6 +131,26 @@ def test_new_device_and_new_firmware_continue_the_series(plant):
 
 
 @only_new
+def test_field_that_was_named_shortly_before_the_new_firmware(plant):
+    def send(field, count):
+        for _ in range(count):
+            plant.send(OLD, {field: 100, "temp": 20})
+
+    send("ai1", 20)
+    set_tags(plant, "meter", TABLE)
+    send("ai1", 5)
+    send("analog1", 30)  # so no sample of the history is from the time between the two changes
+    (finding,) = [one for one in plant.gateway.json("doctor")["findings"] if one["code"] == "field_stopped"]
+    assert finding["what"].startswith("Pressure (ai1)")
+
+    (resend,) = plant.gateway.json("source replace meter --field ai1=analog1")["resends"]
+    preview = plant.run("resend db --since 1h --reread meter --dry-run", None)
+    assert "the readings of ai1 will then be in the database twice" in preview.out + preview.err
+    plant.run(resend.removeprefix("forebay "), None)
+    assert [row[2] for row in rows(plant, "Pressure")] == [1] * 35
+
+
+@only_new
 def test_replacement_says_what_would_stop_the_series(plant):
     assert "database db does not take hall/SN2/#" in plant.run("source replace meter -t hall/SN2/# --dry-run").err
     assert "only a device with a topic filter" in plant.run("source replace meter --node plant/new", 2).err

@@ -129,6 +129,10 @@ class Address(NamedTuple):
     def is_serial(self) -> bool:
         return not self.host
 
+    def completed(self, other: str) -> str:
+        """Give another address this protocol, unless it names its own."""
+        return other if "://" in other else f"{self.scheme}://{other}"
+
     def __str__(self) -> str:
         if self.is_serial:
             return f"{self.scheme}://{self.path}"

@@ -55,3 +55,10 @@ def test_field_that_was_sent_already_needs_a_resend(tmp_path, monkeypatch, sent,
     result = replaced(tmp_path, monkeypatch, fields={"ai1": "analog1"})
     expected = [f"forebay resend plantdb --since 2026-01-31T{since}Z --reread meter"] if since else []
     assert (result["resends"], len(result["notes"])) == (expected, len(expected))
+
+
+def test_new_address_of_a_plc_needs_no_protocol(tmp_path):
+    plc = '[[input]]\nname = "oven"\naddress = "modbus://127.0.0.1:5020"\ntags = "name,address\\nHeat,40001\\n"\n'
+    gateway = prepared(tmp_path, plc)
+    replacement.replace.run(gateway, {"name": "oven", "address": "127.0.0.1:5021"})
+    assert "modbus://127.0.0.1:5021" in (tmp_path / "forebay.toml").read_text()
