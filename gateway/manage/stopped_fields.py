@@ -160,7 +160,7 @@ def _readable(reading: Reading) -> Iterator[StoredMessage]:
 
 
 def _read(stored: StoredMessage, values: StoredValues, rules_of: RulesOf, today: SourceOptions) -> tuple[str, _Sample]:
-    """Read all of a source's messages with its latest options and tags, since their change is not the device's doing."""
+    """Read a source's messages with its latest options and tags, since their change is not the device's doing."""
     topic, place = stored.message.topic.decode(errors="replace"), place_of(stored.message, stored.arrived)
     rules = rules_of(topic, place)
     stored_topic = _stored_topic(topic, rules)

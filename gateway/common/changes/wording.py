@@ -126,6 +126,9 @@ def place_of(path: Path) -> str:
 
 
 def _verb(difference: Difference) -> str:
+    path = difference["path"]
+    if len(path) == TAG and path[0] == "source":  # a device sends its value with or without a row in the table
+        return "reset" if difference["after"] is None else "set"
     return "removed" if difference["after"] is None else "added"
 
 

@@ -143,6 +143,9 @@ class Rows(Generic[R]):
     unique = ""
     removal: Effect | None = None  # of a row, on the data
 
+    def effect_of_removing(self, given: Mapping[str, object]) -> Effect | None:
+        return self.removal
+
     def effect_of_adding(self, given: Mapping[str, object]) -> Effect | None:
         return None
 

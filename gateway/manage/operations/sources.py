@@ -268,12 +268,14 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
             keys["silence"] = arguments["silence"]
     _checked(_table(rule) | keys)
     edit, machine = Edit(gateway), gateway.settings.machines.of_source(name)
+    plc = machine and machine.input
+    if "working_hours" in keys and plc and plc.source.hours is not None:  # a machine has its hours in one place
+        edit.change(INPUTS, plc.name, {"working_hours": keys["working_hours"]})
+        keys["working_hours"] = None
     if says_nothing(edit.merged(SOURCES, name, keys)):
         edit.remove(SOURCES, name)
     else:
         edit.change(SOURCES, name, keys)
-    if "working_hours" in keys and machine is not None:
-        _drop_hours_of_input(edit, machine.input)
     return edit.save_row(name)
 
 

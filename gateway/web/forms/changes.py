@@ -8,6 +8,13 @@ from gateway.web.forms.fields import SWITCH, Field
 from gateway.web.forms.form import Content, Form, Job, Note
 from gateway.web.render import Values
 
+_DISCARD: Final = Field(
+    "discard",
+    "Allow it to delete queued messages",
+    SWITCH,
+    "This is needed only if the undo removes a destination, or lowers a limit of the storage.",
+)
+
 
 def _number(job: Job) -> int:
     if not (job.name.isascii() and job.name.isdecimal() and len(job.name) < 10):
@@ -38,7 +45,7 @@ FORMS: Final = (
         back="/changes",
         operation=changes.undo,
         load=_change,
-        fields=(Field("discard", "Allow it to delete queued messages", SWITCH),),
+        fields=(_DISCARD,),
         arguments=_arguments,
         button="Undo the change",
         done="Change {name} is undone.",

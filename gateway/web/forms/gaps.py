@@ -8,7 +8,7 @@ from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, desc
 from gateway.common.status.resend import ALL_SOURCES, Resend
 from gateway.common.util.units import count
 from gateway.manage.gap_ids import gap_kind, is_named
-from gateway.manage.history_text import OMITS_LATE, doubling, hole_cause, list_texts
+from gateway.manage.history_text import OMITS_LATE, hole_cause, list_texts, names_text
 from gateway.manage.operations import history, report, resend
 from gateway.manage.report_events import machines_text
 from gateway.web.callers import HttpError
@@ -25,6 +25,19 @@ _GAPS_MAX: Final = 5000  # whose ids fit into one posted form
 _CHECKED_MAX: Final = 20  # destinations whose risks the form lists
 _BEGINNING: Final = f"{0:011d}"  # of all time, in UTC ms
 _KEEP_FIRST: Final = "The gateway keeps no history, so there is nothing to resend."
+_DEFAULT_CHANGES_NOTHING: Final = (
+    "By default, the rows are written as they were last written, and none is doubled. "
+    "The table applies only if you choose today's reading options and tags."
+)
+_DIFFERENCE_COLUMNS: Final = (
+    "Destination",
+    "Source",
+    "Period",
+    "Overwrites the rows of",
+    "Leaves the old rows of",
+    "Adds rows of",
+    "Stores twice",
+)
 _ORIGINAL: Final = "original"
 _TODAY: Final = "today"
 _READING: Final = Field(
@@ -130,19 +143,17 @@ async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
 
 async def _differences(job: Job, destinations: list[str]) -> Content:
     """Show what the second way of writing does, for each period that was read by other rules."""
-    rows, notes = [], []
+    rows = []
     for name in destinations:
         for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=[ALL_SOURCES]) or []:
             until = clock_of(found["to"])
             period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
-            lists = [text or "none" for text in list_texts(found)]
-            rows.append((named(name), found["source"] or "all", period, *lists))
-            if twice := doubling(found):
-                place = f"{named(name)}, {found['source'] or 'all sources'}, {period}"
-                notes.append(Note(f"{place}: if you choose today's reading options and tags, {twice}."))
-    columns = ("Destination", "Source", "Period", "Overwrites the rows of", "Leaves the old rows of", "Adds rows of")
-    table = Table("What today's reading options and tags would change", columns, rows)
-    return Content(notes, [table] if rows else [])
+            lists = [*list_texts(found), names_text(found, found.get("doubled", []))]
+            rows.append((named(name), found["source"] or "all", period, *(text or "none" for text in lists)))
+    if not rows:
+        return Content()
+    table = Table("What today's reading options and tags would change", _DIFFERENCE_COLUMNS, rows)
+    return Content([Note(_DEFAULT_CHANGES_NOTHING)], [table])
 
 
 def _period(job: Job) -> Values:

@@ -61,7 +61,10 @@
   const summary = ({ count, texts, unread, last, before }) => {
     const parts = [`${count.toLocaleString()} ${count === 1 ? "value" : "values"} in this period`];
     if (!count && before?.[2]) parts[0] = "unchanged in this period";
-    if (last) parts.push(`last: ${last.value ?? "none"} ${last.unit} at ${new Date(last.time).toLocaleString()}`);
+    if (last) {
+      const time = new Date(last.time).toLocaleString();
+      parts.push(last.value == null ? `no value since ${time}` : `last: ${last.value} ${last.unit} at ${time}`);
+    }
     if (last && last.quality !== GOOD) parts.push("its quality is not good");
     if (texts) parts.push(`${texts} are texts, which only the download has`);
     if (unread) parts.push(`${unread} messages could not be read`);

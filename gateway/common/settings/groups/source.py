@@ -43,6 +43,10 @@ _GETS_RULES: Final = Effect(
     "Its values can then get other names, numbers or times, or be left out. Stored rows stay.",
     lambda edited: edited.row.get("values"),
 )
+_LOSES_TAGS: Final = Effect(
+    "If it sends again, its values are stored as it sends them, without its tags. Stored and queued values stay.",
+    _has_rules,
+)
 _CHOOSES_SERIES: Final = Effect("This decides which series its new values continue. Stored rows stay as they are.")
 
 
@@ -214,7 +218,9 @@ class SourceRules(Rows[SourceRule]):
     allowed = "tables with name, either topic or node, and optionally silence, working_hours and values"
     keys = FIELDS
     unique = "name"
-    removal = REREADS.when(_has_rules)
+
+    def effect_of_removing(self, given: Mapping[str, object]) -> Effect | None:
+        return REREADS if given.get("values") else _LOSES_TAGS
 
     def effect_of_adding(self, given: Mapping[str, object]) -> Effect | None:
         return RETAGS if given.get("tags") and not given.get("values") else _GETS_RULES

@@ -26,7 +26,9 @@ from gateway.manage.operations import (
     uplinks,
     users,
 )
+from gateway.manage.row_editor import SOURCES, Edit
 from tests.support.process.harness import free_port
+from tests.unit.gateway.manage.operations.test_machines import gateway_with
 from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 
 OPERATOR = Caller("the user olaf", "operator", "olaf")
@@ -400,3 +402,25 @@ def test_edit_by_hand_needs_the_role_of_its_settings(tmp_path):
         gateway.settings_file.write_text(gateway.settings_file.read_text().replace(old, new))
         found = listed(gateway)
     assert [change["needs"] for change in found] == ["admin", "operator"]
+
+
+def test_new_hours_of_a_labelled_plc_are_one_change(tmp_path):
+    label = '[[source]]\nname = "oven"\ninput = "oven"\nlabel = "Oven 1"\n'
+    gateway = gateway_with(tmp_path, OVEN + 'working_hours = "irregular"\n' + label)
+    change = run(gateway, sources.set_, name="oven", working_hours="mon 06:00-14:00 UTC")
+    (line,) = change["lines"]
+    assert "from irregular to mon 06:00-14:00 UTC" in line
+
+
+@pytest.mark.parametrize(
+    ("rules", "effect"),
+    [
+        ('tags = "name,address\\nPressure,ai1"', "queued values stay"),
+        ("values = {decimal_comma = true}", "read differently"),
+    ],
+)
+def test_removed_source_says_whether_queued_values_change(tmp_path, rules, effect):
+    gateway = gateway_with(tmp_path, f'[[source]]\nname = "meter"\ntopic = "m/#"\n{rules}\n')
+    Edit(gateway).remove(SOURCES, "meter").save()  # as a retirement does
+    (told,) = listed(gateway)[-1]["effects"]
+    assert effect in told

@@ -177,7 +177,7 @@ def test_first_tags_of_an_undeclared_node_keep_its_name_and_are_told(tmp_path, m
     with monkeypatch.context() as undeclared:
         undeclared.setattr(tags, "read_overview", lambda _: {"sources": [node]})
         save(gateway, "G/N", {"tag": "force", "cells": {"unit": "kN"}})
-    assert gateway.draft.change["lines"] == ["G-N: tag force added (unit kN)"]
+    assert gateway.draft.change["lines"] == ["G-N: tag force set (unit kN)"]
     assert gateway.draft.change["effects"] == [f"G-N: {RETAGS.text}"]
     assert gateway.settings.source[0].silence == 0
     assert [row["last"]["unit"] for row in tags.list_.function(gateway, "G/N")["rows"]] == ["kN"]

@@ -58,9 +58,9 @@ async def test_correction_is_a_choice_and_the_form_says_what_it_does():
         (resend.resend, RESENT),
     )
     content = (await site.open("/resend")).content
-    assert "the readings of ai1 will then be in the database twice" in content.notes[-1].text
+    assert "The table applies only if you choose today's" in content.notes[-1].text
     (table,) = content.tables
-    assert [row[3:] for row in table.rows] == [("kwh, volts and more", "ai1", "none")]
+    assert [row[3:] for row in table.rows] == [("kwh, volts and more", "ai1", "none", "ai1")]
     await site.open("/resend", {"to": "db", "reading": "today"})
     assert [(call["original"], call["reread"]) for call in site.calls(resend.resend)] == [(False, ["*"])]
 
