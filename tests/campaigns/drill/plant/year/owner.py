@@ -97,6 +97,8 @@ class Owner:
                 self._check_machine(reason)
             case "source_uncollected":
                 self._collect(reason)
+            case "topic_uncollected" if reason["fields"]["topic"].startswith(f"{works.robot.hall}/robot/"):
+                self._collect(reason)  # its former topic pauses at each weekend, so it is not yet known to have stopped
             case "certificate_expiry":
                 renew = _printed(reason, r"forebay cert renew \w+")
                 works.type(f"{renew} --days {CERTIFICATE_DAYS}")
