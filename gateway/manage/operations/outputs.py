@@ -18,7 +18,7 @@ from gateway.common.installation import settings_gate
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.settings.groups.output import FIELDS, SECRETS, OutputRow, Outputs, moves_rows, new_defaults
 from gateway.common.settings.row_kinds import table_of
-from gateway.common.status.outputs import CONNECTED, PAUSED, OutputStatus
+from gateway.common.status.outputs import CONNECTED, PAUSED, STARTING, OutputStatus
 from gateway.common.util.masking import MASK
 from gateway.common.util.safe_csv import utc_text
 from gateway.manage import queued
@@ -236,7 +236,7 @@ def _left_after_wait(gateway: Gateway, row: OutputRow) -> int:
     Later messages do not count, since the queue of a busy plant is never empty.
     """
     status = show.function(gateway, row.name)["status"]
-    if status is None or status["state"] != CONNECTED:
+    if status is None or status["state"] not in (STARTING, CONNECTED):
         return _queued(gateway, row.client_id)
     deadline = time.monotonic() + STORE_S
     session = gateway.ask(commands.session, client_id=row.client_id)

@@ -23,8 +23,8 @@ def test_removal_counts_and_deletes_the_queue_and_the_dead_letters(tmp_path):
     assert gateway.asked["remove"] == counted
 
 
-@pytest.mark.parametrize("stored_per_look", [2, 0])
-def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monkeypatch, stored_per_look):
+@pytest.mark.parametrize(("state", "stored_per_look"), [("connected", 2), ("starting", 2), ("connected", 0)])
+def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monkeypatch, state, stored_per_look):
     monkeypatch.setattr(outputs, "STORE_S", 60 if stored_per_look else 0)
     acknowledged = itertools.count(100, stored_per_look)
 
@@ -33,7 +33,7 @@ def test_removal_waits_only_for_the_messages_that_came_before_it(tmp_path, monke
             return session(client_id)
         return session(client_id, queue_messages=1, inflight=2, acknowledged=next(acknowledged))
 
-    states = [{"name": "hq", "state": "connected"}]
+    states = [{"name": "hq", "state": state}]
     gateway = prepared(tmp_path, TABLE, status={"outputs": states}, session=never_empty, reload=[], remove=None)
     if stored_per_look:
         assert outputs.remove.function(gateway, "hq")["discarded"] == 3
