@@ -96,8 +96,8 @@ class GatewayWithLogins(NamedTuple):
     def row(self, table, name="rich"):
         return next(row for row in self.state()[table] if row["name"] == name)
 
-    def device(self):
-        return Wire.connect(self.broker.port, "plc", username="rich", password=PASSWORD)
+    def device(self, client_id="plc"):
+        return Wire.connect(self.broker.port, client_id, username="rich", password=PASSWORD)
 
 
 @pytest.fixture(scope="module")
@@ -439,7 +439,7 @@ def test_new_filter_that_matches_no_source_is_pointed_out(site):
 
 
 def test_source_that_a_link_names_gets_the_suggested_name_and_silence(site):
-    with site.device() as wire:
+    with site.device("scale") as wire:  # each machine has one suggestion
         wire.publish_done("yard", b"1")
         wire.publish_done("yard", b"2")
     wait_for(lambda: site.admin.get("/sources/add?topic=yard").fields["name"] == "yard", "no name is suggested")

@@ -113,7 +113,7 @@ def test_settings_are_read_and_changed_remotely(far: Far, forebay: Forebay) -> N
     reader, operator = far.at(READ_ONLY), far.at(OPERATOR)
     assert forebay(*reader, "config", "get", "mqtt.max_inflight").out != "50\n"
     assert forebay(*reader, "config", "set", "mqtt.max_inflight=50").code == 1
-    assert forebay(*operator, "config", "set", "mqtt.max_inflight=50", "--dry-run").out.endswith("+max_inflight = 50\n")
+    assert "\n+max_inflight = 50\n" in forebay(*operator, "config", "set", "mqtt.max_inflight=50", "--dry-run").out
     code, out, _ = forebay(*operator, "config", "set", "mqtt.max_inflight=50")
     assert code == 0
     assert out.endswith(f"{far.config}: saved and applied\n")

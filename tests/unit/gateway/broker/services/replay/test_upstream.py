@@ -19,7 +19,7 @@ from tests.support.sparkplug.messages import ID, T0, topic
 class Rig:
     def __init__(self, monkeypatch):
         self.now, self.links = 0, []
-        self.watch = Mock(dial=AsyncMock(), error="")
+        self.watch = Mock(dial=AsyncMock(), error="", version=4)
         self.node = Mock(id=ID, sent_history=0, finished=False, unconfirmed=False, connected=False, drain=list)
         self.node.notices.next_server = False
         self.pump = pump = Mock()
