@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Final, final
 
 from tests.campaigns.drill.plant.clock import Clock
-from tests.campaigns.drill.plant.facts import FIRST_ID, SPARKPLUG, Facts, Value, source_of
+from tests.campaigns.drill.plant.facts import FIRST_ID, FLUSH, SPARKPLUG, Facts, Value, source_of
 from tests.campaigns.drill.plant.network import Client, Network
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.sparkplug import spb_bytes as spb
@@ -50,7 +50,7 @@ class Device(Client):
 
     def flush(self) -> None:
         """Ask whether the values at QoS 0 have arrived. A ping would overtake those that a full store holds back."""
-        self._publish("flush", b"", 1, list(self._open))
+        self._publish(FLUSH, b"", 1, list(self._open))
 
     def _publish(self, topic: str, payload: bytes, qos: int, ids: list[int], props: mqtt.Props = ()) -> None:
         pid = self.next_pid()

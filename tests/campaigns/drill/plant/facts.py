@@ -8,6 +8,7 @@ from tests.campaigns.drill.plant.clock import Moment
 FIRST_ID: Final = 1_000_000  # no other number in a payload is as large
 SPARKPLUG: Final = "spBv1.0/"
 MAPPING: Final = "$sparkplug/mapping"
+FLUSH: Final = "flush"  # the topic of the empty message with which a node asks whether its values have arrived
 ENGINE: Final = "$engine"
 
 

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from tests.campaigns.drill.plant.clock import HOUR_MS
-from tests.campaigns.drill.plant.facts import ENGINE, MAPPING, Facts, Inbox, Value
+from tests.campaigns.drill.plant.facts import ENGINE, FLUSH, MAPPING, Facts, Inbox, Value
 
 WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
 UNSAVED_MS: Final = 60_000  # that a crash can cost of an uncollected source, which only the history keeps
@@ -123,6 +123,8 @@ def unfounded(facts: Facts, report: Report) -> Iterator[Fault]:
 
 def _of_backpressure(facts: Facts, gap: Gap) -> str:
     """A flood pauses the publishers, and a stop then discards what they have sent meanwhile."""
+    if gap["source"] == FLUSH:  # the facts do not list these messages, which have no value
+        return ""
     unread = [value for value in facts.values if not value.taken and covers(gap, Inbox("", ()), value)]
     times = [ms for value in unread for ms in (value.first.ms, value.last.ms)]
     return _too_wide(facts, gap, times) if times else "all its messages were taken"
