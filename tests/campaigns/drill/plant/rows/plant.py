@@ -63,6 +63,7 @@ class Plant(contextlib.ExitStack):
         self.story: list[str] = []
         self.seen: Counter[str] = Counter()
         self.surveys: list[dict[str, Any]] = []
+        self._polls_before_skip = 0
         self.clock, self.facts = Clock(folder / "clock"), Facts()
         self.network, self.port = Network(self.clock.true_ms), free_port()
         self.config = folder / "forebay.toml"
@@ -269,6 +270,10 @@ class Plant(contextlib.ExitStack):
     def _move_clock(self, ms: int) -> None:
         """Time also passes by itself, so a poll may have begun since the plant was idle."""
         assert ms <= SKIP_MS_MAX
+        while ms > MOMENT_MS and self.plc.polls != self._polls_before_skip:
+            self.skip(MOMENT_MS)  # a poll's PUBACK may be held, and a long skip would count as the time to store it
+            ms -= MOMENT_MS
+        self._polls_before_skip = self.plc.polls
         self.clock.skip(ms)
         self.plc.is_disturbed = True
         self.plc.is_disturbed = not activity.is_idle(self.gateway.pid) or self.network.poll(0)
