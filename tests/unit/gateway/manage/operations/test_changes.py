@@ -27,8 +27,8 @@ from gateway.manage.operations import (
     users,
 )
 from gateway.manage.row_editor import SOURCES, Edit
+from gateway.manage.source_directory import NO_FACTS
 from tests.support.process.harness import free_port
-from tests.unit.gateway.manage.operations.test_machines import gateway_with
 from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 
 OPERATOR = Caller("the user olaf", "operator", "olaf")
@@ -406,7 +406,8 @@ def test_edit_by_hand_needs_the_role_of_its_settings(tmp_path):
 
 def test_new_hours_of_a_labelled_plc_are_one_change(tmp_path):
     label = '[[source]]\nname = "oven"\ninput = "oven"\nlabel = "Oven 1"\n'
-    gateway = gateway_with(tmp_path, OVEN + 'working_hours = "irregular"\n' + label)
+    text = OVEN + 'working_hours = "irregular"\n' + label
+    gateway = prepared(tmp_path, text, source_facts=NO_FACTS, traffic={"rows": []}, status={"inputs": []})
     change = run(gateway, sources.set_, name="oven", working_hours="mon 06:00-14:00 UTC")
     (line,) = change["lines"]
     assert "from irregular to mon 06:00-14:00 UTC" in line
@@ -420,7 +421,7 @@ def test_new_hours_of_a_labelled_plc_are_one_change(tmp_path):
     ],
 )
 def test_removed_source_says_whether_queued_values_change(tmp_path, rules, effect):
-    gateway = gateway_with(tmp_path, f'[[source]]\nname = "meter"\ntopic = "m/#"\n{rules}\n')
+    gateway = prepared(tmp_path, f'[[source]]\nname = "meter"\ntopic = "m/#"\n{rules}\n')
     Edit(gateway).remove(SOURCES, "meter").save()  # as a retirement does
     (told,) = listed(gateway)[-1]["effects"]
     assert effect in told
