@@ -129,6 +129,7 @@ def test_status_shows_depth_size_and_age_of_an_offline_queue(peer: Peer) -> None
     client.subscribe(peer.topic, qos=1)
     client.drop()
     publisher = peer.connect("p")
+    began_ms = peer.host.now_ms()
     for _ in range(5):
         publisher.put(peer.topic, bytes(1000))
     peer.advance(1.0)
@@ -139,4 +140,4 @@ def test_status_shows_depth_size_and_age_of_an_offline_queue(peer: Peer) -> None
         assert row["connected"] is False
         assert row["queue_messages"] == 5
         assert 5000 <= row["queue_bytes"] <= 6000
-        assert 900 <= row["oldest_ms"] <= 8000
+        assert 900 <= row["oldest_ms"] <= peer.host.now_ms() - began_ms + 100

@@ -30,9 +30,14 @@ def test_the_core_is_the_installed_build_for_this_architecture():
     machine = ARCHITECTURES[os.environ["FOREBAY_ARCH"]]
     assert platform.machine() == machine
     assert gateway_root().is_relative_to("/opt/forebay")
-    ending = f"-{machine}-linux-gnu.so" if BUILD == "compiled" else ".py"
-    files = [importlib.import_module(name).__file__ for name in modules_to_compile()]
-    assert files and [file for file in files if not file.endswith(ending)] == []
+    names = modules_to_compile()
+    files = [importlib.import_module(name).__file__ for name in names]
+    assert files and {Path(file).suffix for file in files} == {".so" if BUILD == "compiled" else ".py"}
+    if (
+        BUILD == "compiled"
+    ):  # mypyc gives __file__ the suffix of the machine that has compiled, so look for the real files
+        ending = f".{sys.implementation.cache_tag}-{machine}-linux-gnu.so"
+        assert [name for name in names if not (gateway_root() / (name.replace(".", "/") + ending)).exists()] == []
 
 
 def test_the_demo_passes():
