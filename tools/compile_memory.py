@@ -63,9 +63,7 @@ def refusal(memory: Memory) -> str:
 def advice(memory: Memory) -> str:
     if memory.size < NEEDED_BYTES:
         return "running without the optimised core, which a release's packages, containers and images have"
-    return (
-        "running without the optimised core; 'make compile' takes 5 to 17 minutes and halves the CPU time per message"
-    )
+    return "running without the optimised core; 'make compile' builds it in some minutes, which saves CPU time"
 
 
 if __name__ == "__main__":

@@ -92,18 +92,6 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
         options = rules_of(topic, place_of(stored.message, stored.arrived)).options
         return {value.name for value in values.of(stored, topic, Rules(options, None)).values}
 
-    def last_former_between(topic: str, start: int, end: int) -> int:
-        """Bisect the time between two samples."""
-        while end - start > _PRECISION_MS:
-            middle = (start + end) // 2
-            later = _readable(Reading(gateway.data_dir, Selection(middle, end, topic.__eq__)))
-            first = next((stored for stored in later if fields_of(stored) & {*former, *new}), None)
-            if first is None or fields_of(first) & new:
-                end = middle
-            else:
-                start = first.arrived
-        return start
-
     last_with_former: dict[str, int] = {}  # by topic
     first_with_new: dict[str, int] = {}
     for stored in sorted(_sampled_messages(gateway, is_wanted), key=lambda stored: stored.message.offset):
@@ -118,7 +106,28 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
     if not start or len(first_with_new) > 1:  # a search in each of many topics would be slow
         return start
     [(topic, end)] = first_with_new.items()
-    return last_former_between(topic, start, end)
+
+    def is_renamed_from(time_ms: int) -> bool:
+        """Tell whether the next message with one of the fields has a new field."""
+        selection = Selection(time_ms, end, lambda other: other == topic)
+        for stored in islice(_readable(Reading(gateway.data_dir, selection)), _SEARCHED_MAX):
+            sent = fields_of(stored)
+            if sent & new or sent & former:
+                return bool(sent & new)
+        return True
+
+    return _last_time_before(is_renamed_from, start, end)
+
+
+def _last_time_before(has_happened: Callable[[int], bool], start: int, end: int) -> int:
+    """Bisect a period, at whose start something has not happened yet."""
+    while end - start > _PRECISION_MS:
+        middle = (start + end) // 2
+        if has_happened(middle):
+            end = middle
+        else:
+            start = middle
+    return start
 
 
 def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> Iterator[StoredMessage]:

@@ -33,11 +33,11 @@ def test_the_core_is_the_installed_build_for_this_architecture():
     names = modules_to_compile()
     files = [importlib.import_module(name).__file__ for name in names]
     assert files and {Path(file).suffix for file in files} == {".so" if BUILD == "compiled" else ".py"}
-    if (
-        BUILD == "compiled"
-    ):  # mypyc gives __file__ the suffix of the machine that has compiled, so look for the real files
+    if BUILD == "compiled":
+        # mypyc gives __file__ the suffix of the machine that has compiled, so look for the real files.
         ending = f".{sys.implementation.cache_tag}-{machine}-linux-gnu.so"
-        assert [name for name in names if not (gateway_root() / (name.replace(".", "/") + ending)).exists()] == []
+        missing = [name for name in names if not (gateway_root() / (name.replace(".", "/") + ending)).exists()]
+        assert not missing
 
 
 def test_the_demo_passes():

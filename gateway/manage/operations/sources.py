@@ -268,7 +268,7 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
             keys["silence"] = arguments["silence"]
     _checked(_table(rule) | keys)
     edit, machine = Edit(gateway), gateway.settings.machines.of_source(name)
-    plc = machine and machine.input
+    plc = machine.input if machine else None
     if "working_hours" in keys and plc and plc.source.hours is not None:  # a machine has its hours in one place
         edit.change(INPUTS, plc.name, {"working_hours": keys["working_hours"]})
         keys["working_hours"] = None

@@ -25,8 +25,8 @@ _GAPS_MAX: Final = 5000  # whose ids fit into one posted form
 _CHECKED_MAX: Final = 20  # destinations whose risks the form lists
 _BEGINNING: Final = f"{0:011d}"  # of all time, in UTC ms
 _KEEP_FIRST: Final = "The gateway keeps no history, so there is nothing to resend."
-_DEFAULT_CHANGES_NOTHING: Final = (
-    "By default, the rows are written as they were last written, and none is doubled. "
+_ONLY_BY_CHOICE: Final = (
+    "By default, the rows are written as they were last written. "
     "The table applies only if you choose today's reading options and tags."
 )
 _DIFFERENCE_COLUMNS: Final = (
@@ -153,7 +153,7 @@ async def _differences(job: Job, destinations: list[str]) -> Content:
     if not rows:
         return Content()
     table = Table("What today's reading options and tags would change", _DIFFERENCE_COLUMNS, rows)
-    return Content([Note(_DEFAULT_CHANGES_NOTHING)], [table])
+    return Content([Note(_ONLY_BY_CHOICE)], [table])
 
 
 def _period(job: Job) -> Values:
