@@ -38,6 +38,7 @@ from gateway.common.status.report import (
     describe,
     ongoing_note,
     sender_note,
+    sources_to_show,
 )
 from gateway.common.util.times import is_relative, parse_time, utc_ms, with_dates
 from gateway.manage import history_text
@@ -180,7 +181,7 @@ def _print(found: Report, source: str) -> None:
         _table(
             shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
         )
-    _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
+    _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(sources_to_show(found)), _source)
     uncollected = found.get("uncollected", [])
     _table("Sent while no destination collected all of it", ("source", "from", "to"), uncollected, _span)
     _print_gaps(found["gaps"], found.get("labels", {}))

@@ -240,6 +240,14 @@ def titles_in(row: GapRow | InterruptionRow | DoublesRow) -> list[str]:
     return [labels.get(name, name) for name in names_in(row)]
 
 
+def sources_to_show(found: Report) -> list[SourceRow]:
+    """Return each source once. A PLC that is also declared has one row as an input, and one for its declaration."""
+    first_rows: dict[str, SourceRow] = {}
+    for row in found.get("sources", []):
+        first_rows.setdefault(row["source"], row)
+    return list(first_rows.values())
+
+
 def ongoing_note(found: Report) -> str:
     """Return the caveat that belongs beside the verdict while sources are interrupted, or ""."""
     ongoing = [row for row in found["interruptions"] if row["ongoing"] and not row.get("planned")]

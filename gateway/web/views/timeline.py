@@ -27,6 +27,7 @@ from gateway.common.status.report import (
     SourceRow,
     ongoing_note,
     sender_note,
+    sources_to_show,
     titles_in,
 )
 from gateway.common.util.units import count
@@ -179,7 +180,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     destinations = sorted(
         found["destinations"], key=lambda row: (bool(row.get("ignored")), row["verdict"] in (COMPLETE, SENT))
     )
-    sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
+    sources = sorted(sources_to_show(found), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
     doubles, interruptions = by_event(found.get("possible_doubles", [])), by_event(found["interruptions"])
     gaps, filled = grouped(found["gaps"]), found.get("filled", [])

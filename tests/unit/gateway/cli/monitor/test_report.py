@@ -74,7 +74,7 @@ def test_tables_round_periods_outwards_and_use_the_names_of_the_owner():
     gateway = reporting(
         labels={"db": "plant"},
         destinations=[DESTINATION, DESTINATION | {"name": "old", "verdict": "complete", "ended": True}],
-        sources=[source],
+        sources=[source, source | {"declared": "input:oven"}],  # one machine
         uncollected=[GAP],
         gaps=[GAP | {"merged": True}],
         filled=[GAP | {"at": 8000}],
