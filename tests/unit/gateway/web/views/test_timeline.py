@@ -147,7 +147,8 @@ def test_gap_before_the_queues_is_drawn_only_if_it_has_counted_for_the_destinati
 
 def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
     plain = {"source": "line/a", "declared": None, "messages": 5, "estimated": True, "last_seen": 0, "collected": True}
-    silent = plain | {"declared": "oven", "messages": 0, "last_seen": None}
+    silent = plain | {"source": "oven/#", "declared": "oven", "messages": 0, "last_seen": None}
+    others = [plain | {"source": f"line/{number}"} for number in range(ROWS_MAX)]
     found = {
         "verdict": "complete",
         "from": 0,
@@ -158,7 +159,7 @@ def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
         "destinations": [],
         "gaps": [],
         "interruptions": [],
-        "sources": [*[plain] * ROWS_MAX, plain | {"collected": False}, silent],
+        "sources": [*others, plain | {"collected": False}, silent, silent | {"declared": "input:oven"}],
     }
     values = report(found, 9999, {})
     first, second, *_ = values["sources"]
