@@ -62,8 +62,8 @@
     const parts = [`${count.toLocaleString()} ${count === 1 ? "value" : "values"} in this period`];
     if (!count && before?.[2]) parts[0] = "unchanged in this period";
     if (last) {
-      const time = new Date(last.time).toLocaleString();
-      parts.push(last.value == null ? `no value since ${time}` : `last: ${last.value} ${last.unit} at ${time}`);
+      const reading = last.value == null ? "no value" : `${last.value} ${last.unit}`;
+      parts.push(`last: ${reading} at ${new Date(last.time).toLocaleString()}`);
     }
     if (last && last.quality !== GOOD) parts.push("its quality is not good");
     if (texts) parts.push(`${texts} are texts, which only the download has`);
