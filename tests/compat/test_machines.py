@@ -9,7 +9,17 @@ from gateway.cli.common.target import gateway_at
 from gateway.common.installation import settings_gate
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.table import SettingsError
-from gateway.manage.operations import copies, pauses, replacement, source_changes, source_topics, sources, tags
+from gateway.manage.operations import (
+    copies,
+    groups,
+    inputs,
+    pauses,
+    replacement,
+    source_changes,
+    source_topics,
+    sources,
+    tags,
+)
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import birth, login, put
 from tests.support.process.harness import gateway_root
@@ -128,7 +138,7 @@ def test_the_keys_wait_for_the_confirmation_and_must_go_before_a_rollback_by_han
 
 
 @pytest.mark.parametrize("version", ["0.8.0"])
-def test_further_topics_and_rows_for_arrays_wait_for_the_confirmation(released, tmp_path, monkeypatch):
+def test_further_topics_groups_and_rows_for_arrays_wait_for_the_confirmation(released, tmp_path, monkeypatch):
     site = Site(tmp_path / "site")
     monkeypatch.chdir(site.folder)
     monkeypatch.setattr(settings_gate, "ROOT", tmp_path)
@@ -136,6 +146,8 @@ def test_further_topics_and_rows_for_arrays_wait_for_the_confirmation(released, 
         (replacement.replace, {"name": "meter", "topic": "line/meter2"}),
         (source_topics.set_, {"name": "meter", "topics": ["line/meter2", "line/meter2-status"]}),
         (tags.set_, {"names": ["meter"], "text": "field,scale\nZones/*,0.1\n"}),
+        (groups.set_, {"names": ["meter"], "group": "Line 1"}),
+        (inputs.set_, {"name": "oven", "changes": {}, "group": "Line 2"}),
     ]
     with Gateway(released, site.folder) as old:
         put(old.connect("meter"), "line/meter", b'{"ai1": 1}')

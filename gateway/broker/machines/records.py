@@ -10,6 +10,7 @@ from typing import NamedTuple, final
 
 from gateway.broker.machines.identity import OVERLAP_MS, Machine, Machines, machines_in
 from gateway.broker.machines.known_sources import NO_LOGIN, RETIRED_PREFIX, KnownSource, KnownTopic, is_not_added
+from gateway.broker.machines.sources import node_of
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import breadth_of
 from gateway.common.settings.groups.input import USER_PREFIX
@@ -35,6 +36,11 @@ class Record:
         return (self.rule and self.rule.label) or self.name
 
     @property
+    def group(self) -> str:
+        """Its line or hall, or ""."""
+        return group_of(self.rule, (topic for client in self.clients for topic in client.topics))
+
+    @property
     def is_added(self) -> bool:
         return bool(self.login or (self.rule and self.rule.has_topics))
 
@@ -44,6 +50,14 @@ class Record:
         if self.rule is not None:
             names |= {self.rule.name, self.rule.node, self.rule.seen_as}
         return names - {""}
+
+
+def group_of(rule: SourceRule | None, topics: Iterable[str]) -> str:
+    """Return the group that a person has set, or else the one Sparkplug group of a machine's nodes."""
+    if rule is not None and (rule.group or rule.node):
+        return rule.group or rule.node.partition("/")[0]
+    groups = {node.partition("/")[0] for node in map(node_of, topics) if node}
+    return groups.pop() if len(groups) == 1 else ""
 
 
 class Sent(NamedTuple):

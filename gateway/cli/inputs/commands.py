@@ -51,6 +51,9 @@ app = typer.Typer(help=f"Read PLCs over {ALL_PROTOCOLS}.", no_args_is_help=True)
 VALUES_SHOWN: Final = 10  # after a change
 _QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
+GroupOption = Annotated[
+    str | None, typer.Option(metavar="TEXT", help="Its line or hall, such as 'Line 2'.", show_default=False)
+]
 PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.", show_default=False)]
 
 
@@ -64,6 +67,7 @@ def add(
     name: NameArgument,
     address: Annotated[str, typer.Argument(help=FIELDS["address"].plain_help, show_default=False)],
     password_file: PasswordFileOption = None,
+    group: GroupOption = None,
 ) -> None:
     """Read a PLC, and publish its values on inputs/NAME. Nothing is ever written to it."""
     with _keys(cli, {"name": name, "address": address} | options, password_file, keep=True) as keys:
@@ -75,7 +79,7 @@ def add(
         _say_poll_estimate(cli, address, tags)
         if protocol and protocol.has_certificate and not keys.get("trust"):
             _trusting(keys, lambda: cli.call(inputs.try_, "", without_empty(keys) | {"tags": ""}))
-        _report(cli, "added to", cli.call(inputs.add, without_empty(keys)))
+        _report(cli, "added to", cli.call(inputs.add, without_empty(keys), group or ""))
 
 
 @edit_command(app, "set")
@@ -91,6 +95,7 @@ def set_input(
         list[str] | None, typer.Option(metavar="NAME", help="Stop reading a tag; may be repeated.")
     ] = None,
     password_file: PasswordFileOption = None,
+    group: GroupOption = None,
 ) -> None:
     """Change a source. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
     with _keys(cli, ({"address": address} if address else {}) | options, password_file, keep=True) as keys:
@@ -109,9 +114,9 @@ def set_input(
             keys["tags"] = write_table(tags.values())
             edited = {tag.name for tag in set(new) - set(old) or new}
             _say_poll_estimate(cli, address or settings.get("address", ""), list(tags.values()))
-        if not keys:
+        if not keys and group is None:
             raise UsageError("nothing to change: expected an option such as --tag or --interval")
-        _report(cli, "changed in", cli.call(inputs.set_, name, keys), edited)
+        _report(cli, "changed in", cli.call(inputs.set_, name, keys, group), edited)
 
 
 @edit_command(app)

@@ -18,14 +18,15 @@ from gateway.cli.monitor.source_replace import replace
 from gateway.cli.monitor.source_tables import detail_rows, pause_text, refusal_table, source_table
 from gateway.cli.monitor.source_tags import source_tags
 from gateway.cli.monitor.source_topics import topics
+from gateway.common.base.wording import first_few
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
 from gateway.common.settings.groups.values import Given
 from gateway.common.status.sources import SourceOverview
 from gateway.manage.machines.source_directory import find_source
-from gateway.manage.operations import nodes, source_changes, sources
+from gateway.manage.operations import groups, nodes, source_changes, sources
 
-app = typer.Typer(help="List, watch, rename, copy, pause and retire the machines that send data.", no_args_is_help=True)
+app = typer.Typer(help="List, watch, group, copy, pause and retire the machines that send data.", no_args_is_help=True)
 
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]
 
@@ -164,6 +165,18 @@ def rename(cli: Editing, name: NameArgument, to: Annotated[str, typer.Argument(h
     else:
         outcome = f"renamed to {to}"
     cli.say(shown(f"{name}: {outcome}"), **renamed)
+
+
+@edit_command(app)
+def group(
+    cli: Editing,
+    group: Annotated[str, typer.Argument(help="A line or a hall, such as 'Line 2'; '' for no group.")],
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="The machines.", show_default=False)],
+) -> None:
+    """Put machines into a group. One fault of a whole group is then one line."""
+    grouped = cli.call(groups.set_, names, group)
+    outcome = f"now in the group {grouped['group']}" if grouped["group"] else "the group is removed"
+    cli.say(shown(f"{first_few(grouped['names'], 5)}: {outcome}"), **grouped)
 
 
 app.command()(replace)

@@ -1,6 +1,6 @@
 """The tables of ``forebay source list`` and ``forebay source show``."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from rich.console import RenderableType
@@ -19,8 +19,9 @@ from gateway.manage.operations.sources import ShownSource
 LINES_MAX: Final = 10  # of one kind; --json has all
 
 
-def source_table(sources: Iterable[SourceSummary], silences: Mapping[str | None, str]) -> RenderableType:
-    headings = ("name", "topic or node", "silence", "state", "per s", "in 24 h", "last seen")
+def source_table(sources: Sequence[SourceSummary], silences: Mapping[str | None, str]) -> RenderableType:
+    headings = ["name", "topic or node", "silence", "state", "per s", "in 24 h", "last seen"]
+    has_groups = any(source.get("group") for source in sources)
     rows = [
         (
             f"{source['label']} ({source['name']})" if source.get("label") else source["name"],
@@ -30,10 +31,11 @@ def source_table(sources: Iterable[SourceSummary], silences: Mapping[str | None,
             "-" if source["rate"] is None else rate(source["rate"]),
             source["messages"],
             _time(source["last_seen"]),
+            *([source["group"]] if has_groups else []),
         )
         for source in sources
     ]
-    return table(headings, rows, right=("per s", "in 24 h"))
+    return table([*headings, "group"] if has_groups else headings, rows, right=("per s", "in 24 h"))
 
 
 def _state(source: SourceSummary) -> str:
@@ -58,6 +60,8 @@ def detail_rows(source: ShownSource) -> Iterator[tuple[str, str]]:
     yield "source", f"{source['name']} ({source['kind']})"
     if source.get("label"):
         yield "label", source["label"]
+    if source.get("group"):
+        yield "group", source["group"]
     yield "state", source["state"]
     if pause := source.get("pause"):
         yield "pause", pause_text(pause) + (", with all machines" if pause["is_for_all"] else "")

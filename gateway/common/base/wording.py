@@ -1,5 +1,6 @@
 """Phrases that many messages share."""
 
+import re
 from collections.abc import Sequence
 
 
@@ -7,3 +8,8 @@ def first_few(names: Sequence[str], most: int) -> str:
     """List at most so many names, and count the rest: "a, b and 3 more"."""
     listed = ", ".join(names[:most])
     return f"{listed} and {len(names) - most} more" if len(names) > most else listed
+
+
+def natural_order(name: str) -> str:
+    """Return a key by which "Press 2" sorts before "press 10"."""
+    return re.sub(r"[0-9]+", lambda number: number[0].zfill(12), name.casefold())

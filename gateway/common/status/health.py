@@ -26,6 +26,13 @@ class Reason(TypedDict):
     headline: NotRequired[str]  # the two parts of the text, if it ends with a cause
     detail: NotRequired[str]
     destination: NotRequired[NamedDestination]  # that the subject stands for, unless that is a plain client id
+    more: NotRequired[int]  # alike reasons that the health leaves out; its text then ends with their number
+    more_subjects: NotRequired[list[str]]  # of the first thousand of those
+
+
+def more_text(count: int) -> str:
+    """Return the end of a text that stands for further cases."""
+    return f", and {count} more like this"
 
 
 def headline_of(reason: Reason) -> str:

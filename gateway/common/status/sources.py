@@ -61,6 +61,7 @@ class SourceSummary(TypedDict):
     name: str
     common_name: NotRequired[str]  # which its alarms and its rows in the report have too
     label: str  # what people call it, or ""
+    group: str  # such as its line or hall, or ""
     pause: PauseRow | None  # the one in force
     kind: str
     state: str
@@ -82,6 +83,11 @@ class SourceSummary(TypedDict):
     last_seen: int | None
     certificate_expires: int | None
     refusals: list[RefusalRow]  # of the last 24 hours, the latest first
+
+
+def title_of(source: SourceSummary) -> str:
+    """Return what people call a machine."""
+    return source.get("label") or source["name"]
 
 
 class StoppedField(TypedDict):

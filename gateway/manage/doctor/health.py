@@ -10,10 +10,11 @@ from gateway.common.problems.causes import root_causes
 from gateway.common.problems.findings import GATEWAY
 from gateway.common.problems.problem import OFFLINE_AFTER, Found, Problem
 from gateway.common.status.alarms import ProblemRow
-from gateway.common.status.health import OK, VERDICTS, Health, Reason
+from gateway.common.status.health import OK, VERDICTS, Health, Reason, more_text
 from gateway.manage.doctor.finding import Finding
 
 ALIKE_MAX: Final = 3  # reasons with one code and level; the rest are only counted
+SUBJECTS_MAX: Final = 1000  # that are listed of the rest
 ALARMS_MAX: Final = 10  # of one surveyed problem; further subjects share one alarm
 CHARS_MAX: Final = 400  # of an alarm's subject, text or step, parts of which clients choose
 
@@ -63,9 +64,11 @@ def _abridged(reasons: list[Reason], as_one: Container[str]) -> Iterator[Reason]
         yield from shown
         more = len(group) - most
         if more > 0:
-            last["text"] += f", and {more} more like this"
+            last["more"] = more
+            last["more_subjects"] = [reason["subject"] for reason in group[most : most + SUBJECTS_MAX]]
+            last["text"] += more_text(more)
             if "headline" in last:
-                last["headline"] += f", and {more} more like this"
+                last["headline"] += more_text(more)
         yield last
 
 
@@ -89,7 +92,7 @@ def for_alarms(problems: Iterable[Found]) -> list[ProblemRow]:
 def _alarm_rows(group: list[Found], count: int, chars: int) -> Iterator[ProblemRow]:
     shown = group[:count]
     if rest := group[count:]:
-        more = f", and {len(rest) - 1} more like this" if len(rest) > 1 else ""
+        more = more_text(len(rest) - 1) if len(rest) > 1 else ""
         shown.append(rest[0]._replace(subject="").with_text(rest[0].text + more))
     for found in shown:
         step = found.step if len(found.step) <= chars else "forebay status"  # half a command could do harm

@@ -67,6 +67,7 @@ def _as_one(machines: list[SourceSummary], name: str) -> SourceSummary:
         "common_name": name,
         "kind": TOPICS,
         "label": "",
+        "group": worst["group"] if all(machine["group"] == worst["group"] for machine in machines) else "",
         "pause": None,
         "declaration": None,
         "reasons": [reason for machine in machines for reason in machine["reasons"]],

@@ -1,15 +1,18 @@
 """Edit the ``[[source]]`` of any listed machine. A machine without one gets a row that is linked to it."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final
 
 from gateway.common.errors import UsageError
 from gateway.common.installation import settings_gate
+from gateway.common.messages import invalid
 from gateway.common.settings.groups.source import (
+    FIELDS,
     LABEL_CHARS_MAX,
     LINKS,
     name_for,
 )
+from gateway.common.settings.rows import Row
 from gateway.common.status.sources import DEVICE, EXPECTED, SourceSummary
 from gateway.manage.editing.row_editor import SOURCES, Edit
 from gateway.manage.gateway import Gateway
@@ -29,23 +32,53 @@ def link_of(source: SourceSummary) -> dict[str, str]:
 
 def new_row(gateway: Gateway, source: SourceSummary) -> dict[str, str]:
     """Return a row that declares nothing but which machine it is. Raises UsageError."""
+    return _linked_row(source, {rule.name for rule in gateway.settings.source})
+
+
+def _linked_row(source: SourceSummary, taken: Container[str]) -> dict[str, str]:
     if is_several(source):
         raise UsageError(f"{source['name']} stands for several machines: name one; forebay source list shows them")
-    taken = {rule.name for rule in gateway.settings.source}
     return {"name": name_for(source["name"], taken), **link_of(source)}
 
 
 def with_keys(edit: Edit, gateway: Gateway, source: SourceSummary, keys: Mapping[str, Any]) -> Edit:
     """Set these keys for a machine; None removes one. A row that then says nothing is removed."""
-    name = source["declaration"]
-    if name is None:
-        given = {key: value for key, value in keys.items() if value is not None}
-        return edit.add(SOURCES, new_row(gateway, source) | given) if given else edit
-    row = edit.merged(SOURCES, name, keys)
-    if says_nothing(row):
-        return edit.remove(SOURCES, name)
-    needs_link = source["login"] and row.keys().isdisjoint(LINKS) and settings_gate.is_open()
-    return edit.change(SOURCES, name, {**keys, **link_of(source)} if needs_link else keys)
+    return with_keys_of_all(edit, gateway, [source], keys)
+
+
+def with_keys_of_all(edit: Edit, gateway: Gateway, sources: Iterable[SourceSummary], keys: Mapping[str, Any]) -> Edit:
+    """Like ``with_keys``, for several machines. The file is rewritten once, and not for each machine."""
+    given = {key: value for key, value in keys.items() if value is not None}
+    stored = {row.get("name"): row for row in edit.rows(SOURCES.table)}
+    taken = {rule.name for rule in gateway.settings.source}
+    added: list[Row] = []
+    changed: dict[str, Row] = {}
+    removed: set[str] = set()
+    for source in sources:
+        name = source["declaration"]
+        if name is None:
+            if given:
+                if "name" in given:
+                    SOURCES.require_free(gateway.settings, given["name"])
+                added.append(_linked_row(source, taken) | given)
+                taken.add(added[-1]["name"])
+            continue
+        present = stored.get(name) or edit.stored(SOURCES, name)
+        row = {key: value for key, value in {**present, **keys}.items() if value is not None}
+        if says_nothing(row):
+            removed.add(name)
+            continue
+        if keys.get("name", name) != name:
+            SOURCES.require_free(gateway.settings, keys["name"], about="to")
+        needs_link = source["login"] and row.keys().isdisjoint(LINKS) and settings_gate.is_open()
+        changed[name] = {**keys, **link_of(source)} if needs_link else keys
+    if removed:
+        edit.remove_rows({SOURCES.table: lambda row: row.get("name") in removed})
+    if changed:
+        edit.change_each(SOURCES, changed)
+    if added:
+        edit.add_rows({SOURCES.table: added})
+    return edit
 
 
 def keys_of_first_topics(source: SourceSummary) -> dict[str, str]:
@@ -54,6 +87,14 @@ def keys_of_first_topics(source: SourceSummary) -> dict[str, str]:
     if not source["label"] and name_for(source["name"], ()) != source["name"]:
         keys["label"] = source["name"][:LABEL_CHARS_MAX]  # a declaration's name cannot be such as GROUP/NODE
     return keys
+
+
+def checked_group(group: str) -> str | None:
+    """Return the value of the key, or None for no group. Raises UsageError."""
+    try:
+        return str(FIELDS["group"].kind.parse(group.strip())) or None
+    except ValueError:
+        raise UsageError(invalid("group", group, FIELDS["group"].kind.allowed)) from None
 
 
 def says_nothing(row: Mapping[str, Any]) -> bool:

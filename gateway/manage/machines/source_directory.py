@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.machines.identity import Machine, machines_in
 from gateway.broker.machines.known_sources import KnownSource, is_not_added, machine_in, stored_sources
-from gateway.broker.machines.records import Records
+from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of, of_node
 from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
@@ -185,6 +185,7 @@ class _Directory:
                 "name": name,
                 "common_name": name,
                 "label": "",
+                "group": "",
                 "pause": None,
                 "kind": kind,
                 "state": "",
@@ -338,6 +339,7 @@ class _Directory:
         for source in self.sources:
             machine = self._declared.of_source(source["declaration"] or "")
             source["label"] = machine.source.label if machine else ""
+            source["group"] = group_of(machine.source if machine else None, source["topics"])
             source["pause"] = _pause_row(self._declared.plant_pause, machine.pause if machine else None, now)
 
     def add_states(self, now: int) -> None:
@@ -359,7 +361,7 @@ class _Directory:
             source["state"] = self._activity(source, now - quiet_ms)
             if source["pause"] and source["state"] != SENDING:
                 source["state"] = PAUSED
-            own = [found for subject in _subjects(source) for found in problems.get(subject, ())]
+            own = [found for subject in subjects_of(source) for found in problems.get(subject, ())]
             own += [found for found in of_topics.get(source["name"], ()) if found not in own]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])
 
@@ -394,7 +396,7 @@ class _Directory:
         return "quiet" if source["last_seen"] else "no message yet"
 
 
-def _subjects(source: SourceSummary) -> set[str]:
+def subjects_of(source: SourceSummary) -> set[str]:
     """Return the names under which the problems know a source."""
     names = {source["name"]}
     if source["kind"] not in ADDED:

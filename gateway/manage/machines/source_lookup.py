@@ -20,6 +20,7 @@ from gateway.common.status.sources import ADDED, SourceFacts, SourceOverview, So
 from gateway.common.util.times import utc_ms
 from gateway.common.util.working_hours import ALWAYS, with_gateway_zone
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.former_names import members_of
 from gateway.manage.machines.source_directory import (
     LISTED_MS,
     NO_FACTS,
@@ -137,6 +138,17 @@ def require_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary
             message("not_found", "{name}: no such source", advice="; forebay source list shows them", name=name)
         )
     return source
+
+
+def require_machines(everyone: list[SourceSummary], names: Iterable[str]) -> list[SourceSummary]:
+    """Return the listed machines that these names stand for, each once. Raises UsageError."""
+    added_first = sorted(everyone, key=lambda source: source["kind"] not in ADDED)
+    by_name = {source["name"]: source for source in reversed(added_first)}
+    found: dict[int, SourceSummary] = {}
+    for name in names:
+        source = by_name.get(name) or require_source(everyone, name)
+        found |= {id(machine): machine for machine in members_of(source, everyone)}
+    return list(found.values())
 
 
 def topics_of(gateway: Gateway, name: str) -> list[str] | None:

@@ -14,6 +14,8 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.messages import message
 from gateway.common.settings.groups.input import InputRow, Inputs
+from gateway.common.settings.groups.source import SourceRule, name_for
+from gateway.common.settings.machines import DeclaredMachine, DeclaredMachines, Pause
 from gateway.common.settings.plc.tag_table import write_table
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.status.inputs import InputStatus, Probe
@@ -22,7 +24,7 @@ from gateway.manage.editing.masked import complaint, with_input_password
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, ChangedRow, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines import input_probe
-from gateway.manage.machines.machine_rows import says_nothing
+from gateway.manage.machines.machine_rows import checked_group, says_nothing
 from gateway.manage.machines.source_lookup import look_up, read_titles, renamed_to
 from gateway.manage.operation import operation
 from gateway.manage.tag_import.advice import without_options
@@ -43,6 +45,7 @@ class Input(TypedDict):
 
 class ShownInput(Input):
     settings: dict[str, Any]  # the keys of its [[input]] that differ from their defaults; the password is masked
+    group: NotRequired[str]  # of its machine
 
 
 class ChangedInput(ChangedRow):
@@ -99,30 +102,42 @@ def show(gateway: Gateway, name: str) -> ShownInput:
     row = _named(gateway, name)
     listed = next(listed for listed in list_.function(gateway) if listed["name"] == row.name)
     row = next(joined for joined in gateway.settings.machines.inputs() if joined.name == row.name)
-    return {**listed, "settings": table_of(Inputs().show_row(row))}
+    machine = gateway.settings.machines.of_input(row.name)
+    return {**listed, "settings": table_of(Inputs().show_row(row)), "group": machine.source.group if machine else ""}
 
 
 @operation("POST", "/inputs", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
-def add(gateway: Gateway, input: dict[str, Any]) -> ChangedInput:
-    """Add an input, which has the keys of an `[[input]]` table. The PLC need not be reachable."""
+def add(gateway: Gateway, input: dict[str, Any], group: str = "") -> ChangedInput:
+    """Add an input, which has the keys of an `[[input]]` table, to a `group`. The PLC need not be reachable."""
     row = _usable(gateway, input)
     edit = Edit(gateway).add(INPUTS, _for_file(input, row))
     if renamed_to(gateway, row.name):
         raise UsageError(message("name_taken", "{name}: source already exists", about="name", name=row.name))
     _refuse_doubts(row, None)
+    if group:
+        sources = gateway.settings.source
+        machine = DeclaredMachines(sources, [*gateway.settings.input, row], Pause(0, False)).of_input(row.name)
+        _change_source(gateway, edit, row.name, machine, {"group": checked_group(group)})
     return _save(gateway, row, edit)
 
 
 @operation("POST", "/inputs/set", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
-def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
-    """Change keys of an input; null restores a default. The other keys stay, and so does a password given as `***`."""
+def set_(gateway: Gateway, name: str, changes: dict[str, Any], group: str | None = None) -> ChangedInput:
+    """Change keys of an input; null restores a default. The other keys stay, and so does a password given as `***`.
+
+    `group` is that of its machine; the empty text removes it.
+    """
     if changes.get("name", name) != name:
         raise UsageError(f"{name}: an input cannot be renamed here; rename it as a source")
     changes = {key: value for key, value in changes.items() if (key, value) != ("password", MASK)}
     edit, old = Edit(gateway), _named(gateway, name)
     row = _usable(gateway, edit.merged(INPUTS, old.name, changes))
     _refuse_doubts(row, old)
-    _keep_source_in_step(gateway, edit, old, row, has_hours="working_hours" in changes)
+    machine = gateway.settings.machines.of_input(old.name)
+    keys = _keys_in_step(machine.source, old, row, has_hours="working_hours" in changes) if machine else {}
+    if group is not None:
+        keys["group"] = checked_group(group)
+    _change_source(gateway, edit, old.name, machine, keys)
     return _save(gateway, row, edit.change(INPUTS, old.name, _for_file(changes, row) | {"name": old.name}))
 
 
@@ -136,16 +151,25 @@ def remove(gateway: Gateway, name: str) -> ChangedInput:
     return _save(gateway, row, edit)
 
 
-def _keep_source_in_step(gateway: Gateway, edit: Edit, old: InputRow, new: InputRow, has_hours: bool) -> None:
+def _keys_in_step(source: SourceRule, old: InputRow, new: InputRow, has_hours: bool) -> dict[str, str | None]:
     """The input's source follows it to a new topic, and gives up working hours that would override new ones."""
-    if (machine := gateway.settings.machines.of_input(old.name)) is None:
-        return
     keys: dict[str, str | None] = {}
-    if new.topic != old.topic == machine.source.topic:
+    if new.topic != old.topic == source.topic:
         keys["topic"] = new.topic
-    if has_hours and machine.source.hours is not None:
+    if has_hours and source.hours is not None:
         keys["working_hours"] = None
-    if keys and says_nothing(edit.merged(SOURCES, machine.source.name, keys)):
+    return keys
+
+
+def _change_source(
+    gateway: Gateway, edit: Edit, input: str, machine: DeclaredMachine | None, keys: Mapping[str, str | None]
+) -> None:
+    """Set keys in the input's ``[[source]]``, which is added or removed as needed. None removes a key."""
+    if machine is None:
+        if given := {key: value for key, value in keys.items() if value is not None}:
+            name = name_for(input, {rule.name for rule in gateway.settings.source})
+            edit.add(SOURCES, {"name": name, "input": input, **given})
+    elif keys and says_nothing(edit.merged(SOURCES, machine.source.name, keys)):
         edit.remove(SOURCES, machine.source.name)
     elif keys:
         edit.change(SOURCES, machine.source.name, keys)

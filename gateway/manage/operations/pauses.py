@@ -10,9 +10,9 @@ from gateway.common.status.sources import SourceSummary
 from gateway.common.util.times import parse_future_time, utc_ms
 from gateway.manage.editing.row_editor import Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.former_names import members_of
-from gateway.manage.machines.machine_rows import with_keys
-from gateway.manage.machines.source_lookup import read_overview, require_source
+from gateway.manage.machines.former_names import machines_text, members_of
+from gateway.manage.machines.machine_rows import with_keys_of_all
+from gateway.manage.machines.source_lookup import read_overview, require_machines, require_source
 from gateway.manage.operation import operation
 
 PAUSE_DAYS_MAX: Final = 366  # a mistyped year must not turn the alarms off for good
@@ -29,16 +29,23 @@ class Paused(TypedDict):
 
 class _Chosen(NamedTuple):
     name: str
-    machines: list[SourceSummary]  # several, if the name is their common filter
+    machines: list[SourceSummary]  # several for a selection, or if the name is their common filter
 
 
 @operation("POST", "/sources/pause", ADMIN, edits=True)
-def pause(gateway: Gateway, until: str, name: str = "", all: bool = False, stop_polling: bool = False) -> Paused:
-    """Pause the machine `name`, or `all`: being off then raises no alarm. Values that still come are stored.
+def pause(
+    gateway: Gateway,
+    until: str,
+    name: str = "",
+    all: bool = False,
+    stop_polling: bool = False,
+    names: list[str] | None = None,
+) -> Paused:
+    """Pause the machine `name`, several `names`, or `all`: being off then raises no alarm. Values are still stored.
 
     `until` is an ISO 8601 time, UTC milliseconds, or a duration from now (14d). `stop_polling` also stops reading PLCs.
     """
-    end, chosen = _end_of(until), _chosen(gateway, name, all)
+    end, chosen = _end_of(until), _chosen(gateway, name, names or [], all)
     if chosen is None:
         keys = {UNTIL: moment_text(end), STOP_POLLING: stop_polling or None}
         Edit(gateway, keys).save()
@@ -52,9 +59,9 @@ def pause(gateway: Gateway, until: str, name: str = "", all: bool = False, stop_
 
 
 @operation("POST", "/sources/resume", ADMIN, edits=True)
-def resume(gateway: Gateway, name: str = "", all: bool = False) -> Paused:
-    """End the pause of the machine `name` early, or the pause of `all`. Machines with a pause of their own keep it."""
-    chosen, settings, now = _chosen(gateway, name, all), gateway.settings, utc_ms()
+def resume(gateway: Gateway, name: str = "", all: bool = False, names: list[str] | None = None) -> Paused:
+    """End the pause of the machine `name`, of several `names`, or of `all`. After `all`, machines keep their own."""
+    chosen, settings, now = _chosen(gateway, name, names or [], all), gateway.settings, utc_ms()
     machines = settings.machines
     if chosen is None:
         if settings.pause_until <= now:
@@ -67,7 +74,7 @@ def resume(gateway: Gateway, name: str = "", all: bool = False) -> Paused:
     paused = [machine for machine in chosen.machines if machine["declaration"] in with_pause]
     if not paused:
         why = "is paused with all machines, so end that pause" if settings.pause_until > now else "is not paused"
-        raise UsageError(f"{chosen.name} {why}")
+        raise UsageError(f"each of the {chosen.name} {why}" if len(names or ()) > 1 else f"{chosen.name} {why}")
     _save(gateway, paused, {"paused_until": None, "stop_polling": None})
     if settings.pause_until > now:
         gateway.warn(f"{chosen.name} stays paused with all machines, until {moment_text(settings.pause_until)}")
@@ -75,20 +82,20 @@ def resume(gateway: Gateway, name: str = "", all: bool = False) -> Paused:
 
 
 def _save(gateway: Gateway, machines: list[SourceSummary], keys: dict[str, Any]) -> None:
-    edit = Edit(gateway)
-    for machine in machines:
-        with_keys(edit, gateway, machine, keys)
-    edit.save()
+    with_keys_of_all(Edit(gateway), gateway, machines, keys).save()
 
 
-def _chosen(gateway: Gateway, name: str, is_for_all: bool) -> _Chosen | None:
+def _chosen(gateway: Gateway, name: str, names: list[str], is_for_all: bool) -> _Chosen | None:
     """Return None for all machines."""
-    if bool(name) == is_for_all:
+    if bool(name) + bool(names) + is_for_all != 1:
         raise UsageError(message("exclusive_options", "expected either the name of a machine or {option[all]}"))
     if is_for_all:
         return None
     everyone = read_overview(gateway)["sources"]
-    source = require_source(everyone, name)
+    if len(names) > 1:
+        machines = require_machines(everyone, names)
+        return _Chosen(machines_text([machine["name"] for machine in machines]), machines)
+    source = require_source(everyone, name or names[0])
     return _Chosen(source["name"], members_of(source, everyone))
 
 

@@ -66,7 +66,7 @@ _SILENCES_S: Final = (300, 900, 3600, 4 * 3600, 12 * 3600, 24 * 3600, 72 * 3600)
 _FIRST_KEYS: Final = ("topic", "node", "silence", "working_hours")  # callers may give these by position
 _OTHER_ARGUMENTS: Final = ("name", "values", "paused_until", "stop_polling", "also")
 _KEYS: Final = {name: FIELDS[name] for name in (*_FIRST_KEYS, *FIELDS) if name not in _OTHER_ARGUMENTS}
-_NEED_NO_TOPIC: Final = frozenset({"label", "working_hours", *LINKS})
+_NEED_NO_TOPIC: Final = frozenset({"label", "group", "working_hours", *LINKS})
 _VALUES: Final = inspect.Parameter(
     "values", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=dict[str, object] | None
 )
@@ -304,7 +304,7 @@ def set_(gateway: Gateway, /, name: str, **arguments: Any) -> ChangedRow:
 def _set_undeclared(gateway: Gateway, source: SourceSummary, keys: dict[str, Any]) -> ChangedRow:
     """Save the keys of a source that has no row yet. A new row has no silence alarm unless the keys ask for one."""
     name = source["name"]
-    if keys.keys() == {"label"}:
+    if keys and keys.keys() <= {"label", "group"}:
         return with_keys(Edit(gateway), gateway, source, keys).save_row(name)
     if source["input"] and keys.keys() == {"working_hours"}:
         return Edit(gateway).change(INPUTS, source["input"], keys).save_row(name)
@@ -390,14 +390,16 @@ def fix(gateway: Gateway, topic: str, values: dict[str, Any]) -> ChangedRow:
 def remove(gateway: Gateway, name: str) -> ChangedRow:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions.
 
-    Its tags, series, label and pause stay.
+    Its tags, series, label, group and pause stay.
     """
     rule, edit = _named(gateway, name), Edit(gateway)
     name, keys = rule.name, {"silence": "never", "working_hours": None, "values": None}
     if rule.has_table:
         edit.change(SOURCES, name, keys)
-    elif rule.has_link and (rule.label or rule.paused_until > utc_ms()):
+    elif rule.has_link and (rule.label or rule.group or rule.paused_until > utc_ms()):
         edit.change(SOURCES, name, keys | {"topic": None, "node": None, "also": None})
+    elif rule.group and (source := look_up(gateway, name)) and source["login"]:
+        edit.change(SOURCES, name, keys | {"topic": None, "node": None, "also": None, **link_of(source)})
     else:
         edit.remove(SOURCES, name)
     return edit.save_row(name)

@@ -51,6 +51,10 @@ def _is_working_hours(text: str) -> bool:
     return True
 
 
+def _is_group(text: str) -> bool:
+    return len(text) <= LABEL_CHARS_MAX and text == text.strip()
+
+
 def _is_data_filter(text: str) -> bool:
     usable = text.isprintable() and len(text) <= 200 and check_filter(text, 0)
     return not text or (usable and not text.startswith(("$", "spBv1.0/", "STATE/")))
@@ -138,6 +142,14 @@ class SourceRule:
         form=FormField("Label", "What people call it, such as Härteofen 1."),
         since="0.8.0",
     )
+    group: str = row_key(
+        Text(f"one line of at most {LABEL_CHARS_MAX} characters, without a space at either end", _is_group),
+        "",
+        "Its [group](monitoring.md#groups), such as a line or a hall. Default: that of its Sparkplug node, or none.",
+        option=Option("TEXT", "Its line or hall, such as 'Line 2'."),
+        form=FormField("Group", "Its line or hall, such as Line 2."),
+        since="0.9.0",
+    )
     login: str = bare_key(Text("a user name"), "", "The login of its device. Default: its name.", since="0.8.0")
     input: str = bare_key(
         Text("the name of an input"), "", "The input that reads its PLC. Default: its name.", since="0.8.0"
@@ -216,7 +228,7 @@ class SourceRule:
 
     @property
     def has_topics(self) -> bool:
-        """Without any, it only gives its linked machine a label, working hours or a pause."""
+        """Without any, it only gives its linked machine a label, a group, working hours or a pause."""
         return bool(self.topic or self.node)
 
     @property
