@@ -1,8 +1,7 @@
 """``forebay status``."""
 
-import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Annotated, Final, TypedDict
 
 import typer
@@ -15,16 +14,20 @@ from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import WatchOption, show
 from gateway.cli.monitor import check as plugin
+from gateway.cli.monitor.health_rows import every_reason, listed_sources, rows_of_line, rows_of_reason
+from gateway.cli.monitor.status_names import by_state, name_rows
 from gateway.common.base.destinations import describe, replay_id
 from gateway.common.errors import UsageError
 from gateway.common.problems.findings import WARNING
+from gateway.common.problems.lines import is_of_machine
 from gateway.common.status.broker import DelayedStatus, DrainStatus, QueueStatus, Status
 from gateway.common.status.engine import ExternalEngine
-from gateway.common.status.health import ATTENTION, OK, Health, headline_of
+from gateway.common.status.health import ATTENTION, OK, Health, Reason
 from gateway.common.status.history import HistoryStatus
-from gateway.common.status.inputs import input_text
+from gateway.common.status.inputs import InputStatus, input_text
 from gateway.common.status.outputs import output_text
 from gateway.common.status.process import SafeModeStatus
+from gateway.common.status.sources import SourceSummary
 from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, QosStatus, ReplayRow
 from gateway.common.status.store import WearStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
@@ -36,9 +39,11 @@ from gateway.manage.operations import broker
 from gateway.manage.wording import history_text, pair_text
 from gateway.manage.wording.buffer_text import room_for_outage
 from gateway.manage.wording.first_steps import lacks_destination
+from gateway.manage.wording.problem_lines import problem_lines
 
 NO_VERDICT: Final = "unknown (an earlier release)"
 ADD_DESTINATION: Final = "forebay output add (a database), forebay collector add or forebay uplink add (a broker)"
+PLCS_SHOWN: Final = 5  # with a row for each
 PROBLEMS_SHOWN: Final = 3  # in a row of the summary
 
 
@@ -64,7 +69,7 @@ def status(
     check: Annotated[
         bool, typer.Option("--check", help="Print one line; exit with 0 ok, 1 attention, 2 failing or 3 unreachable.")
     ] = False,
-    everything: Annotated[bool, typer.Option("--all", help="Print all figures, as into a pipe or file.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Print all figures, problems and PLCs.")] = False,
 ) -> None:
     """Show the health, the sources and destinations, and the storage."""
     if check:
@@ -74,20 +79,30 @@ def status(
     if summary:
         members = fleet.members(cli.config, cli.data_dir)
         summarize(members, lambda member: _summary(member.target.call(broker.status)), _COLUMNS, cli.as_json, watch)
-    rows = _rows if everything or not sys.stdout.isatty() else functools.partial(_brief_rows, cli)
+    is_brief = sys.stdout.isatty() and not everything
+
+    def rows(answer: Status) -> list[tuple[str, str]]:
+        return _brief_rows(cli, answer) if is_brief else _rows(answer, _sources_for(cli, answer), everything)
+
     show(lambda: cli.call(broker.status), lambda answer: table(None, rows(answer)), cli.as_json, watch)
 
 
-def _brief_rows(cli: Invocation, answer: Status) -> list[tuple[str, str]]:
-    from gateway.cli.monitor.status_names import name_rows  # a script that calls status needs none of its imports
+def _sources_for(cli: Invocation, answer: Status) -> list[SourceSummary]:
+    """The list of sources is read only if a machine has a problem."""
+    reasons = answer["health"]["reasons"] if "health" in answer else []
+    sources = listed_sources(cli) if any(map(is_of_machine, reasons)) else None
+    return sources or []
 
+
+def _brief_rows(cli: Invocation, answer: Status) -> list[tuple[str, str]]:
+    sources = listed_sources(cli)
     store, history = answer["store"], answer["store"].get("history")
     used = f"{size(store['used_bytes'])} of {size(store['max_bytes'])} used, {in_gateway(answer)} messages queued"
     return [
         ("broker", f"forebay {answer['version']}, up {span(answer['uptime_s'] * 1000)}"),
-        *_health(answer, splits_causes=True),
+        *_health(answer, sources or [], everything=False),
         *_pair(answer),
-        *name_rows(cli),
+        *name_rows(cli, sources),
         ("disk", used),
         *_buffer(room_for_outage(answer)),
         *([("history", history_text.brief(history))] if history else ()),
@@ -149,7 +164,7 @@ _COLUMNS: Final[dict[str, Callable[[Summary], str]]] = {
 }
 
 
-def _rows(answer: Status) -> list[tuple[str, str]]:
+def _rows(answer: Status, sources: Sequence[SourceSummary] = (), everything: bool = False) -> list[tuple[str, str]]:
     sessions, store = answer["sessions"], answer["store"]
     decoded, engine = answer.get("decoded"), answer["engine"]
     findings = (*store_findings(store), *pacing_findings(store))
@@ -158,7 +173,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
     drops = ", ".join(f"{reason} {count}" for reason, count in sorted(answer["drops"].items()) if count) or "0"
     return [
         ("broker", f"forebay {answer['version']} ({kind}), up {span(answer['uptime_s'] * 1000)}"),
-        *_health(answer),
+        *_health(answer, sources, everything),
         *([("SAFE MODE", safe_mode_summary(safe_mode))] if (safe_mode := answer["safe_mode"]) else ()),
         *(("WARNING", finding.what) for finding in findings if finding.severity == WARNING),
         *_pair(answer),
@@ -186,7 +201,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         ),
         ("disk wear", _wear(answer["wear"])),
         ("disk error", store["error"] or "none"),
-        *((f"source {row['name']}", input_text(row)) for row in answer.get("inputs", ())),
+        *_inputs(answer.get("inputs", []), everything),
         *((f"destination {row['name']}", output_text(row)) for row in answer.get("outputs", ())),
         *((f"destination {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *_sparkplug_qos(answer.get("sparkplug_qos")),
@@ -201,6 +216,12 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
     ]
 
 
+def _inputs(inputs: list[InputStatus], everything: bool) -> list[tuple[str, str]]:
+    if everything or len(inputs) <= PLCS_SHOWN:
+        return [(f"source {row['name']}", input_text(row)) for row in inputs]
+    return [("PLCs", by_state((row["name"], row["state"]) for row in inputs) + "; --all has a row for each")]
+
+
 def _queued(queue: QueueStatus, inflight: int) -> str:
     """A message in flight is still queued, but the broker reports only the size of the others."""
     waiting = size(queue["bytes"])
@@ -213,23 +234,27 @@ def _history(history: HistoryStatus | None) -> list[tuple[str, str]]:
     return [("" if at else "history", line) for at, line in enumerate(lines)]
 
 
-def _health(answer: Status, splits_causes: bool = False) -> list[tuple[str, str]]:
+def _health(answer: Status, sources: Sequence[SourceSummary], everything: bool) -> list[tuple[str, str]]:
     health = answer.get("health")
     if health is None:
         return [("health", NO_VERDICT), *(("", fault) for fault in _earlier_problems(answer))]
-    rows = [("health", health["verdict"])]
+    rows, reasons = [("health", health["verdict"])], health["reasons"]
     has_destination = answer["sessions"]["persistent"] or answer["uplinks"]
     if not has_destination and any(map(lacks_destination, health["reasons"])):
         rows += [("  next step", "nothing is stored until you add a destination:"), ("", for_target(ADD_DESTINATION))]
-        health = health | {"reasons": [reason for reason in health["reasons"] if not lacks_destination(reason)]}
-    for reason in health["reasons"]:
-        cause = reason.get("detail") if splits_causes else None
-        text = headline_of(reason) if cause else reason["text"]
-        rows.append((f"  {reason['level']}", text))
-        if cause:
-            rows.append(("", cause))
-        rows.append(("", f"next: {for_target(reason['next_step'])}"))
+        reasons = [reason for reason in reasons if not lacks_destination(reason)]
+        sources = [source | {"reasons": _without_lack(source)} for source in sources]
+    if everything:
+        problems = [(reason["level"], rows_of_reason(reason)) for reason in every_reason(reasons, sources)]
+    else:
+        problems = [(line.level, rows_of_line(line)) for line in problem_lines(reasons, sources, answer)]
+    for level, (first, *further) in problems:
+        rows += [(f"  {level}", first), *(("", text) for text in further)]
     return rows
+
+
+def _without_lack(source: SourceSummary) -> list[Reason]:
+    return [reason for reason in source.get("reasons", ()) if not lacks_destination(reason)]
 
 
 def safe_mode_summary(found: SafeModeStatus) -> str:

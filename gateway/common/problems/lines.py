@@ -17,6 +17,7 @@ from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
 from gateway.common.problems.causes import OF_SUBJECT
 from gateway.common.problems.short_faults import Fault
 from gateway.common.status.health import VERDICTS, Reason, headline_of, more_text
+from gateway.common.util.safe_csv import utc_text
 
 # What a line is about
 DESTINATION: Final = "destination"
@@ -70,6 +71,26 @@ class Line(NamedTuple):
     @property
     def few_names(self) -> str:
         return first_few(self.names, NAMES_MAX) if self.count > 1 else ""
+
+    def with_context(self) -> str:
+        """Return the text with what becomes of the values, since when, and which machines."""
+        problem = PROBLEMS.get(self.reason["problem"])
+        text = self.text
+        if self.subject and problem is not None and problem.only_delays:
+            values = "they" if text.endswith("values") else "its values"
+            text += f", so {values} wait on the gateway (nothing is lost until the queue is full)"
+        if self.since is not None:
+            text += f", since {utc_text(self.since)[:19]}Z"
+        return f"{text} ({self.few_names})" if self.few_names else text
+
+    @property
+    def explanation(self) -> str:
+        """The cause, or else what the first machine's full text says beyond the fault, such as a topic."""
+        fault = short_faults.OF_MACHINES.get(self.reason["problem"])
+        if self.about != MACHINES or fault is None or fault.is_outage:
+            return self.detail
+        text = self.reason["text"].removesuffix(more_text(self.reason.get("more", 0)))
+        return f"for example, {text}" if self.count > 1 and text else text
 
     @property
     def begins_with_name(self) -> bool:
@@ -178,7 +199,8 @@ def _each_of(reason: Reason) -> Iterator[Reason]:
     """Undo the health's abridging. Of the reasons that it has left out, only the subjects are known."""
     yield reason
     for subject in reason.get("more_subjects", ()):
-        other = reason | {"subject": subject, "fields": {}, "next_step": "forebay doctor --all"}
+        other = reason | {"subject": subject, "text": "", "fields": {}, "next_step": "forebay doctor --all"}
+        other.pop("headline", None)
         other.pop("detail", None)
         yield other
 
@@ -222,7 +244,7 @@ def _with_shared_cause(line: Line, fault: Fault) -> Line:
 
 
 def _shared_line(subject: str, fault: str, cases: list[_Case]) -> Line:
-    first = cases[0]
+    first = next((case for case in cases if case.reason["text"]), cases[0])
     details = {case.reason.get("detail", "") for case in cases}
     step = first.reason["next_step"]
     if any(case.reason["next_step"] != step for case in cases):

@@ -100,7 +100,8 @@ def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp
         assert forebay("doctor").code == 0
         assert json.loads(forebay("user", "remove", "ben", "--json").out)["sessions"] == ["anna-1", "ben-1"]
     with Broker(tmp_path / "var"):
-        assert forebay("doctor").out.count("[session_user_removed]") == 2
+        out = forebay("doctor").out
+        assert out.count("[session_user_removed]") == 1 and "anna-1" in out and "ben-1" in out
 
 
 def test_a_device_whose_every_message_is_denied_needs_attention(forebay: Forebay, tmp_path: Path) -> None:

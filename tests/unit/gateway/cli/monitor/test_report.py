@@ -6,20 +6,20 @@ from unittest import mock
 
 import pytest
 
-from gateway.cli.monitor import report
+from gateway.cli.monitor import report, report_text
 from gateway.common.status.report import COMPLETE
 from tests.unit.gateway.cli.scripted import Scripted, printed
 
 
 def test_a_gap_names_its_destination_and_sources_as_the_pages_do(capsys):
     gap = {"destination": "output:history", "source": "#", "from": 0, "to": 0, "cause": "table_lost", "messages": None}
-    report._print_gaps([gap | {"dead_lettered": False, "merged": False}], {"output:history": "output history"})
+    report_text.print_gaps([gap | {"dead_lettered": False, "merged": False}], {"output:history": "output history"})
     assert capsys.readouterr().out.splitlines()[-1].startswith("output history  any  ")
 
 
 def test_a_report_without_destinations_has_no_caveat_about_acknowledgements(capsys):
     found = {"verdict": COMPLETE, "running": True, "from": 0, "to": 0, "merged_before": None, "totals_exact": True}
-    report._print(found | {"destinations": [], "gaps": [], "interruptions": []}, "")
+    report_text.print_report(found | {"destinations": [], "gaps": [], "interruptions": []}, "", False, list)
     assert capsys.readouterr().out.strip().endswith("There was no destination in this period.")
 
 
@@ -47,7 +47,10 @@ def reporting(**changes):
         "totals_exact": True,
     }
     return Scripted(
-        {"report.report": found | {"destinations": [DESTINATION], "gaps": [], "interruptions": []} | changes}
+        {
+            "report.report": found | {"destinations": [DESTINATION], "gaps": [], "interruptions": []} | changes,
+            "sources.overview": {"sources": [{"name": f"press{n}", "group": "Line 2"} for n in range(12)]},
+        }
     )
 
 
@@ -84,22 +87,40 @@ def test_tables_round_periods_outwards_and_use_the_names_of_the_owner():
     )
     lines = printed(gateway.run("report"))
     assert [line for line in lines if "|" in line and not line.startswith(("destination|", "source|"))] == [
-        "old (ended)|complete|21|6|5|4|3|2|stored",
         "plant|incomplete|21|6|5|4|3|2|stored",
-        "oven (o/#)|about 8|00:00:04Z|not collected",
-        "oven|00:00:01Z|00:00:03Z",
+        "old (ended)|complete|21|6|5|4|3|2|stored",
         "plant|oven|00:00:01Z|00:00:03Z|expired (merged)|7",
+        "oven|00:00:01Z|00:00:03Z",
         "plant|oven|00:00:01Z|00:00:03Z|expired|7|00:00:08Z",
-        "oven|00:00:01Z|00:00:03Z|expired",
         "oven|00:00:01Z|now|expired",
+        "oven|00:00:01Z|00:00:03Z|expired",
+        "oven (o/#)|about 8|00:00:04Z|not collected",
     ]
     assert lines[-2].startswith("Records before 00:00:05Z")
-    assert lines[-1] == report.INEXACT_TOTALS
+    assert lines[-1] == report_text.INEXACT_TOTALS
 
 
-def test_shortened_table_keeps_the_open_gap():
-    text = reporting(gaps=[GAP | {"source": "press", "open": True}] + [GAP] * 200).run("report").out
-    assert "press" in text and "the last 200 of 201" in text
+def test_alike_gaps_share_a_line_that_hides_no_open_gap():
+    gateway = reporting(gaps=[GAP] * 300 + [GAP | {"source": "press", "open": True}])
+    lines = [line for line in printed(gateway.run("report")) if "|expired" in line]
+    assert lines == ["db|press|00:00:01Z|00:00:03Z|expired|7", "db|300 times: oven|00:00:01Z|00:00:03Z|expired|2100"]
+    assert gateway.run("report --all").out.count(" expired ") == 301
+
+
+def test_a_table_of_many_kinds_is_shortened():
+    text = reporting(gaps=[GAP | {"destination": f"db{n}"} for n in range(201)]).run("report").out
+    assert "the first 200 of 201" in text and "--all lists" in text
+
+
+def test_many_sources_are_counted_and_a_whole_group_has_one_name():
+    row = {"declared": None, "estimated": False, "last_seen": None, "collected": True}
+    sources = [row | {"source": f"press{n}", "messages": 0} for n in range(12)]
+    sources += [row | {"source": f"meter{n}", "messages": 2, "collected": n > 0} for n in range(20)]
+    assert printed(reporting(sources=sources).run("report"))[-4:-1] == [
+        "1|not collected|2|meter0",
+        "12|sent nothing|0|Line 2 (all 12 machines)",
+        "19|sent messages|38|meter1, meter2, meter3 and 16 more",
+    ]
 
 
 @pytest.mark.parametrize(("counts", "missing"), [((2, 3), "5"), ((2, None), "at least 2"), ((None, None), "unknown")])
@@ -170,7 +191,7 @@ def test_many_short_interruptions_stand_beside_the_verdict_and_hide_no_long_one(
     short = [GAP | {"source": f"p{number}", "ongoing": True} for number in range(256)]
     text = reporting(interruptions=[GAP | {"source": "kiln", "from": 0, "ongoing": False}, *short]).run("report").out
     assert text.splitlines()[2].startswith("256 sources are still interrupted")
-    assert "kiln" in text and "the longest 200 of 257" in text
+    assert "kiln" in text and "256 times: p0, p1, p2 and 253 more" in text
 
 
 @pytest.mark.parametrize("is_open", [False, True])

@@ -76,3 +76,10 @@ def test_figures_of_the_decoded_topics_and_the_mappings():
 def test_figures_of_a_log_with_topics():
     engine = report()["status"]["engine"] | {"name": "kafka", "log": {"messages": 7, "topics": 2, "servers": 3}}
     assert "7 unread messages in 2 topics on 3 servers" in rows(engine=engine)["engine kafka"]
+
+
+def test_many_plcs_share_a_row():
+    plcs = [{"name": f"plc{n}", "state": "offline" if n == 7 else "connected"} for n in range(200)]
+    shown = rows(inputs=plcs)
+    assert shown["PLCs"].startswith("plc7 (offline); plc0, plc1, plc2, plc3 and 195 more (connected)")
+    assert "source plc7" not in shown
