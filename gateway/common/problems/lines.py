@@ -62,6 +62,7 @@ class Line(NamedTuple):
     group: str = ""  # if it is about one group
     names: Sequence[str] = ()  # people's names of its machines, or of its groups if it is about several
     machines: Sequence[str] = ()  # as they are listed
+    subjects: Sequence[str] = ()  # of their problems
     advice: str = ""  # a next step without commands, for machines that have stopped together
 
     @property
@@ -261,6 +262,7 @@ def _shared_line(subject: str, fault: str, cases: list[_Case]) -> Line:
         count=len(cases),
         names=[case.machine.title for case in cases],
         machines=[case.machine.name for case in cases],
+        subjects=[case.reason["subject"] for case in cases],
     )
 
 

@@ -19,6 +19,8 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX, Digest, Entry, one_line, slack_body, teams_body
 from gateway.broker.services.alarms.notices import News, refuses_content
+from gateway.broker.services.alarms.shared_entries import shared
+from gateway.common.problems.lines import Machine, is_of_machine
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.alarms import EMAIL, HEARTBEAT, SLACK, TEAMS, AlarmSettings
 from gateway.common.status.alarms import WebhookStatus
@@ -33,6 +35,7 @@ QUIET_S_MAX: Final = 900.0
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 HEARTBEAT_S: Final = 60.0
 ENTRIES_MAX: Final = 200  # that wait for one channel; later ones are only counted
+CASES_MAX: Final = 5000  # the same for the entries of machines, many of which share one entry in a message
 
 
 class _Outcome(NamedTuple):
@@ -61,9 +64,16 @@ class _Channel:
         return self.name.partition(" ")[2]
 
     def add(self, entries: Sequence[Entry], omitted: int) -> None:
-        taken = entries[: ENTRIES_MAX - len(self.entries)]
-        self.entries += taken
-        self.omitted += omitted + len(entries) - len(taken)
+        cases = sum(entry.case is not None for entry in self.entries)
+        for entry in entries:
+            is_case = entry.case is not None
+            room = CASES_MAX - cases if is_case else ENTRIES_MAX - (len(self.entries) - cases)
+            if room > 0:
+                self.entries.append(entry)
+                cases += is_case
+            else:
+                self.omitted += 1
+        self.omitted += omitted
         self.has_news.set()
 
     async def pause(self, seconds: float) -> None:
@@ -74,10 +84,17 @@ class _Channel:
 
 @final
 class Channels:
-    def __init__(self, log: Log, active: Callable[[], list[Found]], on_change: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        log: Log,
+        active: Callable[[], list[Found]],
+        on_change: Callable[[], None],
+        machines: Callable[[], list[Machine]] = list,
+    ) -> None:
         self._log = log
         self._active = active  # the oldest first
         self._on_change = on_change
+        self._machines = machines
         self._channels: dict[str, _Channel] = {}
 
     def restore(self, saved: Any) -> None:
@@ -88,8 +105,20 @@ class Channels:
         except (ValueError, TypeError, AttributeError) as error:
             self._log.warning(f"the waiting notifications cannot be read: {error}")
 
-    def to_save(self) -> dict[str, tuple[list[Entry], int]]:
-        return {name: (channel.entries, channel.omitted) for name, channel in self._channels.items() if channel.entries}
+    def to_save(self) -> dict[str, tuple[list[tuple[int, str, str, str]], int]]:
+        saved = {}
+        for name, channel in self._channels.items():
+            if channel.entries:
+                entries, omitted = self._as_told(channel)
+                saved[name] = [(entry.time, entry.state, entry.text, entry.step) for entry in entries], omitted
+        return saved
+
+    def _as_told(self, channel: _Channel) -> tuple[list[Entry], int]:
+        """Return the entries of the next message, and how many more there are."""
+        entries = list(channel.entries)
+        if any(entry.case for entry in entries):
+            entries = shared(entries, self._machines(), self._active())
+        return entries[:ENTRIES_MAX], channel.omitted + len(entries[ENTRIES_MAX:])
 
     def configure(self, settings: AlarmSettings) -> None:
         self._settings = settings
@@ -121,6 +150,7 @@ class Channels:
 
     def tell(self, changes: Sequence[News]) -> None:
         is_test = any(news.state == "test" for news in changes)
+        entries: list[Entry] = []  # made only if there is a channel
         for channel in self._channels.values():
             if is_test:
                 channel.error = ""
@@ -128,8 +158,8 @@ class Channels:
             elif channel.name == HEARTBEAT:
                 continue
             if not channel.recipient:
-                taken = changes[:ENTRIES_MAX]
-                channel.add([_entry_of(news) for news in taken], len(changes) - len(taken))
+                entries = entries or [_entry_of(news) for news in changes[:CASES_MAX]]
+                channel.add(entries, len(changes) - len(entries))
 
     async def _deliver(self, channel: _Channel) -> None:
         failures = 0
@@ -158,19 +188,21 @@ class Channels:
     def _digest_for(self, channel: _Channel) -> Digest:
         """Also name active alarms if the channel is full, or at a test, with which a new channel begins."""
         active, newest = self._active(), []
-        if channel.omitted or any(entry.state == "test" for entry in channel.entries):
+        entries, omitted = self._as_told(channel)
+        if omitted or any(entry.state == "test" for entry in channel.entries):
             told = {entry.text for entry in channel.entries}
             for alarm in reversed(active):
                 if (text := one_line(alarm.text)) not in told:
                     newest.append(Entry(utc_ms(), "alarm", text, one_line(alarm.step)))
                 if len(newest) == STILL_ACTIVE_MAX:
                     break
-        return Digest(socket.gethostname(), list(channel.entries), channel.omitted, len(active), newest)
+        return Digest(socket.gethostname(), entries, omitted, len(active), newest)
 
     async def _attempt(self, channel: _Channel) -> bool:
         channel.is_urgent.clear()
-        digest = self._digest_for(channel)
+        count, omitted = len(channel.entries), channel.omitted  # more may come while they are sent
         try:
+            digest = self._digest_for(channel)
             send = partial(_send, channel.kind, channel.recipient, self._settings)
             outcome = await in_thread(partial(send, digest))
             if outcome.is_content_refused and digest.entries:
@@ -185,10 +217,10 @@ class Channels:
         channel.error = outcome.error
         for name in map(_channel_of, outcome.deferred):
             if name in self._channels:
-                self._channels[name].add(digest.entries, digest.omitted)
-        if outcome.is_sent and digest.entries:
-            del channel.entries[: len(digest.entries)]
-            channel.omitted -= digest.omitted
+                self._channels[name].add(channel.entries[:count], omitted)
+        if outcome.is_sent and count:
+            del channel.entries[:count]
+            channel.omitted -= omitted
             if channel.omitted and not channel.entries:  # it was full while this was sent
                 channel.entries.append(Entry(utc_ms(), "alarm", "more has changed than a message holds", ""))
             self._on_change()
@@ -207,7 +239,9 @@ def _channel_of(recipient: str) -> str:
 
 
 def _entry_of(news: News) -> Entry:
-    return Entry(utc_ms(), news.state, one_line(news.text), "" if news.alarm is None else one_line(news.alarm.step))
+    step, found = "" if news.alarm is None else one_line(news.alarm.step), news.alarm or news.ended
+    case = found if found is not None and is_of_machine(found.as_reason()) else None
+    return Entry(utc_ms(), news.state, one_line(news.text), step, case)
 
 
 def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) -> _Outcome:

@@ -14,12 +14,14 @@ from gateway.common.status.health import FAILING
 from gateway.common.util.units import span
 
 TEXTS_MAX: Final = 3  # of the problems that share an alarm
+ENDED_BY_PAUSE: Final = "ended by a planned pause: "
 
 
 class Change(NamedTuple):
     key: Key
     is_active: bool
     text: str
+    ended: Found | None = None  # the alarm that has recovered
 
 
 @final
@@ -51,12 +53,15 @@ class Conditions:
         self.active |= alarms
         self._due_at |= dict.fromkeys(alarms, now)
         for key in [key for key in self.active if key not in alarms]:
-            if seen.is_paused(self.active[key]):
-                del self._due_at[key]
-                changes.append(Change(key, False, f"ended by a planned pause: {self.active.pop(key).text}"))
-            elif now - self._due_at[key] >= 1000 * self.active[key].problem.quiet_s:
-                del self._due_at[key]
-                changes.append(Change(key, False, _recovery(self.active.pop(key), self.source_names)))
+            alarm = self.active[key]
+            if seen.is_paused(alarm):
+                text = ENDED_BY_PAUSE + alarm.text
+            elif now - self._due_at[key] >= 1000 * alarm.problem.quiet_s:
+                text = _recovery(alarm, self.source_names)
+            else:
+                continue
+            del self._due_at[key], self.active[key]
+            changes.append(Change(key, False, text, alarm))
         return changes
 
     def _is_news(self, alarm: Found) -> bool:

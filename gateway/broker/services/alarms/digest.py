@@ -7,6 +7,7 @@ import json
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from gateway.common.problems.problem import Found
 from gateway.common.util.safe_csv import utc_text
 
 CHAT_ENTRIES_MAX: Final = 8  # keeps a message within the limits of Slack and Teams
@@ -20,6 +21,7 @@ class Entry(NamedTuple):
     state: str  # "alarm", "recovered" or "test"
     text: str
     step: str
+    case: Found | None = None  # of a machine, so that it may share an entry with others; it is not stored
 
 
 class Digest(NamedTuple):

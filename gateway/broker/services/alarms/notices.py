@@ -28,6 +28,7 @@ class News(NamedTuple):
     state: str  # "alarm", "recovered" or "test"
     text: str
     alarm: Found | None = None  # the one that is raised
+    ended: Found | None = None  # or the one that has recovered
 
 
 class Notice(NamedTuple):

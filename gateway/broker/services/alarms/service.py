@@ -36,6 +36,7 @@ from gateway.broker.services.nodes.birthless import still_owes_births
 from gateway.common.base.destinations import output_name
 from gateway.common.control import commands
 from gateway.common.problems import catalogue
+from gateway.common.problems.lines import Machine
 from gateway.common.problems.problem import Found, Key
 from gateway.common.problems.states import OF_SOURCES
 from gateway.common.settings.table import Settings
@@ -109,7 +110,7 @@ class Alarms(Service):
         self._tasks: list[asyncio.Task[None]] = []
         self._saving = False
         self._webhook: Webhook | None = None
-        self._channels = Channels(log, lambda: list(self._conditions.active.values()), self._changed.set)
+        self._channels = Channels(log, lambda: list(self._conditions.active.values()), self._changed.set, self._plant)
         self._channels.restore(waiting)
 
     def configure(self, settings: Settings) -> None:
@@ -149,6 +150,20 @@ class Alarms(Service):
 
     def _machines(self) -> Machines:
         return self._added.machines() if self._added else Machines(self._settings.expected_sources, {})
+
+    def _plant(self) -> list[Machine]:
+        """Return all machines, with people's names and their groups."""
+        records, now = self._added.records().all if self._added else [], self.context.utc()
+        return [
+            Machine(
+                record.name,
+                record.title,
+                record.group,
+                frozenset(record.names()),
+                is_paused=record.rule is not None and now < record.rule.paused_until,
+            )
+            for record in records
+        ]
 
     def _listen(self) -> None:
         for _ in self._added.listen() if self._added else ():
@@ -341,8 +356,10 @@ class Alarms(Service):
         yield
         self._conditions.source_names = self._source_names(found)
         news = [
-            News(key, "alarm", text, self._conditions.active[key]) if is_active else News(key, "recovered", text)
-            for key, is_active, text in self._conditions.update(seen, settings, now)
+            News(key, "alarm", text, self._conditions.active[key])
+            if is_active
+            else News(key, "recovered", text, ended=ended)
+            for key, is_active, text, ended in self._conditions.update(seen, settings, now)
         ]
         if news:
             self._tell(news)

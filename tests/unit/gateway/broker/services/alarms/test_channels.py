@@ -13,6 +13,7 @@ from gateway.broker.services.alarms.channels import ENTRIES_MAX, Channels
 from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX
 from gateway.broker.services.alarms.notices import News
 from gateway.common.problems import catalogue
+from gateway.common.problems.lines import Machine
 from gateway.common.problems.problem import Key
 from gateway.common.settings.table import Settings
 from gateway.common.util.log import Log
@@ -93,7 +94,7 @@ async def test_news_that_comes_during_a_delivery_stays_and_is_saved(chat, count,
     restarted = Channels(Mock(spec=Log), list, Mock())
     restarted.restore(json.loads(json.dumps(chat.channels.to_save())))
     [entry], left_out = restarted.to_save()["slack"]
-    assert (entry.text, left_out) == (text, omitted)
+    assert (entry[2], left_out) == (text, omitted)
 
 
 async def test_a_removed_channel_sends_nothing_more(chat):
@@ -195,3 +196,67 @@ def test_a_mail_that_the_server_refuses_after_its_text_is_told_from_other_failur
     answers = [SMTPDataError(554, b"spam"), SMTPDataError(451, b"later"), SMTPSenderRefused(550, b"who?", "a")]
     monkeypatch.setattr(mail, "_submit", create_autospec(mail._submit, side_effect=answers))
     assert [module._send("email", "", settings, digest).is_content_refused for _ in answers] == [True, False, False]
+
+
+PLANT = [Machine(f"m{n}", f"Press {n}", f"Line {n // 300 + 1}", frozenset([f"m{n}"])) for n in range(303)]
+
+
+class Plant:
+    """Line 1 has 300 machines, and Line 2 has three."""
+
+    def __init__(self, chat):
+        chat.channels.stop()
+        self.active = {}
+        self.channels = chat.channels = Channels(Mock(spec=Log), lambda: [*self.active.values()], Mock(), lambda: PLANT)
+        self.channels.configure(Settings(alarms_slack_url="http://127.0.0.1/hook"))
+
+    def fall_silent(self, numbers):
+        for number in numbers:
+            found = catalogue.SOURCE_SILENT.found(f"m{number}", silence="5 min", since="2027-01-04T09:04:00Z")
+            self.active[number] = found
+            self.channels.tell([News(found.key, "alarm", found.text, found)])
+
+    def recover(self, numbers, text="it is back"):
+        ended = [self.active.pop(number) for number in numbers]
+        self.channels.tell([News(found.key, "recovered", text, ended=found) for found in ended])
+
+    def waiting(self):
+        entries, omitted = self.channels.to_save()["slack"]
+        return [text.partition(" (")[0] for _, _, text, _ in entries], omitted
+
+
+async def test_a_silent_group_is_one_entry_also_beyond_the_limit_of_entries(chat):
+    plant = Plant(chat)
+    plant.fall_silent(range(301))
+    assert plant.waiting() == (["Line 1 is silent: all 300 machines", plant.active[300].text], 0)
+    await chat.proceed()
+    await chat.proceed()
+    assert "alarm: Line 1 is silent: all 300 machines (Press 0, Press 1, " in chat.sent[0]
+    assert plant.channels.to_save() == {}
+
+    plant.fall_silent([301, 302])
+    assert plant.waiting() == (["Line 2 is silent: all 3 machines"], 0)
+
+
+async def test_shared_entries_keep_an_alarm_before_its_recovery(chat):
+    plant, line = Plant(chat), range(300, 303)
+    plant.fall_silent(line)
+    plant.recover(line)
+    plant.fall_silent(line)
+    plant.recover(line, "ended by a planned pause: it is silent")
+    assert plant.waiting()[0] == [
+        "Line 2 is silent: all 3 machines",
+        "Line 2 is no longer silent, or no longer expected: all 3 machines",
+        "Line 2 is silent: all 3 machines",
+        "ended by a planned pause: Line 2 is silent: all 3 machines",
+    ]
+
+
+async def test_the_entries_of_a_flapping_machine_are_limited(chat, monkeypatch):
+    monkeypatch.setattr(module, "CASES_MAX", 250)
+    plant = Plant(chat)
+    for _ in range(150):
+        plant.fall_silent([0])
+        plant.recover([0])
+    texts, omitted = plant.waiting()
+    assert (len(texts), omitted, plant.channels.status()["slack"]["pending"]) == (ENTRIES_MAX, 100, 250)

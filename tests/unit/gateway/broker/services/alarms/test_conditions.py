@@ -62,7 +62,7 @@ def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tupl
     return [
         (minute, key, active)
         for minute, one in enumerate(minutes, start)
-        for key, active, _ in conditions.update(one, Settings(), minute * MINUTE)
+        for key, active, *_ in conditions.update(one, Settings(), minute * MINUTE)
     ]
 
 
