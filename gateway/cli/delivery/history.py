@@ -22,6 +22,7 @@ from gateway.manage.operation import chunks_of
 from gateway.manage.operations import history as operations
 from gateway.manage.operations import history_export, history_workbook, trend
 from gateway.manage.spreadsheet.convert import workbook_of
+from gateway.manage.spreadsheet.sheets import MachineFilter
 from gateway.manage.wording import history_text
 
 _NOTES_BYTES: Final = 32_768
@@ -62,15 +63,21 @@ def export(
         ExportFormat | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
     own_times: OwnTimesOption = False,
+    by_machine: Annotated[
+        bool, typer.Option("--by-machine", help="In a workbook, give each machine a sheet with its name.")
+    ] = False,
 ) -> None:
     """Export the stored messages of a period: as an Excel workbook, as CSV with one row per value, or as JSON lines."""
     out_of_memory.set_score(out_of_memory.CHORE)
     is_workbook = _is_workbook(file, format)
+    if by_machine and not is_workbook:
+        raise UsageError("--by-machine: expected a file whose name ends in .xlsx")
     chosen = Format.CSV if is_workbook else format_of(file, None if format is None else Format(format))
     if file is not None:
         require_new(file)
     if is_workbook:
         _require_room(cli, since, until, topic, source, own_times)
+    machines = cli.call(history_workbook.machines) if by_machine else None
     warnings: list[str] = []
 
     def warn(line: str) -> None:
@@ -87,7 +94,7 @@ def export(
             typer.echo(chunk, nl=False)
     else:
         if is_workbook:
-            rows = _create_workbook(file, chunks)
+            rows = _create_workbook(file, chunks, machines)
         else:
             create(file, chunks, 0o666)
             rows = _count_rows(file, chosen is Format.CSV)
@@ -115,10 +122,10 @@ def _require_room(cli: Invocation, since: str, until: str, topic: str, source: s
         raise RefusedError(refusal)
 
 
-def _create_workbook(file: Path, csv_chunks: Iterable[bytes]) -> int:
+def _create_workbook(file: Path, csv_chunks: Iterable[bytes], machines: list[MachineFilter] | None) -> int:
     """This computer makes the workbook, since it knows the user's time zone. Return the number of rows."""
     with tempfile.TemporaryDirectory() as folder:
-        workbook = workbook_of(csv_chunks, Path(folder))
+        workbook = workbook_of(csv_chunks, Path(folder), machines=machines)
         create(file, chunks_of(workbook.file.open("rb")), 0o666)
     return workbook.rows
 

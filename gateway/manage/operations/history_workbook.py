@@ -9,10 +9,13 @@ from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.util.times import zone_named
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.machine_filters import machine_filters
+from gateway.manage.machines.source_lookup import read_records
 from gateway.manage.operation import Download, chunks_of, operation
 from gateway.manage.operations import history_export
 from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.manage.spreadsheet.pivot import TooLargeError
+from gateway.manage.spreadsheet.sheets import MachineFilter
 
 
 class WorkbookCheck(TypedDict):
@@ -28,10 +31,12 @@ def export(
     source: str = "",
     own_times: bool = False,
     zone: str = "",
+    by_machine: bool = False,
 ) -> Download:
     """Download the values of `/history/export` as an Excel workbook, with a column for each tag.
 
     `zone` is the zone of its times, such as Europe/Berlin or UTC+01:00. The default is the gateway's zone.
+    `by_machine` gives each machine a sheet, under its label or name.
     """
     from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
 
@@ -43,8 +48,15 @@ def export(
         raise RefusedError(refusal)
     values = history_export.export.function(gateway, since, until, topic, source, "csv", own_times)
     with tempfile.TemporaryDirectory(prefix=DOWNLOAD_PREFIX, dir=gateway.data_dir) as folder:
-        file = workbook_of(values.chunks, Path(folder), zone).file.open("rb")
+        filters = machines.function(gateway) if by_machine else None
+        file = workbook_of(values.chunks, Path(folder), zone, filters).file.open("rb")
     return Download("history.xlsx", chunks_of(file), os.fstat(file.fileno()).st_size)
+
+
+@operation("GET", "/history/workbook/machines", OPERATOR)
+def machines(gateway: Gateway) -> list[MachineFilter]:
+    """List whose sheet each topic gets with `by_machine`. The first filter that matches counts."""
+    return machine_filters(read_records(gateway), gateway.settings.input)
 
 
 @operation("GET", "/history/workbook/check", OPERATOR, slow=True)

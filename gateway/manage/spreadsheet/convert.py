@@ -1,6 +1,7 @@
 """Make a workbook in a process of its own, so that a gateway's web process neither grows nor waits for it."""
 
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -12,6 +13,7 @@ from typing import Final, NamedTuple
 
 from gateway.common.errors import RefusedError
 from gateway.common.system.out_of_memory import export_slot
+from gateway.manage.spreadsheet.sheets import MachineFilter
 
 
 class Workbook(NamedTuple):
@@ -20,16 +22,22 @@ class Workbook(NamedTuple):
 
 
 _FILE: Final = "values.xlsx"
+_MACHINES: Final = "machines.json"
 
 
-def workbook_of(csv_chunks: Iterable[bytes], folder: Path, zone: str = "") -> Workbook:
+def workbook_of(
+    csv_chunks: Iterable[bytes], folder: Path, zone: str = "", machines: list[MachineFilter] | None = None
+) -> Workbook:
     """Write the workbook into an empty folder. ``zone`` is the times' zone, or "" for this computer's.
 
-    Raises RefusedError.
+    With ``machines``, each gets a sheet. Raises RefusedError.
     """
     safe_path = [] if sys.path[0] in ("", os.getcwd()) else ["-P"]  # find the package as this process did
     file = folder / _FILE
     command = [sys.executable, *safe_path, "-m", f"{__package__}.writer", str(file), zone]
+    if machines is not None:
+        (folder / _MACHINES).write_text(json.dumps(machines))
+        command.append(str(folder / _MACHINES))
     with export_slot(), tempfile.TemporaryFile(dir=folder) as said:
         writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=said, stderr=said)
         try:

@@ -5,16 +5,19 @@ The rows wait in a temporary database, because the columns are known only at the
 
 import json
 import sqlite3
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.common.util.safe_csv import original_text
 from gateway.values.model import BAD
 from sparkplug.topic import COMMANDS, node_topic
 
 ROWS_MAX: Final = 1_048_575  # Excel's, without the headings
 TAGS_MAX: Final = 16_382  # Excel's columns, without those of the time and its zone
+ALL_TAGS_MAX: Final = 100_000  # of all sheets
 VALUES_MAX: Final = 3_000_000  # which take a Raspberry Pi some minutes
 NOTES_MAX: Final = 1000
 _ROW_SPAN_S: Final = 1.0  # a poll takes several requests, so the times of its values differ a little
@@ -37,6 +40,7 @@ class Column(NamedTuple):
     source: str
     tag: str
     unit: str
+    sheet: str = ""
 
 
 class Reading(NamedTuple):
@@ -60,12 +64,16 @@ class Note(NamedTuple):
 
 @final
 class Pivot:
-    def __init__(self, database: Path) -> None:
+    def __init__(self, database: Path, sheet_of: Callable[[str], str] = lambda topic: "") -> None:
+        self._sheet_of = sheet_of
+        self._sheet = ""  # of the last line
+        self._widths = Counter[str]()  # by sheet
         self.notes: list[Note] = []
         self.notes_left_out = 0
         self._row_count = 0
         self._values = 0
         self._columns: dict[Column, int] = {}  # numbered as they appear
+        self._numbered: list[Column] = []  # the same, once they are finished
         self._only_ends: dict[int, float] = {}  # the columns that have nothing but an end mark so far, with its time
         self._last_units: dict[tuple[str, str], str] = {}  # by source and tag
         self._message = ("", "")  # the topic and the id of the last line
@@ -73,7 +81,8 @@ class Pivot:
         self._database = sqlite3.connect(database)
         self._database.executescript(
             "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF;"
-            "CREATE TABLE rows (time REAL, number INTEGER, readings TEXT, PRIMARY KEY (time, number)) WITHOUT ROWID"
+            "CREATE TABLE rows (sheet TEXT, time REAL, number INTEGER, readings TEXT,"
+            " PRIMARY KEY (sheet, time, number)) WITHOUT ROWID"
         )
 
     def add(self, line: Mapping[str, str]) -> None:
@@ -81,6 +90,7 @@ class Pivot:
         if (line["topic"], line["id"]) != self._message:
             self._end_message()
             self._message = (line["topic"], line["id"])
+            self._sheet = self._sheet_of(original_text(line["topic"]))
         time, source = _seconds(line["time"]), _source_of(line["topic"])
         if source is None:
             return
@@ -102,7 +112,7 @@ class Pivot:
     def finish(self) -> None:
         """Call this after the last line. A series that only ends in the period gets a note in place of a column."""
         self._end_message()
-        numbered = list(self._columns)
+        numbered = self._numbered = list(self._columns)
         for number, time in self._only_ends.items():
             column = numbered[number]
             self._note(Note(time, column.source, f"{column.tag} has no value, only one bad mark, as at its end"))
@@ -122,14 +132,18 @@ class Pivot:
             self._store(row_time, row)
         self._message_values.clear()
 
-    def columns(self) -> list[Column]:
-        """Return the columns of each source together, in the order in which the source has sent them."""
+    def columns(self) -> dict[str, list[Column]]:
+        """Return the columns by sheet. Those of each source are together, in the order in which it has sent them."""
         shown = (column for column, number in self._columns.items() if number not in self._only_ends)
-        return sorted(shown, key=lambda column: column.source)
+        by_sheet: dict[str, list[Column]] = {}
+        for column in sorted(shown, key=lambda column: column.source):
+            by_sheet.setdefault(column.sheet, []).append(column)
+        return by_sheet
 
-    def rows(self) -> Iterator[Row]:
-        numbered = list(self._columns)
-        for time, text in self._database.execute("SELECT time, readings FROM rows ORDER BY time, number"):
+    def rows(self, sheet: str) -> Iterator[Row]:
+        numbered = self._numbered
+        query = "SELECT time, readings FROM rows WHERE sheet = ? ORDER BY time, number"
+        for time, text in self._database.execute(query, (sheet,)):
             stored = ((int(number), cells) for number, cells in json.loads(text).items())
             readings = {numbered[number]: Reading(*cells) for number, cells in stored if number not in self._only_ends}
             if readings:
@@ -147,16 +161,22 @@ class Pivot:
         """A value without a unit, such as a bad value, belongs to the tag's latest column."""
         tag = line["metric"]
         unit = self._last_units[source, tag] = line["unit"] or self._last_units.get((source, tag), "")
-        number = self._columns.setdefault(Column(source, tag, unit), len(self._columns))
-        if number == TAGS_MAX:
-            raise TooLargeError(f"the period has more than {TAGS_MAX:,} tags, which is Excel's limit: {_ADVICE}")
-        return number
+        column = Column(source, tag, unit, self._sheet)
+        if column not in self._columns:
+            self._columns[column] = len(self._columns)
+            self._widths[self._sheet] += 1
+            if self._widths[self._sheet] > TAGS_MAX:
+                raise TooLargeError(f"the period has more than {TAGS_MAX:,} tags, which is Excel's limit: {_ADVICE}")
+            if len(self._columns) > ALL_TAGS_MAX:
+                raise TooLargeError(f"the period has more than {ALL_TAGS_MAX:,} tags: {_ADVICE}")
+        return self._columns[column]
 
     def _store(self, time: float, readings: dict[int, Reading]) -> None:
         self._row_count += 1
         if self._row_count > ROWS_MAX:
             raise TooLargeError(too_many_rows())
-        self._database.execute("INSERT INTO rows VALUES (?, ?, ?)", (time, self._row_count, json.dumps(readings)))
+        row = (self._sheet, time, self._row_count, json.dumps(readings))
+        self._database.execute("INSERT INTO rows VALUES (?, ?, ?, ?)", row)
 
     def _note(self, note: Note) -> None:
         is_about_history = not note.topic

@@ -1,14 +1,18 @@
-"""The process that writes a workbook: ``writer FILE ZONE``, with the CSV export on stdin.
+"""The process that writes a workbook: ``writer FILE ZONE [MACHINES]``, with the CSV export on stdin.
+
+MACHINES is a JSON file with the filters of ``sheets``. Each machine then gets a sheet.
 
 It prints the number of rows, or else why it has failed. Its temporary files lie beside the workbook.
 """
 
 import contextlib
 import csv
+import json
 import re
 import sqlite3
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Iterable
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
@@ -19,10 +23,12 @@ from openpyxl.cell import WriteOnlyCell
 from openpyxl.styles import Alignment, Font, PatternFill
 from openpyxl.utils import get_column_letter
 
+from gateway.common.base.wording import natural_order
 from gateway.common.system import out_of_memory
 from gateway.common.util.safe_csv import original_text
 from gateway.common.util.times import zone_named, zone_text
-from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, TooLargeError
+from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, Row, TooLargeError
+from gateway.manage.spreadsheet.sheets import NOTES_TITLE, OTHERS, MachineFilter, SheetChoice, titles_of
 from gateway.values.model import GOOD, UNCERTAIN
 
 _TIME_FORMAT: Final = "yyyy-mm-dd hh:mm:ss.000"
@@ -45,34 +51,47 @@ _LEGEND: Final = (
 )
 
 
-def write(lines: Iterable[str], file: Path, zone: tzinfo | None) -> int:
-    """Return the number of rows. Raises TooLargeError."""
+def write(lines: Iterable[str], file: Path, zone: tzinfo | None, machines: list[MachineFilter] | None = None) -> int:
+    """Return the number of rows. With ``machines``, each gets a sheet. Raises TooLargeError."""
     csv.field_size_limit(2**31 - 1)
-    with contextlib.closing(Pivot(file.with_name("rows.db"))) as pivot:
+    database = file.with_name("rows.db")
+    pivot = Pivot(database) if machines is None else Pivot(database, SheetChoice(machines).machine_of)
+    with contextlib.closing(pivot):
         for line in csv.DictReader(lines):
             pivot.add(line)
         pivot.finish()
-        book = Workbook(write_only=True)
-        row_count = _add_values(book.create_sheet("Values"), pivot, zone)
-        _add_notes(book.create_sheet("Notes"), pivot, zone)
+        columns = pivot.columns()
+        if machines is None or not columns:
+            titles = {OTHERS: "Values"}
+        else:
+            titles = titles_of(sorted(columns, key=lambda machine: (machine == OTHERS, natural_order(machine))))
+        zones = list(dict.fromkeys(zone_text(_local(seconds, zone)) for seconds in pivot.sample_times()))
+        book, row_count = Workbook(write_only=True), 0
+        for machine, title in titles.items():
+            sheet = book.create_sheet(title)
+            headings = _headings(columns.get(machine, []), is_one_machine=machine != OTHERS)
+            row_count += _add_values(sheet, headings, pivot.rows(machine), zone, zones)
+            sheet.close()  # each open sheet holds a file
+        notes = book.create_sheet(NOTES_TITLE)
+        _add_notes(notes, pivot, zone)
+        _add_full_names(notes, titles)
         book.save(file)
     return row_count
 
 
-def _add_values(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> int:
+def _add_values(
+    sheet: Any, columns: dict[Column, str], rows: Iterable[Row], zone: tzinfo | None, zones: list[str]
+) -> int:
     """Return the number of rows. If summer time begins or ends, a second column tells the repeated hour apart."""
-    columns = pivot.columns()
-    zones = dict.fromkeys(zone_text(_local(seconds, zone)) for seconds in pivot.sample_times())
     time_headings = [f"Time ({', '.join(zones)})" if zones else "Time", *(["Zone"] if len(zones) > 1 else [])]
-    has_one_source = len({column.source for column in columns}) == 1
-    headings = [*time_headings, *(_heading(column, has_one_source) for column in columns)]
+    headings = [*time_headings, *columns.values()]
     for number in range(1, len(headings) + 1):
         sheet.column_dimensions[get_column_letter(number)].width = _TIME_WIDTH if number == 1 else _VALUE_WIDTH
     sheet.freeze_panes = "B2"
     sheet.append([_heading_cell(sheet, heading) for heading in headings])
     places = {column: place for place, column in enumerate(columns, len(time_headings))}
     row_count = 0
-    for row in pivot.rows():
+    for row in rows:
         row_count += 1
         moment = _local(row.time, zone)
         cells: list[Any] = [None] * (1 + max(places[column] for column in row.readings))
@@ -100,6 +119,14 @@ def _add_notes(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
         sheet.append([f"{pivot.notes_left_out:,} further notes are in the CSV export."])
 
 
+def _add_full_names(sheet: Any, titles: dict[str, str]) -> None:
+    if altered := {machine: title for machine, title in titles.items() if machine not in (title, OTHERS)}:
+        sheet.append([])
+        sheet.append([_heading_cell(sheet, heading) for heading in ("Sheet", "Machine")])
+        for machine, title in altered.items():
+            sheet.append([_text_cell(sheet, title), _text_cell(sheet, machine)])
+
+
 def _local(seconds: float, zone: tzinfo | None) -> datetime:
     try:
         return datetime.fromtimestamp(seconds, UTC).astimezone(zone)
@@ -107,9 +134,18 @@ def _local(seconds: float, zone: tzinfo | None) -> datetime:
         return datetime.fromtimestamp(max(0.0, seconds), UTC)
 
 
-def _heading(column: Column, has_one_source: bool) -> str:
+def _headings(columns: list[Column], is_one_machine: bool) -> dict[Column, str]:
+    """A machine's sheet names a topic only if another of its topics has the same tag."""
+    if not is_one_machine:
+        has_one_source = len({column.source for column in columns}) == 1
+        return {column: _heading(column, has_one_source) for column in columns}
+    sources = Counter(tag for _, tag in {(column.source, column.tag) for column in columns})
+    return {column: _heading(column, sources[column.tag] == 1) for column in columns}
+
+
+def _heading(column: Column, is_tag_enough: bool) -> str:
     tag = original_text(column.tag)
-    name = tag if has_one_source else f"{original_text(column.source)}: {tag}"
+    name = tag if is_tag_enough else f"{original_text(column.source)}: {tag}"
     return f"{name} [{original_text(column.unit)}]" if column.unit else name
 
 
@@ -170,10 +206,11 @@ def _number_of(reading: Reading) -> float | bool | None:
 def main() -> None:
     out_of_memory.set_score(out_of_memory.CHORE)
     file, zone = Path(sys.argv[1]), sys.argv[2]
+    machines = json.loads(Path(sys.argv[3]).read_bytes()) if len(sys.argv) > 3 else None
     tempfile.tempdir = str(file.parent)
     try:
         with open(sys.stdin.fileno(), encoding="utf-8", errors="replace", newline="") as lines:
-            print(write(lines, file, zone_named(zone) if zone else None))
+            print(write(lines, file, zone_named(zone) if zone else None, machines))
     except TooLargeError as error:
         sys.exit(str(error))
     except (OSError, sqlite3.Error) as error:

@@ -10,7 +10,8 @@ from gateway.common.settings.table import SettingsError
 from gateway.common.util.times import utc_ms
 from gateway.manage.machines.source_directory import NO_FACTS
 from gateway.manage.machines.source_lookup import look_up
-from gateway.manage.operations import copies, inputs, pauses, source_changes, sources
+from gateway.manage.operations import copies, history_workbook, inputs, pauses, source_changes, sources
+from gateway.manage.spreadsheet.sheets import SheetChoice
 from tests.unit.gateway.manage.prepared import prepared
 
 OVEN = """[[input]]
@@ -161,3 +162,10 @@ def test_hours_without_a_zone_are_saved_and_shown_with_a_word_on_their_zone(tmp_
     assert sum("in the gateway's time zone, UTC" in warning for warning in gateway.warnings) == 1
     assert sources.show.function(gateway, "oven")["working_hours"] == "mon 06:00-14:00 UTC"
     assert hours_of(gateway) == {"mon 06:00-14:00"}
+
+
+def test_each_series_has_the_sheet_of_its_machine_also_with_equal_labels(tmp_path):
+    gateway = gateway_with(tmp_path, OVEN + '[[source]]\nname = "hall"\ntopic = "meters/#"\nlabel = "Zähler"\n' + METER)
+    sheet_of = SheetChoice(history_workbook.machines.function(gateway)).machine_of
+    topics = ("meters/SN0/data", "meters/SN1/data", "meters/SN2", "inputs/oven", "elsewhere")
+    assert list(map(sheet_of, topics)) == ["Zähler (meter)", "Zähler (meter)", "Zähler (hall)", "oven", ""]

@@ -8,7 +8,7 @@ import pytest
 from gateway.common.errors import RefusedError
 from gateway.common.util.times import parse_time, zone_named
 from gateway.connectors.collect.value_table import HEADER, Entry, line_of
-from gateway.manage.spreadsheet import pivot, writer
+from gateway.manage.spreadsheet import pivot, sheets, writer
 from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.values.model import datatype_of
 
@@ -20,9 +20,9 @@ def line(name, value, after_ms=0, topic="press", id="1", **keys):
     return line_of(Entry(topic, b"", T0 + after_ms, id=id), found)
 
 
-def written(tmp_path, *lines, zone="Europe/Berlin"):
+def written(tmp_path, *lines, zone="Europe/Berlin", machines=None):
     text = b"".join((HEADER, *lines)).decode()
-    writer.write(text.splitlines(keepends=True), tmp_path / "a.xlsx", zone_named(zone))
+    writer.write(text.splitlines(keepends=True), tmp_path / "a.xlsx", zone_named(zone), machines)
     return openpyxl.load_workbook(tmp_path / "a.xlsx")
 
 
@@ -154,3 +154,53 @@ def test_texts_and_numbers_stay_within_what_excel_opens(tmp_path):
     _, long, huge, code = list(book["Values"].values)[1]
     assert (long, huge) == ("😀" * 16_383, "1.7976931348623157e+308")
     assert code in ("_x005F_x000D_", "_x000D_")  # openpyxl may leave the escape, which Excel takes back
+
+
+def filters(*pairs):
+    return [{"filter": filter, "machine": machine} for filter, machine in pairs]
+
+
+def test_each_machine_has_a_sheet_with_its_own_tags(tmp_path):
+    book = written(
+        tmp_path,
+        line("bar", 1, topic="p10/a"),
+        line("bar", 2, topic="p2/a"),
+        line("on", True, topic="p2/a"),
+        line("bar", 3, 1000, topic="p2/b"),
+        line("rpm", 4, topic="spBv1.0/shed/DDATA/saw/motor"),
+        line("t", 5, topic="stray"),
+        machines=filters(("p2/#", "Press 2"), ("+/a", "Press 10"), ("idle/#", "Idle")),
+    )
+    assert book.sheetnames == ["Press 2", "Press 10", "shed-saw", "Other sources", "Notes"]
+    assert list(book["Press 2"].values) == [
+        ("Time (CET)", "p2/a: bar", "on", "p2/b: bar"),
+        (at(2), 2, True, None),
+        (at(3), None, None, 3),
+    ]
+    assert list(book["Press 10"].values) == [("Time (CET)", "bar"), (at(2), 1)]
+    assert list(book["Notes"].values)[-1][:2] == ("shed-saw", "shed/saw")
+
+
+def test_any_name_gives_a_title_that_excel_allows():
+    names = ["a/b", "A:B", "Notes", "history", "'", "😀" * 20, "x" * 40, "x" * 41, "Other sources", ""]
+    assert list(sheets.titles_of(names).values()) == [
+        *("a-b", "A-B (2)", "Notes (2)", "history (2)", "-", "😀" * 15),
+        *("x" * 31, "x" * 27 + " (2)", "Other sources (2)", "Other sources"),
+    ]
+
+
+def test_sheets_and_their_tags_are_limited(tmp_path, monkeypatch):
+    lines = [line("bar", 1, topic=f"m{number}") for number in range(4)]
+    machines = filters(*((f"m{number}", f"M{number}") for number in range(4)))
+    monkeypatch.setattr(sheets, "SHEETS_MAX", 2)
+    monkeypatch.setattr(pivot, "TAGS_MAX", 2)
+    assert written(tmp_path, *lines, machines=machines).sheetnames == ["M0", "M1", "Other sources", "Notes"]
+    monkeypatch.setattr(pivot, "ALL_TAGS_MAX", 3)
+    (tmp_path / "rows.db").unlink()
+    with pytest.raises(pivot.TooLargeError, match="more than 3 tags"):
+        written(tmp_path, *lines, machines=machines)
+
+
+def test_the_writer_process_gets_the_machines(tmp_path):
+    workbook = workbook_of([HEADER, line("bar", 1)], tmp_path, machines=filters(("press", "Presse Süd")))
+    assert openpyxl.load_workbook(workbook.file).sheetnames == ["Presse Süd", "Notes"]
