@@ -5,7 +5,7 @@ import pytest
 from gateway.common.errors import UsageError
 from gateway.manage.machines.source_lookup import read_records
 from gateway.manage.operations import copies, groups, inputs, pauses, sources
-from tests.unit.gateway.manage.operations.test_machines import DECLARED_OVEN, METER, OVEN, gateway_with, rows
+from tests.unit.gateway.manage.operations.machine_settings import DECLARED_OVEN, METER, OVEN, gateway_with, rows
 
 NODE = '[[source]]\nname = "saw"\nnode = "shed/saw"\n'
 

@@ -1,6 +1,5 @@
 """One record for each machine: its label, its working hours, its pause and its copy."""
 
-import tomllib
 
 import pytest
 
@@ -8,37 +7,10 @@ from gateway.common.errors import UsageError
 from gateway.common.installation import settings_gate
 from gateway.common.settings.table import SettingsError
 from gateway.common.util.times import utc_ms
-from gateway.manage.machines.source_directory import NO_FACTS
 from gateway.manage.machines.source_lookup import look_up
 from gateway.manage.operations import copies, history_workbook, inputs, pauses, source_changes, sources
 from gateway.manage.spreadsheet.sheets import SheetChoice
-from tests.unit.gateway.manage.prepared import prepared
-
-OVEN = """[[input]]
-name = "oven"
-address = "modbus://192.0.2.5"
-word_order = "low-first"
-tag_topics = "tags/oven"
-tags = "name,address,type\\nHeat,40001,float32"
-"""
-METER = """[[source]]
-name = "meter"
-label = "Zähler"
-topic = "meters/SN1/#"
-series = "meters/SN0"
-silence = "1h"
-values = {decimal_comma = true}
-tags = "name,address,topic\\nPressure,ai1,meters/SN1/data"
-"""
-DECLARED_OVEN = '[[source]]\nname = "furnace"\ntopic = "inputs/oven"\n'
-
-
-def gateway_with(folder, text):
-    return prepared(folder, text, source_facts=NO_FACTS, traffic={"rows": []}, status={"inputs": []})
-
-
-def rows(gateway, table):
-    return tomllib.loads(gateway.settings_file.read_text()).get(table, [])
+from tests.unit.gateway.manage.operations.machine_settings import DECLARED_OVEN, METER, OVEN, gateway_with, rows
 
 
 def hours_of(gateway):

@@ -207,7 +207,7 @@ class Plant:
     def __init__(self, chat):
         chat.channels.stop()
         self.active = {}
-        self.channels = chat.channels = Channels(Mock(spec=Log), lambda: [*self.active.values()], Mock(), lambda: PLANT)
+        self.channels = chat.channels = Channels(Mock(spec=Log), lambda: [*self.active.values()], list, lambda: PLANT)
         self.channels.configure(Settings(alarms_slack_url="http://127.0.0.1/hook"))
 
     def fall_silent(self, numbers):
