@@ -5,7 +5,7 @@ their records have one length and differ in few places. Such a run is stored byt
 """
 
 from collections import Counter
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Iterator
 from itertools import accumulate, pairwise
 from struct import Struct, pack, unpack
 from typing import Final
@@ -51,6 +51,12 @@ def _unpack_numbers(packed: bytes) -> tuple[int, ...]:
     return unpack(f">{count}Q", _transposed(packed, count))
 
 
+def _sum_of_packed(packed: bytes) -> int:
+    if len(packed) == 8:  # in a plant with many topics, most runs have one record
+        return int.from_bytes(packed, "big")
+    return sum(_unpack_numbers(packed))
+
+
 def _transposed(rows: bytes, width: int) -> bytes:
     """Each slice costs far more than its bytes, so this goes by rows or by columns, whichever are fewer."""
     count = len(rows) // width if rows else 0
@@ -62,9 +68,9 @@ def _transposed(rows: bytes, width: int) -> bytes:
     return bytes(columns)
 
 
-def unpack_topics(chunk: bytes, topic_indexes: Container[int]) -> Iterator[Numbered]:
+def unpack_topics(chunk: bytes, topic_indexes: Collection[int]) -> Iterator[Numbered]:
     """Yield the records of these topics, run by run. Raises DamageError."""
-    position = 0
+    position, last_index = 0, max(topic_indexes, default=-1)
 
     def take(length: int) -> bytes:
         nonlocal position
@@ -75,13 +81,17 @@ def unpack_topics(chunk: bytes, topic_indexes: Container[int]) -> Iterator[Numbe
 
     while position < len(chunk):
         topic_index, count, width, first = _RUN.unpack(take(_RUN.size))
+        if topic_index > last_index:  # the runs are in the order of their topics
+            return
         if not 0 < count <= RECORDS_MAX:
             raise DamageError("a run has a wrong length")
         packed_steps = take(8 * (count - 1))  # only a wanted run needs its offsets
-        ends = [0] if width else list(accumulate(_unpack_numbers(take(8 * count)), initial=0))
-        data = take(count * width or ends[-1])
+        packed_lengths = b"" if width else take(8 * count)
         if topic_index not in topic_indexes:
+            take(count * width or _sum_of_packed(packed_lengths))
             continue
+        ends = list(accumulate(_unpack_numbers(packed_lengths), initial=0))
+        data = take(count * width or ends[-1])
         offsets = accumulate(_unpack_numbers(packed_steps), initial=first)
         if width:
             yield from zip(offsets, [data[row::count] for row in range(count)], strict=True)

@@ -13,7 +13,7 @@ from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, parse
 from gateway.broker.history import frames, index
 from gateway.broker.history.chunks import RECORDS_MAX, unpack_topics
 from gateway.broker.history.frames import DamageError, FrameReader
-from gateway.broker.history.index import BlockEntry, BlockIndex, ChunkEntry, Extent, Moment
+from gateway.broker.history.index import ANY_BEGINNING, BlockEntry, ChunkEntry, Extent, Moment
 from gateway.broker.history.stored_message import StoredMessage, dated
 
 FAULTS: Final = (DamageError, Corrupt, OSError)
@@ -77,11 +77,11 @@ class FileReader:
                 if following > self.size:  # it is being written, or was cut off
                     break
                 if self._frames.header(position).kind == frames.INDEX:
-                    found = self._index_at(position)
-                    following += sum(chunk.frame_bytes for chunk in found.chunks)
+                    content = self._frames.content(position, frames.INDEX)
+                    following = self._after_chunks(following, content)
                     if following > self.size:
                         break
-                    self._add_block(blocks, BlockEntry(position, found.extent))
+                    self._add_block(blocks, BlockEntry(position, index.extent_in(content)))
                     self.has_bad_end = False
                 position = following
             except FAULTS as error:
@@ -91,6 +91,16 @@ class FileReader:
                 position = self._frames.find_magic(position + 1)
         return blocks
 
+    def _after_chunks(self, first_chunk: int, index_content: bytes) -> int:
+        """Return the end of a block. Its index lists all its topics, and is parsed only if no frame follows."""
+        position = first_chunk
+        with suppress(*FAULTS):
+            while (header := self._frames.header(position)).kind == frames.CHUNK:
+                position += frames.HEADER_BYTES + header.length
+            return position
+        chunks = index.from_json(index_content, index.block_index_from).chunks
+        return first_chunk + sum(chunk.frame_bytes for chunk in chunks)
+
     def _add_block(self, blocks: list[BlockEntry], block: BlockEntry) -> None:
         end = blocks[-1].extent.end if blocks else self._first
         if block.extent.first > end:
@@ -99,19 +109,20 @@ class FileReader:
             blocks.append(BlockEntry(block.position - 1, Extent(end, block.extent.first, bounds, [index.ANY_TIME], [])))
         blocks.append(block)
 
-    def _index_at(self, position: int) -> BlockIndex:
-        return index.from_json(self._frames.content(position, frames.INDEX), index.block_index_from)
-
     def read(
         self,
         block: BlockEntry,
         clock: ArrivalClock,
         is_wanted: Callable[[str], bool] = lambda topic: True,
         may_match: Callable[[ChunkEntry], bool] = lambda chunk: True,
+        beginnings: tuple[str, ...] = ANY_BEGINNING,
     ) -> BlockContent:
-        """Return the intact messages of the wanted topics, from the chunks that may match."""
+        """Return the intact messages of the wanted topics with these beginnings, from the chunks that may match."""
         try:
-            chunks = self._index_at(block.position).chunks
+            content = self._frames.content(block.position, frames.INDEX)
+            if not index.may_list(content, beginnings):
+                return BlockContent([], None)
+            chunks = index.from_json(content, index.block_index_from).chunks
             position = self._frames.after(block.position)
         except FAULTS as error:
             return BlockContent([], error)
@@ -121,7 +132,8 @@ class FileReader:
         self._fault = None
         messages: list[StoredMessage] = []
         for chunk in chunks:
-            wanted = {at: topic for at, topic in enumerate(chunk.topics) if is_wanted(topic)}
+            topics = enumerate(chunk.topics)
+            wanted = {at: topic for at, topic in topics if topic.startswith(beginnings) and is_wanted(topic)}
             if wanted and may_match(chunk) and self._bytes_left >= 0:
                 try:
                     self._read_chunk(position, wanted, block.extent, clock, messages)

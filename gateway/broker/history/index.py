@@ -19,7 +19,9 @@ Span = tuple[int, int]  # the first and the last UTC ms
 
 NUMBER_MAX: Final = 1 << 62
 ANY_TIME: Final = (0, NUMBER_MAX)
+ANY_BEGINNING: Final = ("",)
 SPANS_MAX: Final = 16
+_BEGINNINGS_SEARCHED_MAX: Final = 16
 _JOIN_MS: Final = 60_000
 
 
@@ -147,6 +149,22 @@ def from_json(data: bytes, build: Callable[[Any], T]) -> T:
         return build(json.loads(data))
     except (ValueError, TypeError, LookupError, RecursionError) as error:
         raise DamageError(f"an index is invalid: {error}") from None
+
+
+def extent_in(index_content: bytes) -> Extent:
+    """Return the extent with which a block's index begins, without parsing its topics. Raises DamageError."""
+    try:
+        row, _end = json.JSONDecoder().raw_decode(index_content.decode(), 1)
+        return extent_from(row)
+    except (ValueError, TypeError, LookupError, RecursionError) as error:
+        raise DamageError(f"an index is invalid: {error}") from None
+
+
+def may_list(index_content: bytes, beginnings: tuple[str, ...]) -> bool:
+    """Tell, without parsing it, whether a block's index may list a topic with one of these beginnings."""
+    if len(beginnings) > _BEGINNINGS_SEARCHED_MAX or "" in beginnings:
+        return True
+    return any(to_json(beginning).removesuffix(b'"') in index_content for beginning in beginnings)
 
 
 def number(value: object) -> int:

@@ -25,7 +25,7 @@ from gateway.broker.core.model.history_record import NEAR_MS, has_original
 from gateway.broker.core.model.offset_ranges import overlaps, without_range
 from gateway.broker.history import index, legacy
 from gateway.broker.history.file_reader import FileReader
-from gateway.broker.history.index import NUMBER_MAX, ChunkEntry, Extent, Span
+from gateway.broker.history.index import ANY_BEGINNING, NUMBER_MAX, ChunkEntry, Extent, Span
 from gateway.broker.history.logged_births import LoggedBirths, births_before
 from gateway.broker.history.manifest import FileEntry, Manifest, files_in, path_of, read_manifest
 from gateway.broker.history.next_births import NextBirths
@@ -49,6 +49,11 @@ class Selection(NamedTuple):
     by_own_time: bool = False  # also the messages that arrived outside the period, and have values of it
     first: int = 0  # only the log offsets from ``first`` up to, but without, ``end``
     end: int = NUMBER_MAX
+    beginnings: tuple[str, ...] = ANY_BEGINNING  # of the topics; they rule out the rest of a large plant at little cost
+    # Do not search the queue's log outside the period for births or for values that are dated ahead. In a long outage,
+    # that would decode the whole queue.
+    is_quick: bool = False
+    logged_bytes_max: int = NUMBER_MAX  # of the log's decoded messages, of any topic; the later ones are left out
 
 
 @final
@@ -61,7 +66,7 @@ class PeriodFilter:
         self._own_times = own_times
 
     def looks_at_own_times(self) -> bool:
-        return self._selection.by_own_time or not self.omits_late
+        return self._selection.by_own_time or not (self.omits_late or self._selection.is_quick)
 
     def takes(self, stored: StoredMessage) -> bool:
         selection = self._selection
@@ -222,15 +227,16 @@ class Reading:
             if not self._has_arrivals(whole) and not self._has_own_times(whole):
                 self._newest_ms = index.period_of(whole.bounds, self.clock).last
                 return
+        beginnings = self._selection.beginnings
         for block in file.blocks:
             extent = block.extent
             if extent.end <= self._first_in_files() or extent.first >= self._selection.end:
                 continue
             if self._has_arrivals(extent):
-                messages, fault = file.read(block, self.clock, self._is_wanted)
+                messages, fault = file.read(block, self.clock, self._is_wanted, beginnings=beginnings)
                 self._show_progress(extent)
             elif self._has_own_times(extent):
-                messages, fault = file.read(block, self.clock, self._is_wanted, self._has_own_times)
+                messages, fault = file.read(block, self.clock, self._is_wanted, self._has_own_times, beginnings)
             else:
                 continue
             if fault is not None:
@@ -287,8 +293,9 @@ class Reading:
 
         births = only_stored = LoggedBirths(log.births, self.clock)
         range_end = 0
+        lasting = ranges if manifest.is_on else []
         try:
-            for entry in log.entries(is_needed, note_damage, ranges if manifest.is_on else []):
+            for entry in log.entries(is_needed, note_damage, lasting, self._commits(), selection.logged_bytes_max):
                 message = entry.message
                 if has_original(message) and self._scratch is None:
                     continue
@@ -305,10 +312,19 @@ class Reading:
                     continue
                 if self._scratch is not None:
                     stored = stored._replace(awaited_by=log.services_awaiting(entry), owed_to=log.owed_to(entry))
-                if stored.awaited_by or self._is_wanted(message.topic.decode(errors="replace")):
+                topic = message.topic.decode(errors="replace")
+                if stored.awaited_by or (topic.startswith(selection.beginnings) and self._is_wanted(topic)):
                     yield stored
         except QueueError as error:
             self._note_fault(str(error))
+
+    def _commits(self) -> Span | None:
+        """Return the period whose rows of the log are read, or None for all rows."""
+        selection = self._selection
+        if not selection.is_quick:
+            return None
+        until = NUMBER_MAX if selection.by_own_time else selection.until + _COMMIT_MS
+        return selection.since - _COMMIT_MS, until
 
 
 def _merged(of_files: Iterator[StoredMessage], of_log: Iterator[StoredMessage]) -> Iterator[StoredMessage]:

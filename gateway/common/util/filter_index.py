@@ -52,3 +52,14 @@ def index_of(filters: Iterable[str]) -> FilterIndex[str]:
 def beginning_of(filter: str) -> str:
     """Return the text with which all topics of a filter begin."""
     return filter.partition("+")[0].removesuffix("#").removesuffix("/")
+
+
+def beginnings_around(filters: Iterable[str]) -> tuple[str, ...]:
+    """Return texts with one of which every filter begins that overlaps these filters."""
+    found: set[str] = set()
+    for beginning in map(beginning_of, filters):
+        found.add(beginning)
+        levels = beginning.split("/")
+        for depth in range(len(levels)):
+            found.update("/".join([*levels[:depth], wildcard]) for wildcard in "+#")
+    return tuple(found)

@@ -140,7 +140,8 @@ def _samples(gateway: Gateway, period: _Period, is_taken: Callable[[str], bool])
     reach_ms = _LOOK_BACK_MS
     while True:
         first = max(period.first, period.last - reach_ms)
-        found = list(islice(Reading(gateway.data_dir, Selection(first, period.last, is_wanted)), _SAMPLES_MAX))
+        selection = Selection(first, period.last, is_wanted, is_quick=True)
+        found = list(islice(Reading(gateway.data_dir, selection), _SAMPLES_MAX))
         if found or first == period.first:
             return found
         reach_ms *= _LOOK_BACK_FACTOR

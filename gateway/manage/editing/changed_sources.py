@@ -24,9 +24,10 @@ class _Conflict(NamedTuple):
 
 
 def changed_sources(old: Sequence[SourceRule], new: Sequence[SourceRule]) -> ChangedSources:
-    old_by_name, new_by_name = ({rule.name: rule for rule in rules} for rules in (old, new))
-    before = [rule for rule in old if new_by_name.get(rule.name) != rule]
+    old_by_name = {rule.name: rule for rule in old}
     after = [rule for rule in new if old_by_name.get(rule.name) != rule]
+    unchanged = {rule.name for rule in new}.difference(rule.name for rule in after)
+    before = [rule for rule in old if rule.name not in unchanged]
     earlier, later = _rules_by_filter(before), _rules_by_filter(after)
     return ChangedSources(before, after, [own for own in later | earlier if earlier.get(own) != later.get(own)])
 

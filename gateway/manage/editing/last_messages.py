@@ -61,21 +61,19 @@ def last_messages(
 ) -> list[StoredMessage]:
     """Return them with their Sparkplug births, the oldest first. The search ends soon after all ``known`` topics."""
     index, is_readable = index_of(filters), readable_by(gateway.caller, settings)
-    beginnings = tuple(map(beginning_of, filters))  # they rule out most topics of a large plant at little cost
     has_nodes = any(filter.startswith(SPARKPLUG) for filter in filters)
 
     def is_wanted(topic: str) -> bool:
-        if not topic.startswith(beginnings):
-            return False
         return index.overlaps(topic) and (has_nodes or not topic.startswith((SPARKPLUG, "$"))) and is_readable(topic)
 
     history_flush.flush(gateway.ask, _FLUSH_S)
     by_topic: dict[bytes, list[StoredMessage]] = {}
     with contextlib.suppress(OSError):  # there is no history, or the health reports its fault
         missing = set(filter(is_wanted, known))
-        by_topic = _search(settings, is_wanted, missing, with_queues=False)
+        topics = Selection(topics=is_wanted, beginnings=tuple(map(beginning_of, filters)), is_quick=True)
+        by_topic = _search(settings, topics, missing, with_queues=False)
         if missing or not by_topic:  # the history is off, or lacks what a kill has left in the queues
-            by_topic |= _search(settings, is_wanted, missing, with_queues=True)
+            by_topic |= _search(settings, topics, missing, with_queues=True)
     per_topic = max(1, min(PER_TOPIC_MAX, KEPT_MAX // max(1, len(by_topic))))
     found = [stored for own in islice(by_topic.values(), KEPT_MAX) for stored in own[-per_topic:]]
     births = {(born.topic, born.birth.offset): (born, stored.births) for stored in found for born in stored.births}
@@ -86,7 +84,7 @@ def last_messages(
 
 
 def _search(
-    settings: Settings, is_wanted: Callable[[str], bool], missing: set[str], with_queues: bool
+    settings: Settings, topics: Selection, missing: set[str], with_queues: bool
 ) -> dict[bytes, list[StoredMessage]]:
     """Read ever longer windows, from the newest on. The topics that are found are removed from ``missing``.
 
@@ -99,10 +97,11 @@ def _search(
     since, until = now - window_ms, now + REACH_MS
 
     def is_needed(topic: str) -> bool:
-        return is_wanted(topic) and len(by_topic.get(topic.encode(), ())) < PER_TOPIC_MAX
+        return topics.topics(topic) and len(by_topic.get(topic.encode(), ())) < PER_TOPIC_MAX
 
     def read(first: int, last: int) -> Iterator[StoredMessage]:
-        return iter(Reading(settings.data_dir, Selection(first, last, is_needed), None, with_queues))
+        selection = topics._replace(since=first, until=last, topics=is_needed)
+        return iter(Reading(settings.data_dir, selection, None, with_queues))
 
     while until >= earliest and left > 0:
         limit = left if until - since <= _NARROWEST_MS else min(left, _WINDOW_MAX)

@@ -25,7 +25,7 @@ from gateway.common.settings.groups.source_tags import tag_set_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.row_changes import BEGINS, CONTINUES, ENDS, RESCALED, MachineRows, RowChange, StoredRow
 from gateway.common.status.sources import OwnedTopic
-from gateway.common.util.filter_index import beginning_of, index_of
+from gateway.common.util.filter_index import beginnings_around, index_of
 from gateway.manage.draft import Example, RowPreview
 from gateway.manage.editing.changed_sources import ChangedSources
 from gateway.manage.editing.last_messages import known_topics, last_messages
@@ -220,16 +220,16 @@ class _Comparison:
 
 def _options_around(filters: list[str], *versions: Sequence[SourceRule]) -> list[SourceOptions]:
     """Expand only the sources that can concern these filters, since a plant may have thousands."""
-    index, beginnings = index_of(filters), tuple(map(beginning_of, filters))
-    shorter = {beginning[:end] for beginning in beginnings for end in range(len(beginning))}
+    index, near = index_of(filters), beginnings_around(filters)
 
     def concerns(rule: SourceRule) -> bool:
-        if rule.topic and not rule.also and not rule.series:
-            is_near = rule.topic.startswith(beginnings) or beginning_of(rule.topic) in shorter
-            return is_near and index.overlaps(rule.topic)
         return any(index.overlaps(part.filter) or index.overlaps(part.stored_filter) for part in rule.parts)
 
-    return [options_of([rule for rule in rules if concerns(rule)]) for rules in versions]
+    found = []
+    for rules in versions:
+        candidates = [rule for rule in rules if rule.topic.startswith(near) or rule.node or rule.also or rule.series]
+        found.append(options_of(list(filter(concerns, candidates))))
+    return found
 
 
 def _outcomes(messages: list[StoredMessage], settings: Settings, options: SourceOptions) -> dict[_Field, _Outcome]:

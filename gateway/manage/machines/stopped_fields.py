@@ -35,6 +35,7 @@ TOPICS_MAX: Final = 500
 _AGES_S: Final = (10, 80, 640, 5120, 40_960, 4 * 86_400, 30 * 86_400)  # at which the sampled periods begin
 _PERIOD_MS_MAX: Final = 10 * 3_600_000
 _SEARCHED_MAX: Final = 5000  # messages in one period
+_LOGGED_BYTES_MAX: Final = 1 << 20  # about 2,000 messages of a period that only the queue has
 _RUN: Final = 10  # messages of a topic, at each end of a period
 _BYTES_MAX: Final = 16_384  # of a plain message that is sampled
 _NEW_NAMES_MAX: Final = 10
@@ -112,7 +113,7 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
 
     def is_renamed_from(time_ms: int) -> bool:
         """Tell whether the next message with one of the fields has a new field."""
-        selection = Selection(time_ms, end, lambda other: other == topic)
+        selection = Selection(time_ms, end, lambda other: other == topic, beginnings=(topic,), is_quick=True)
         for stored in islice(_readable(Reading(gateway.data_dir, selection)), _SEARCHED_MAX):
             sent = fields_of(stored)
             if sent & new or sent & former:
@@ -141,7 +142,8 @@ def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> It
         since = now - 1000 * age_s
         firsts: dict[bytes, list[StoredMessage]] = {}
         lasts: dict[bytes, deque[StoredMessage]] = {}
-        selection = Selection(since, min(until, since + _PERIOD_MS_MAX), is_sampled)
+        last = min(until, since + _PERIOD_MS_MAX)
+        selection = Selection(since, last, is_sampled, is_quick=True, logged_bytes_max=_LOGGED_BYTES_MAX)
         for stored in islice(_readable(Reading(gateway.data_dir, selection)), _SEARCHED_MAX):
             message = stored.message
             if len(topics) < TOPICS_MAX:

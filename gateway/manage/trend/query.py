@@ -104,7 +104,7 @@ class Query:
             yield _note(first, f"the history has a hole until {utc_text(end)}: {cause}")
 
     def _reading(self, since: int, until: int) -> Reading:
-        selection = Selection(since, until, self._is_wanted, by_own_time=True)
+        selection = Selection(since, until, self._is_wanted, by_own_time=True, is_quick=True)
         return Reading(self._data_dir, selection, self._own_times)
 
     def _is_wanted(self, topic: str) -> bool:

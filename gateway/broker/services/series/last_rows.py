@@ -80,7 +80,7 @@ class LastRows:
 
         while until >= earliest and left > 0:
             since = max(now_utc - window_ms, earliest)
-            reading = Reading(data_dir, Selection(since, until, is_unknown))
+            reading = Reading(data_dir, Selection(since, until, is_unknown, is_quick=True))
             for stored in islice(reading, left):
                 self.take(stored)
                 earliest, left = earliest or max(stored.arrived - REACH_MS, 0), left - 1

@@ -4,6 +4,7 @@ import heapq
 import shutil
 import sqlite3
 import tempfile
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -40,6 +41,8 @@ from gateway.common.system.clock import KEY_WALL_MS
 
 _GROUP_BYTES: Final = 1 << 20  # of neighbouring rows that are decoded together
 _ANY_OFFSET: Final = 1 << 62
+_ANY_SIZE: Final = 1 << 62
+_AFTER_ALL_TIMES: Final = 1 << 63
 _MESSAGE_BYTES: Final = 400  # RAM of a message, without its content
 
 
@@ -155,15 +158,20 @@ class StoredLog:
         is_needed: Callable[[RowHead], bool],
         note_damage: Callable[[RowHead], None],
         lasting: list[tuple[int, int]],
+        period: tuple[int, int] | None = None,
+        bytes_max: int = _ANY_SIZE,
     ) -> Iterator[Entry]:
         """Yield the messages of the needed rows by offset, although a row may be written after ones with later offsets.
 
         A running gateway deletes rows meanwhile. That counts as damage only within the ``lasting`` ranges of offsets.
+        A ``period`` in UTC ms leaves out the rows that were committed outside it, without looking at each. The rows
+        after the first ``bytes_max`` of decoded messages are left out too.
         """
         with _as_queue_error(self._database):
+            groups = _grouped(filter(is_needed, self._heads(*self._ids_of(period))), lasting, bytes_max)
             decoded: list[tuple[int, int, Entry]] = []  # a heap
             numbers = count()
-            for group in sorted(self._groups(is_needed, lasting), key=lambda group: group.first_offset):
+            for group in sorted(groups, key=lambda group: group.first_offset):
                 while decoded and decoded[0][0] < group.first_offset:
                     yield heapq.heappop(decoded)[2]
                 rows = list(filter(is_needed, self._heads(group.first_id, group.last.id)))
@@ -178,16 +186,17 @@ class StoredLog:
         with _as_queue_error(self._database):
             return [entry for row in self._heads(first_id, last_id) for entry in self._entries_in(row, note_damage)]
 
-    def _groups(self, is_needed: Callable[[RowHead], bool], lasting: list[tuple[int, int]]) -> list[_Group]:
-        groups: list[_Group] = []
-        for row in filter(is_needed, self._heads(*id_range(self._db, self._pending))):
-            if not groups or groups[-1].size >= _GROUP_BYTES:
-                groups.append(_Group(row.first_offset, row.id, row))
-            group = groups[-1]
-            group.first_offset, group.last = min(group.first_offset, row.first_offset), row
-            group.lasting_rows += overlaps(lasting, row.first_offset, row.last_offset)
-            group.size += row.size
-        return groups
+    def _ids_of(self, period: tuple[int, int] | None) -> tuple[int, int]:
+        """Return the first and the last id of the rows of a period, by bisection."""
+        first, last = id_range(self._db, self._pending)
+        if period is None:
+            return first, last
+
+        def time_from(id: int) -> int:
+            return next((row.utc_ms for row in self._heads(id, last) if row.utc_ms), _AFTER_ALL_TIMES)
+
+        ids, (since, until) = range(first, last + 1), period
+        return first + bisect_left(ids, since, key=time_from), first + bisect_left(ids, until + 1, key=time_from) - 1
 
     def _heads(self, first_id: int, last_id: int) -> Iterator[RowHead]:
         for id, last_offset, checksum, targets in target_lists(self._db, first_id, last_id, self._pending):
@@ -223,6 +232,22 @@ class StoredLog:
         if row.damaged:
             note_damage(head)
         return entries
+
+
+def _grouped(rows: Iterator[RowHead], lasting: list[tuple[int, int]], bytes_max: int) -> list[_Group]:
+    groups: list[_Group] = []
+    total = 0
+    for row in rows:
+        if not groups or groups[-1].size >= _GROUP_BYTES:
+            groups.append(_Group(row.first_offset, row.id, row))
+        group = groups[-1]
+        group.first_offset, group.last = min(group.first_offset, row.first_offset), row
+        group.lasting_rows += overlaps(lasting, row.first_offset, row.last_offset)
+        group.size += row.size
+        total += row.size
+        if total >= bytes_max:
+            break
+    return groups
 
 
 def _birth_of(key: str, data: bytes) -> KnownBirth | None:

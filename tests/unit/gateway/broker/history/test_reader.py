@@ -10,15 +10,18 @@ import pytest
 from gateway.broker.core.model.arrival_clock import ArrivalClock, Correction
 from gateway.broker.core.model.history_coverage import UNWRITTEN_MS
 from gateway.broker.core.model.message import PROVISIONAL
+from gateway.broker.core.model.record_format import u64
 from gateway.broker.history import frames, index
 from gateway.broker.history.folder import FileLimits, Folder
 from gateway.broker.history.manifest import Manifest
 from gateway.broker.history.reader import Reading, Selection, newest
+from gateway.broker.store.admin.log_reader import StoredLog
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.destinations import POSITION_KEYS
 from gateway.common.status.history import CRASH, QUOTA, RESET, UNREADABLE
 from tests.support.history_files import BIRTH, DATA_TOPIC, HOUR, MINUTE, T0, write_history
 from tests.support.sparkplug import spb_bytes as spb
+from tests.unit.gateway.broker.store.segments import segment, write_plain
 from tests.unit.gateway.broker.store.small_log import small_log
 
 SECTOR = 4096
@@ -266,3 +269,41 @@ def test_other_data_folder_gives_each_message_once_with_the_services_that_await_
     assert [(one.message.topic, one.awaited_by) for one in reading] == [
         (topic, [service]) for topic in (b"a", b"t", b"t")
     ]
+
+
+def test_blocks_without_a_wanted_beginning_are_not_parsed(tmp_path, monkeypatch):
+    blocks = [[(f"hall{minute % 10}/Öfen", b"1", T0 + minute * MINUTE)] for minute in range(30)]
+    write_history(tmp_path, blocks, is_finished=False)
+    parsed, real = [], index.block_index_from
+    monkeypatch.setattr(index, "block_index_from", lambda row: parsed.append(row) or real(row))
+    assert content(Reading(tmp_path, Selection(beginnings=("hall3/Ö",)))) == flat(blocks[3::10])
+    assert len(parsed) == 3 + 1  # and the last block, to see that it is whole
+
+
+def long_queue(folder, monkeypatch):
+    """Queue a message each minute for 1,000 minutes, which the history lacks. Return the list of decoded rows."""
+    write_history(folder, [], unmoved=[(1, 1001)])
+    with small_log(folder / DATABASE) as database:
+        database.execute("DELETE FROM segment")
+        for id in range(1, 1001):
+            batch = segment(id, [b"%d" % id])
+            batch.targets = batch.targets[:8] + u64(T0 + id * MINUTE) + batch.targets[16:]
+            write_plain(database, batch)
+    decoded, real = [], StoredLog._entries_in
+    monkeypatch.setattr(StoredLog, "_entries_in", lambda log, row, note: decoded.append(row.id) or real(log, row, note))
+    return decoded
+
+
+def test_quick_reading_decodes_only_the_queued_rows_of_its_period(tmp_path, monkeypatch):
+    decoded = long_queue(tmp_path, monkeypatch)
+    period = Selection(T0 + 500 * MINUTE, T0 + 502 * MINUTE)
+    quick = content(Reading(tmp_path, period._replace(is_quick=True)))
+    assert decoded == [499, 500, 501, 502, 503]
+    assert quick == content(Reading(tmp_path, period))
+    assert [payload for _, payload, _ in quick] == [b"500", b"501", b"502"]
+
+
+def test_sample_of_the_queue_ends_at_its_limit(tmp_path, monkeypatch):
+    decoded = long_queue(tmp_path, monkeypatch)
+    assert not list(Reading(tmp_path, Selection(topics="quiet".__eq__, is_quick=True, logged_bytes_max=4000)))
+    assert decoded == list(range(1, 11))

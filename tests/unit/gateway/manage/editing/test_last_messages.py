@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.history.reader import Selection
 from gateway.common.settings.table import Settings
 from gateway.manage.editing import last_messages
 from tests.support.history_files import write_history
@@ -22,7 +23,7 @@ def search(tmp_path, monkeypatch):
         sent = sorted((time, topic) for topic, times in arrivals.items() for time in times)
         messages = [(topic, b"1", time) for time, topic in sent]
         write_history(tmp_path, [messages[start : start + 100] for start in range(0, len(messages), 100)])
-        found = last_messages._search(Settings(data_dir=tmp_path), lambda topic: True, set(known), with_queues=False)
+        found = last_messages._search(Settings(data_dir=tmp_path), Selection(), set(known), with_queues=False)
         return {topic.decode(): [stored.arrived for stored in own[-2:]] for topic, own in found.items()}
 
     return run
