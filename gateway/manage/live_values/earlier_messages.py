@@ -22,6 +22,8 @@ SEARCHED_MAX: Final = 10_000  # messages at the end of the log
 SEARCHED_BYTES_MAX: Final = 4 << 20
 BLOCKS_MAX: Final = 200  # at the end of the history
 RETURNED_MAX: Final = 1000  # of those; reading their values costs far more than finding them
+RETURNED_FOR_EACH: Final = 20  # machine, if that is more
+FACTOR_MAX: Final = 8  # by which the searched bytes of the history grow for several machines
 PER_TOPIC_MAX: Final = 100  # tags may share a topic, each in a message of its own
 INPUT_ANSWER_S: Final = 1.0
 
@@ -33,14 +35,19 @@ class EarlierMessage(NamedTuple):
     place: Place | None = None  # of a stored message
 
 
-def from_log(gateway: Gateway, is_wanted: Callable[[str], bool], only_sent: bool = False) -> Iterator[EarlierMessage]:
+def from_log(
+    gateway: Gateway, is_wanted: Callable[[str], bool], only_sent: bool = False, machines: int = 1
+) -> Iterator[EarlierMessage]:
     """Yield the last stored messages of each topic, oldest first. A busy topic does not displace a quiet one.
 
-    ``only_sent`` leaves out the first rows of series, which repeat a value with the time of a change.
+    ``only_sent`` leaves out the first rows of series, which repeat a value with the time of a change. The limits grow
+    with the number of ``machines`` that the topics belong to.
     """
     found = []
+    factor = min(machines, FACTOR_MAX)
+    returned_max = max(RETURNED_MAX, RETURNED_FOR_EACH * machines)
     with contextlib.suppress(OSError):
-        kept = reader.newest(gateway.data_dir, is_wanted, BLOCKS_MAX, SEARCHED_BYTES_MAX)
+        kept = reader.newest(gateway.data_dir, is_wanted, BLOCKS_MAX, factor * SEARCHED_BYTES_MAX)
         found += [(stored.message, stored.arrived) for stored in kept]
     with contextlib.suppress(QueueError):  # the health reports a damaged store
         queued = newest(gateway.data_dir / DATABASE, SEARCHED_MAX, SEARCHED_BYTES_MAX)
@@ -56,8 +63,8 @@ def from_log(gateway: Gateway, is_wanted: Callable[[str], bool], only_sent: bool
     for _, earlier in sorted(by_offset.items()):
         if earlier.arrived and is_wanted(earlier.topic):
             by_topic.setdefault(earlier.topic, []).append(earlier)
-    for messages in list(by_topic.values())[:RETURNED_MAX]:
-        yield from messages[-min(max(1, RETURNED_MAX // len(by_topic)), PER_TOPIC_MAX) :]
+    for messages in list(by_topic.values())[:returned_max]:
+        yield from messages[-min(max(1, returned_max // len(by_topic)), PER_TOPIC_MAX) :]
 
 
 def from_input(gateway: Gateway, row: InputRow, positions: Sequence[int]) -> Iterator[EarlierMessage]:

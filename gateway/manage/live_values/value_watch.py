@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # it is imported at its first use, since protobuf takes sever
 
 _FLUSH_S: Final = 1.0
 _RETAINED_S: Final = 0.1  # for the retained messages and births to arrive
+_RETAINED_WAITS_MAX: Final = 100  # further ones, while they keep coming
 
 
 @final
@@ -42,8 +43,9 @@ class Watch:
         values: "LastValues",
         labels: SourceLabels | None = None,
         only_sent: bool = False,
+        machines: int = 1,
     ) -> None:
-        self._labels, self._only_sent = labels, only_sent
+        self._labels, self._only_sent, self._machines = labels, only_sent, machines
         self._gateway, self._client, self._filter, self._values = gateway, client, filter, values
         self._is_of_source = is_of_source
         self._is_readable = topic_selection(gateway, filter)
@@ -59,9 +61,9 @@ class Watch:
     def read(self, seconds: float) -> LiveValues:
         if self._is_first and self._client is not None:
             history_flush.flush(self._gateway.ask, _FLUSH_S)
-        for packet in () if self._client is None else self._client.packets(seconds):
-            if isinstance(packet, Publish):
-                self._take(packet)
+        has_retained = self._receive(seconds)
+        for _ in range(_RETAINED_WAITS_MAX if self._only_sent else 0):  # its caller reads only once
+            has_retained = has_retained and self._receive(seconds)
         if self._is_first:
             self._is_first = False
             self._take_earlier()
@@ -70,6 +72,15 @@ class Watch:
         values = [value for value in self._values.changes() if not self._has_ended(value)]
         labels = self._labels.of(value["source"] for value in values) if self._labels else {}
         return {"values": values, "labels": labels, "more": self._values.has_more, "now": utc_ms()}
+
+    def _receive(self, seconds: float) -> bool:
+        """Take the messages that arrive within this time. Return True if one of them was retained."""
+        has_retained = False
+        for packet in () if self._client is None else self._client.packets(seconds):
+            if isinstance(packet, Publish):
+                self._take(packet)
+                has_retained = has_retained or packet.retain
+        return has_retained
 
     def _has_ended(self, value: LiveValue) -> bool:
         """The last row of a PLC's removed tag looks like a failed read. Only the settings tell the two apart."""
@@ -93,7 +104,7 @@ class Watch:
             self._values.take(name, packet.payload, utc_ms(), True)
 
     def _take_earlier(self) -> None:
-        for message in earlier_messages.from_log(self._gateway, self._is_wanted, self._only_sent):
+        for message in earlier_messages.from_log(self._gateway, self._is_wanted, self._only_sent, self._machines):
             if message.topic not in self._large_inputs:
                 self._values.take_earlier(*message)
         for row in self._inputs:
@@ -128,8 +139,13 @@ def watching(gateway: Gateway, filter: str, is_of_source: Callable[[str], bool],
         yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway))
 
 
-def last_known(gateway: Gateway, filters: list[str], sources: SourceOptions, most: int) -> LiveValues:
-    """Return the last value of each tag as ``sources`` read it, also while the broker is stopped."""
+def last_known(
+    gateway: Gateway, filters: list[str], sources: SourceOptions, most: int, machines: int = 1
+) -> LiveValues:
+    """Return the last value of each tag as ``sources`` read it, also while the broker is stopped.
+
+    The search goes further if the filters are those of several ``machines``.
+    """
     from gateway.manage.live_values.last_values import LastValues
 
     values = LastValues(sources, values_max=most, is_whole=True)
@@ -138,7 +154,8 @@ def last_known(gateway: Gateway, filters: list[str], sources: SourceOptions, mos
         client = None
         with contextlib.suppress(NoBrokerError):
             client = stack.enter_context(client_of(gateway, filter, retain_as_published=False))
-        return Watch(gateway, client, filter, index_of(filters).overlaps, values, only_sent=True).read(_RETAINED_S)
+        watch = Watch(gateway, client, filter, index_of(filters).overlaps, values, only_sent=True, machines=machines)
+        return watch.read(_RETAINED_S)
 
 
 def _data_topic(birth: str) -> str:

@@ -1,7 +1,7 @@
 """Edit the ``[[source]]`` of any listed machine. A machine without one gets a row that is linked to it."""
 
 from collections.abc import Container, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from gateway.common.errors import UsageError
 from gateway.common.installation import settings_gate
@@ -19,6 +19,11 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machines.former_names import is_several
 
 _SAY_NOTHING: Final = frozenset({"name", "silence", *LINKS})  # in a row without topics, whose silence is never
+
+
+class MachineKeys(NamedTuple):
+    source: SourceSummary
+    keys: Mapping[str, Any]
 
 
 def link_of(source: SourceSummary) -> dict[str, str]:
@@ -47,15 +52,19 @@ def with_keys(edit: Edit, gateway: Gateway, source: SourceSummary, keys: Mapping
 
 
 def with_keys_of_all(edit: Edit, gateway: Gateway, sources: Iterable[SourceSummary], keys: Mapping[str, Any]) -> Edit:
+    return with_own_keys(edit, gateway, [MachineKeys(source, keys) for source in sources])
+
+
+def with_own_keys(edit: Edit, gateway: Gateway, changes: Iterable[MachineKeys]) -> Edit:
     """Like ``with_keys``, for several machines. The file is rewritten once, and not for each machine."""
-    given = {key: value for key, value in keys.items() if value is not None}
     stored = {row.get("name"): row for row in edit.rows(SOURCES.table)}
     taken = {rule.name for rule in gateway.settings.source}
     added: list[Row] = []
     changed: dict[str, Row] = {}
     removed: set[str] = set()
-    for source in sources:
+    for source, keys in changes:
         name = source["declaration"]
+        given = {key: value for key, value in keys.items() if value is not None}
         if name is None:
             if given:
                 if "name" in given:

@@ -13,11 +13,12 @@ from gateway.common.settings.groups.source import name_for
 from gateway.common.settings.groups.source_tags import SourceTag
 from gateway.manage.editing.row_editor import INPUTS, Edit
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.machine_rows import with_own_keys
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.operation import Download, Range, operation
 from gateway.manage.operations.inputs import BYTES_MAX, change_tags
 from gateway.manage.tag_editing.cells import guarded
-from gateway.manage.tag_editing.device_table import DeviceTable
+from gateway.manage.tag_editing.device_table import DeviceTable, read_values
 from gateway.manage.tag_editing.edits import EditedTable, Fault, edit_of
 from gateway.manage.tag_editing.plc_table import PlcTable
 from gateway.manage.tag_editing.table import (
@@ -140,12 +141,13 @@ def set_(
         raise UsageError("; ".join([*faults[:_FAULTS_SHOWN], *more]))
     edit = Edit(gateway)
     before = edit.text
-    plc_tags = {}
+    plc_tags, device_keys = {}, []
     for edited in tables:
         if edited.is_changed and isinstance(edited.table, PlcTable):
             plc_tags[edited.table.input_name] = edited.table.text_of(edited.rows)
         elif edited.is_changed and isinstance(edited.table, DeviceTable):
-            edited.table.write(edit, edited.rows)
+            device_keys.append(edited.table.keys_for(edit, edited.rows))
+    with_own_keys(edit, gateway, filter(None, device_keys))
     if plc_tags:
         change_tags(gateway, edit, plc_tags)
     if edit.text != before:
@@ -192,17 +194,20 @@ def _faults(tables: Iterable[EditedTable]) -> list[Fault]:
     return list(found.values())
 
 
-def _tables(gateway: Gateway, names: Sequence[str]) -> Iterator[MachineTable]:
+def _tables(gateway: Gateway, names: Sequence[str]) -> list[MachineTable]:
     if not 0 < len(names) <= MACHINES_MAX:
         raise UsageError(f"expected 1 to {MACHINES_MAX} machines")
     everybody = read_overview(gateway)["sources"]
-    sources = {source["name"]: source for source in (require_source(everybody, name) for name in names)}
     records = functools.cache(lambda: read_records(gateway))  # only devices need them
+    sources = {source["name"]: source for source in (require_source(everybody, name) for name in names)}
+    tables: list[MachineTable] = []
     for source in sources.values():
         if source["input"]:
-            yield PlcTable(gateway, source["name"], INPUTS.named(gateway.settings, source["input"]))
+            tables.append(PlcTable(gateway, source["name"], INPUTS.named(gateway.settings, source["input"])))
         else:
-            yield DeviceTable(gateway, source, everybody, records())
+            tables.append(DeviceTable(gateway, source, everybody, records()))
+    read_values(gateway, [table for table in tables if isinstance(table, DeviceTable)])
+    return tables
 
 
 def _edited(

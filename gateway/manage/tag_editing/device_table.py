@@ -13,7 +13,6 @@ from gateway.broker.machines.sources import node_of, topics_text
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import ALL_PARTS, breadth_of
 from gateway.common.base.topics import matches, overlap
-from gateway.common.base.value_options import SourceOptions
 from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.problem import argument
@@ -32,17 +31,16 @@ from gateway.common.status.sources import SourceSummary
 from gateway.common.status.values import LiveValue
 from gateway.manage.editing.row_editor import Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.live_values.value_watch import last_known
 from gateway.manage.machines import machine_rows
 from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, keys_of_parts, own_parts
 from gateway.manage.machines.device_moves import in_force, is_device_row
 from gateway.manage.machines.own_filters import own_topics, record_of
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
+from gateway.manage.tag_editing.sent_values import SentValues, sent_values
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
 
 _OTHERS_MAX: Final = 256
 _NAMES_MAX: Final = 5
-_WATCHED_ALONE_MAX: Final = 4  # filters; more are watched together
 _DIGITS: Final = re.compile(r"([0-9]{1,20})")
 _Rows = dict[tuple[str, str], SourceTag]  # by address and topic
 _Sent = dict[str, dict[str, LiveValue]]  # by address, and then by topic or Sparkplug device
@@ -50,6 +48,8 @@ _Sent = dict[str, dict[str, LiveValue]]  # by address, and then by topic or Spar
 
 @final
 class DeviceTable:
+    """It has no rows until ``read_values`` was called for it."""
+
     def __init__(
         self, gateway: Gateway, source: SourceSummary, everybody: Sequence[SourceSummary], records: Records
     ) -> None:
@@ -61,7 +61,7 @@ class DeviceTable:
         self.notes: list[str] = []
         self.warnings: list[str] = []
         self._gateway, self._source = gateway, source
-        self._others = [other for other in everybody if other["name"] != self.name and other["topics"]]
+        self._everybody = everybody
         self._records, self._record = records, record_of(records, source)
         rule = self._rule = self._record.rule if self._record else None
         self._claim: Claim | None = None  # of its first table
@@ -74,7 +74,19 @@ class DeviceTable:
         self._stored = {(tag.address, tag.topic): tag for tag in stored}
         self._stored_by_address: dict[str, list[SourceTag]] = _by_address(stored)
         self._wholes: set[str] = set()  # the addresses of the values that have parts
-        self._sent = self._read_sent()
+        self._sent: _Sent = {}
+        self._tags: list[SourceTag] = []
+
+    @property
+    def parts_in_use(self) -> list[Part]:
+        """The narrowest first."""
+        parts = (part for part in self._parts if not part.is_set_apart)
+        return sorted(parts, key=lambda part: breadth_of(part.filter))
+
+    def take_values(self, known: SentValues) -> None:
+        if known.has_more:
+            self._warn(f"It has sent more than {TAGS_MAX:,} values. The others are not listed.")
+        self._sent = self._by_series(known.values)
         self._tags = self._listed()
         self.notes += self._notes_on_topics()
 
@@ -122,21 +134,10 @@ class DeviceTable:
                 return owner.title
         return ""
 
-    def _read_sent(self) -> _Sent:
-        """Read the values without the tags, but under the topics of their series, which outlive a device."""
-        parts = sorted(
-            (part for part in self._parts if not part.is_set_apart), key=lambda part: breadth_of(part.filter)
-        )
-        groups: dict[str, list[str]] = {}
-        for part in parts:
-            group = part.filter if len(parts) <= _WATCHED_ALONE_MAX else part.filter.partition("/")[0]
-            groups.setdefault(group, []).append(part.filter)
-        options = SourceOptions(self._gateway.settings.source_options.declared)
-        answers = [last_known(self._gateway, filters, options, TAGS_MAX) for filters in groups.values()]
-        if any(known["more"] for known in answers):
-            self._warn(f"It has sent more than {TAGS_MAX:,} values. The others are not listed.")
+    def _by_series(self, values: list[LiveValue]) -> _Sent:
+        """Put the values under the topics of their series, which outlive a device."""
+        parts = self.parts_in_use
         sent: _Sent = {}
-        values = [value for known in answers for value in known["values"] if value["name"]]  # or else unreadable
         for value in sorted(values, key=lambda value: value["time"] or 0):
             topic = self._topic_of(value, parts)
             if topic is None:
@@ -216,7 +217,8 @@ class DeviceTable:
         is_node = self._parts[0].is_node
         names = [
             other["name"]
-            for other in self._others
+            for other in self._everybody
+            if other["name"] != self.name and other["topics"]
             if not other["input"] and all(bool(node_of(topic)) == is_node for topic in other["topics"])
         ]
         return [{"name": name, "is_identical": False} for name in sorted(names, key=_in_natural_order)[:_OTHERS_MAX]]
@@ -262,7 +264,7 @@ class DeviceTable:
             if culprit is not None:
                 yield CellFault(culprit, error.column, error.cause)
         except TagError:
-            pass  # no cell is to blame, so ``write`` reports it
+            pass  # no cell is to blame, so ``keys_for`` reports it
 
     def _shared_names(self, edited: dict[SourceTag, Row], stored: dict[str, list[SourceTag]]) -> Iterator[CellFault]:
         """Two values of one message need two names. A field that a firmware has renamed may take its former name."""
@@ -315,14 +317,16 @@ class DeviceTable:
                     found[key] = SourceTag(*cells)
         return found
 
-    def write(self, edit: Edit, rows: list[Row]) -> None:
-        """Put rows without faults into the settings. Raises UsageError if they cannot be used together."""
+    def keys_for(self, edit: Edit, rows: list[Row]) -> machine_rows.MachineKeys | None:
+        """Return the keys that store rows without faults, or None if nothing changes. ``edit`` gets what other machines
+        give up. Raises UsageError if the rows cannot be used together.
+        """
         try:
             tags = checked_source_tags(self._to_store(rows))
         except TagError as error:
             raise UsageError(f"{self.name}: {error}") from None
         if tags == list(self._stored.values()):
-            return
+            return None
         new = [tag.address for tag in tags if (tag.address, tag.topic) not in self._stored]
         sent = {address.rpartition("/")[0] + ALL_PARTS for address in self._sent} | self._sent.keys()
         wholes = tuple(f"{whole}/" for whole in self._wholes)
@@ -338,7 +342,12 @@ class DeviceTable:
             keys |= machine_rows.keys_of_first_topics(self._source)
             if exact := [part for part in self._parts if part.head == part.filter]:
                 notes.append(f"The tags of {self.name} apply to exactly {filters_text(exact)}, and to no topic beside.")
-        machine_rows.with_keys(edit, self._gateway, self._source, keys)
+        return machine_rows.MachineKeys(self._source, keys)
+
+
+def read_values(gateway: Gateway, tables: Sequence[DeviceTable]) -> None:
+    for table, known in zip(tables, sent_values(gateway, [table.parts_in_use for table in tables]), strict=True):
+        table.take_values(known)
 
 
 def _first_parts(records: Records, source: SourceSummary) -> list[Part]:

@@ -8,8 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.common.errors import UsageError
+from gateway.common.settings import rows
 from gateway.common.status.row_changes import row_text
-from gateway.manage.live_values import value_watch
+from gateway.manage.live_values import earlier_messages, value_watch
 from gateway.manage.operations import acl, changes, tags
 from gateway.mqtt.encode import make_publish
 from sparkplug.topic import CERTIFICATES
@@ -328,3 +329,17 @@ def test_removed_tag_of_a_plc_is_no_live_value(tmp_path):
     write_history(tmp_path, [[(topic, json.dumps({"metrics": metrics}).encode(), T0)]])
     values = value_watch.last_known(gateway, [topic], gateway.settings.source_options, 100)["values"]
     assert [(value["name"], value["quality"]) for value in values] == [("Zone1", "bad"), ("Zone2/0", "bad")]
+
+
+@pytest.mark.parametrize("layout", ["meters/{}", "{}/meter"])
+def test_edit_of_many_machines_searches_and_rewrites_once(tmp_path, monkeypatch, layout):
+    heads = {f"m{number}": layout.format(f"SN{number}") for number in range(30)}
+    text = "".join(f'[[source]]\nname = "{name}"\ntopic = "{head}/#"\n' for name, head in heads.items())
+    gateway = meter(tmp_path, *((f"{head}/data", {"ai1": 1, name: 2}) for name, head in heads.items()), text=text)
+    calls = []
+    for module, name in ((earlier_messages, "from_log"), (rows, "_changed")):
+        real = getattr(module, name)
+        monkeypatch.setattr(module, name, lambda *given, real=real: calls.append(real.__name__) or real(*given))
+    save(gateway, " ".join(heads), {"search": "*", "cells": {"unit": "bar"}})
+    assert calls == ["from_log", "_changed"]
+    assert [stored(gateway, "source", at) for at in range(30)] == [["ai1,ai1,bar", f"{n},{n},bar"] for n in heads]
