@@ -77,7 +77,10 @@ def trie_nodes(trie: Trie) -> int:
 
 
 def retained_levels(retained: Retained) -> int:
-    return len(retained._with_all_below([retained._root]))
+    levels = [retained._root]
+    for level in levels:
+        levels.extend(level.children.values())
+    return len(levels)
 
 
 def unaccounted(ledger: Ledger, sid: int, matched: int, acknowledged: int, held: int) -> int:

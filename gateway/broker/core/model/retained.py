@@ -19,7 +19,9 @@ from gateway.common.base.topics import Subscription, matches
 
 ENTRY_BYTES: Final = 550  # RAM overhead of a retained message
 LEVEL_BYTES: Final = 300
-LISTED_MAX: Final = 512  # matches that a scan remembers; with more it walks all topics
+# A scan lists its matches, unless they are over this share of all topics. It then walks all topics, which needs no RAM.
+LISTED_SHARE: Final = 8
+LISTED_MIN: Final = 512  # matches that a scan always lists
 
 
 @final
@@ -208,15 +210,26 @@ class Retained:
         """Return the matches of a filter, or None if there are too many to list."""
         if filter == "#":
             return None
-        found = [level.entry for level in self._ends(filter) if level.entry is not None]
-        return sorted(found, key=_order_of) if len(found) <= LISTED_MAX else None
+        limit = max(LISTED_MIN, len(self._entries) // LISTED_SHARE)
+        levels = self._levels_of(filter)
+        found: list[_Entry] = []
+        has_all_below = filter.endswith("#")
+        while levels:
+            level = levels.pop()
+            if level.entry is not None:
+                found.append(level.entry)
+                if len(found) > limit:
+                    return None
+            if has_all_below and level.children:
+                levels.extend(level.children.values())
+        return sorted(found, key=_order_of)
 
-    def _ends(self, filter: str) -> list[_Level]:
-        """Return the tree nodes that the filter matches; for ``#``, this includes all their descendants."""
+    def _levels_of(self, filter: str) -> list[_Level]:
+        """Return the tree nodes that a filter matches, apart from those below its ``#``."""
         levels = [self._root]
         for pattern in filter.split("/"):
             if pattern == "#":
-                return self._with_all_below(levels)
+                break
             next_levels: list[_Level] = []
             for level in levels:
                 if pattern != "+":
@@ -231,18 +244,6 @@ class Retained:
             if not levels:
                 break
         return levels
-
-    def _with_all_below(self, levels: list[_Level]) -> list[_Level]:
-        out: list[_Level] = []
-        next_levels = levels
-        while next_levels:
-            out.extend(next_levels)
-            levels = next_levels
-            next_levels = []
-            for level in levels:
-                if level.children:
-                    next_levels.extend(level.children.values())
-        return out
 
     def _visible(self) -> list[_Level]:
         """Return the first levels that a leading wildcard may match [MQTT-4.7.2-1]."""

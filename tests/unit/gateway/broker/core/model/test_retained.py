@@ -162,3 +162,19 @@ def test_message_without_an_expiry_outlasts_many_updates_of_one_that_expires():
     for deadline in range(1, 100):
         retained.set("t", Message(b"t", b"1", 1, True, b"", deadline))
     assert list(retained.expired(1000)) == ["t"]
+
+
+@pytest.mark.parametrize(("filter", "count"), [("site/3/#", 600), ("site/+/7", 20), ("+/3/+", 600)])
+def test_a_filter_for_one_branch_lists_only_that_branch(filter: str, count: int) -> None:
+    retained = holding(*(f"site/{line}/{tag}" for tag in range(600) for line in range(20)))
+    scan = retained.scan(filter)
+    assert retained.peek(scan) is not None
+    assert len(scan.listed) == len(topics(retained, filter)) == count
+
+
+def test_a_filter_for_most_topics_keeps_no_list() -> None:
+    names = [f"site/{line}/{tag}" for tag in range(600) for line in range(2)]
+    retained = holding(*names)
+    scan = retained.scan("site/#")
+    assert retained.peek(scan) is not None
+    assert (scan.listed, topics(retained, "site/#")) == (None, names)
