@@ -3,9 +3,9 @@
 from gateway.broker.core.log.durable_queue import all_backlogs
 from gateway.broker.core.log.group_commit import pending_targets, sid_of
 from gateway.broker.core.log.priority_queues import drops, in_memory
-from gateway.broker.core.log.readahead import target_of
 from gateway.broker.core.model.backlog import RELEASING, STAGED, Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.log_row import target_of
 from gateway.broker.core.model.record_format import Entry
 from gateway.broker.features.uplink.state import uplinks_of
 from tests.support.core.memory import DictStore, entries

@@ -27,7 +27,6 @@ from gateway.broker.core.log.durable_queue import (
     restore_released,
 )
 from gateway.broker.core.log.priority_queues import enable_priorities, find, restored
-from gateway.broker.core.log.readahead import target_of
 from gateway.broker.core.log.segments import RECORD_BYTES, absorb, can_merge, retire, row_of
 from gateway.broker.core.model.backlog import (
     BIRTH_QUEUE,
@@ -40,7 +39,7 @@ from gateway.broker.core.model.backlog import (
     placeholder,
 )
 from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core, StoredInflight
-from gateway.broker.core.model.log_row import LogRow
+from gateway.broker.core.model.log_row import LogRow, target_of
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
 from gateway.broker.core.model.record_format import (
     Corrupt,

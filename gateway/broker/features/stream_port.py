@@ -16,11 +16,12 @@ from gateway.broker.core.log import outcomes, retention
 from gateway.broker.core.log.deferred_write import may_defer
 from gateway.broker.core.log.durable_queue import release_segment
 from gateway.broker.core.log.quota_shares import admits_retained
-from gateway.broker.core.log.readahead import count_damage, entries_for, target_of
+from gateway.broker.core.log.readahead import count_damage, entries_for
 from gateway.broker.core.log.scan import has_unreadable, next_batch, rows_by_segment, schedule_read
 from gateway.broker.core.log.write_stall import no_room
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core, Kind, SegmentRead
+from gateway.broker.core.model.log_row import target_of
 from gateway.broker.core.model.message import PROVISIONAL, Message, Segment
 from gateway.broker.core.model.outcomes import ACKNOWLEDGED
 from gateway.broker.core.model.policy import Policy

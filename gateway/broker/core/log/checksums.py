@@ -3,9 +3,8 @@
 Format: length and CRC-32 of the header, then for each record ``2 * length + flag``, the step of its log offset if the
 flag is set (otherwise 1), and its CRC-32. A record's CRC starts from its log offset, so it covers that too.
 
-The format is stored, and earlier releases read it. ``skip_message`` must pass over exactly the bytes that
-``record_format.pack_message`` writes. The store calls these functions without the core, so they use only their
-arguments.
+The format is stored, and earlier releases read it. The store calls these functions without the core, so they use only
+their arguments.
 """
 
 from typing import Final
@@ -14,10 +13,6 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.broker.core.model.record_format import (
-    DEADLINE,
-    INGESTED,
-    LONG_TIME,
-    TIMED,
     Corrupt,
     Reader,
     TargetSet,
@@ -26,6 +21,8 @@ from gateway.broker.core.model.record_format import (
     pack_segment_targets,
     put_number,
     read_message,
+    skip_fields,
+    skip_message,
 )
 
 CRC_CHUNK: Final = 5120  # zlib releases the interpreter lock above this, and getting it back takes milliseconds
@@ -46,32 +43,6 @@ def put_crc(out: bytearray, crc: int) -> None:
 
 def read_crc(reader: Reader) -> i64:
     return int.from_bytes(reader.take(4), "big")
-
-
-def skip_fields(reader: Reader, count: i64) -> None:
-    while count > 0:
-        size = reader.number()
-        if size > reader.end - reader.at:
-            raise Corrupt("ends early")
-        reader.at += size
-        count -= 1
-
-
-def skip_message(reader: Reader) -> None:
-    """Advance past one stored message without decoding it."""
-    flags = reader.u8()
-    if flags & DEADLINE:
-        reader.at += 8  # the expiry time
-    if flags & INGESTED:
-        reader.at += 9  # the ingest time and flags
-    fields: i64 = 3  # topic, properties and payload
-    if flags & TIMED:
-        if reader.u8() == LONG_TIME:
-            reader.at += 9  # the clock state and the time
-        else:
-            reader.at += 3
-            fields = 2 + (reader.u8() & 1)  # the last bit of a short time says whether properties follow
-    skip_fields(reader, fields)
 
 
 def record_checksums(records: bytes) -> bytes | None:

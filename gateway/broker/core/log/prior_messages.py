@@ -13,13 +13,13 @@ from mypy_extensions import i64
 
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.log.durable_queue import add_pending
-from gateway.broker.core.log.readahead import retry_later, target_of
+from gateway.broker.core.log.readahead import retry_later
 from gateway.broker.core.log.scan import has_unreadable, next_batch, pin, rows_by_segment, schedule_read
 from gateway.broker.core.log.segments import unpin
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core, SegmentRead
 from gateway.broker.core.model.commit import COUNT_PRIOR
-from gateway.broker.core.model.log_row import LogRow
+from gateway.broker.core.model.log_row import LogRow, target_of
 from gateway.broker.core.model.prior_messages import PriorMessages
 from gateway.broker.core.model.session import Session, session_of
 from gateway.common.base.acl import Permissions

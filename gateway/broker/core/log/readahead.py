@@ -1,8 +1,8 @@
 """Read-ahead: refill a durable queue's RAM window from disk until it catches up with the end of the log.
 
 The scheduler calls ``refill``, which requests rows with ``fetch``. When they arrive, ``loaded`` puts them into
-``backlog.fetched_rows``, and ``fill_window`` decodes them into ``backlog.loaded_deliveries``, a slice at a time to keep
-event-loop iterations short. Queues share reads (``core.pending_reads``) and decoded rows (``core.row_cache``).
+``backlog.fetched_rows``, and ``fill_window`` moves the queue's own records into ``backlog.loaded_deliveries``, a slice
+at a time, so that the event loop goes on. Queues share reads (``core.pending_reads``) and rows (``core.row_cache``).
 
 These rules must hold:
 - A queue may be unloaded or ended during a read. It takes the result only if its ``read_token`` still matches.
@@ -34,7 +34,7 @@ from gateway.broker.core.log.scan import READ_BYTES, has_unreadable, rows_by_seg
 from gateway.broker.core.log.segments import row_ids_after
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, Core, ReadRetry, SegmentRead
-from gateway.broker.core.model.log_row import LogRow
+from gateway.broker.core.model.log_row import LogRow, target_of
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.record_format import Entry, StoredTarget
 from gateway.broker.core.model.session import session_of
@@ -182,13 +182,6 @@ def load_uncommitted(core: Core, backlog: Backlog, messages: list[Message]) -> N
                 break
 
 
-def target_of(targets: list[StoredTarget], sid: int) -> StoredTarget | None:
-    for target in targets:
-        if target.sid == sid:
-            return target
-    return None
-
-
 def target_for_queue(backlog: Backlog, entry: Entry) -> StoredTarget | None:
     """Return a record's delivery options for this queue, from its targets or the filters for prior messages."""
     target = target_of(entry.targets, backlog.sid)
@@ -277,17 +270,9 @@ def entries_for(backlog: Backlog, row_id: int, row: LogRow) -> list[Entry]:
     """Return the records of a row that are addressed to this queue, settled ones included."""
     if row_id in backlog.gaps or row.segment.id not in backlog.pending_by_segment:
         return []
-    found: list[Entry] = []
-    matching_targets: list[StoredTarget] | None = None  # most records share one target set: it is searched once
-    for entry in row.intact():
-        if entry.targets is matching_targets or target_of(entry.targets, backlog.sid) is not None:
-            matching_targets = entry.targets
-            found.append(entry)
-        elif (
-            backlog.prior_messages is not None and backlog.prior_messages.target(entry.message, backlog.sid) is not None
-        ):
-            found.append(entry)
-    return found
+    if backlog.prior_messages is None:
+        return row.entries_of(backlog.sid)
+    return [entry for entry in row.intact() if target_for_queue(backlog, entry) is not None]
 
 
 def count_damage(core: Core, backlog: Backlog, segment: Segment, rows: dict[int, LogRow], now: i64) -> None:
@@ -317,21 +302,30 @@ def fill_window(core: Core, backlog: Backlog, now: i64) -> bool:
             break
         if backlog.current_row is not row:
             backlog.current_row = row
+            backlog.current_entries = entries_to_load(backlog, row_id, row)
             backlog.next_record_index = 0
-        while row_id not in backlog.gaps and (entry := row.entry(backlog.next_record_index)) is not None:
+        entries = backlog.current_entries
+        while backlog.next_record_index < len(entries):
             if len(backlog.loaded_deliveries) >= limit or not has_room(core, backlog):
                 return True
             backlog.next_record_index += 1
-            load_entry(core, backlog, entry, inflight)
+            load_entry(core, backlog, entries[backlog.next_record_index - 1], inflight)
         if backlog.fetched_rows.pop(row_id, None) is not None:
             backlog.fetched_bytes -= row.size
         backlog.last_read_row_id = row_id
-        backlog.current_row = None
+        backlog.leave_row()
         if row.damaged:
             segment.damaged = True  # prevents further merges
         if segment.damaged and row_id == segment.last_row_id:
             drop_damaged(core, backlog, segment, NO_OFFSETS, now)
     return len(backlog.loaded_deliveries) > before
+
+
+def entries_to_load(backlog: Backlog, row_id: int, row: LogRow) -> list[Entry]:
+    """The filters for prior messages can change while a row is loaded, so ``load_entry`` applies them."""
+    if row_id in backlog.gaps:
+        return []
+    return row.entries_of(backlog.sid) if backlog.prior_messages is None else row.intact()
 
 
 def load_entry(core: Core, backlog: Backlog, entry: Entry, inflight: set[int]) -> None:

@@ -128,8 +128,8 @@ def drop_oldest(
 ) -> None:
     """Drop ``size`` bytes of the queue's oldest messages in this segment, all of whose rows were read."""
     goal = backlog.bytes - size
-    for row in rows.values():
-        row.intact()  # decoding sets ``row.damaged``
+    for id, row in rows.items():
+        entries_for(backlog, id, row)  # decoding sets ``row.damaged``
     count_damage(core, backlog, segment, rows, now)
     for id, row in rows.items():
         # The read position follows, or each dropped offset would have to be remembered.

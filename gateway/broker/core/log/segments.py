@@ -36,7 +36,7 @@ SCALE_SEGMENTS: Final = 128
 SCALE_MAX: Final = 32
 MERGE_ROWS: Final = 4096
 MERGE_MESSAGES: Final = 16_384  # eviction and retention decode a segment in one event-loop iteration
-ROW_CACHE_BYTES: Final = 1_048_576  # serialized size of the cache of decoded rows
+ROW_CACHE_BYTES: Final = 1_048_576  # the weight of the rows in the cache; see RowCache
 
 
 def retains_all(core: Core) -> bool:
@@ -141,6 +141,9 @@ def retire(core: Core, segment: Segment, now: i64) -> None:
         return
     core.log.remove(segment)
     core.quota.compaction_candidates.pop(segment.id, None)
+    if core.row_cache.rows:
+        for row_id in range(segment.id, segment.last_row_id + 1):
+            core.row_cache.forget(row_id)
     if segment.damaged:
         note_hole(core, segment, DAMAGE)
         delete_segment(core, segment, now)

@@ -17,6 +17,7 @@ from mypy_extensions import i64, mypyc_attr
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.prior_messages import PriorMessages
+from gateway.broker.core.model.record_format import Entry
 from gateway.common.base.fifo import Fifo
 
 # The states of an outgoing QoS 1 or 2 delivery. Code compares them, so their order matters.
@@ -26,6 +27,7 @@ SENT: Final = 2
 RELEASING: Final = 3  # QoS 2: the received PUBREC awaits its commit
 RELEASED: Final = 4  # QoS 2: PUBREL sent
 
+NO_ENTRIES: Final[list[Entry]] = []  # shared; never changed
 STALE_ENTRIES_MAX: Final = 64  # entries settled out of order before the list is compacted
 AHEAD_MAX: Final = 4096  # offsets settled out of order before ``Backlog.settled_ahead`` is pruned
 PRIORITY_SID_STEP: Final = (
@@ -194,7 +196,8 @@ class Backlog:
         self.last_fetched_row_id: int = 0  # id of the last of them
         self.gaps: dict[int, Gap] = {}  # by stored id; their messages are not in ``count``
         self.current_row: LogRow | None = None  # the row that is being decoded into the window
-        self.next_record_index: i64 = 0  # index of its next record
+        self.current_entries: list[Entry] = NO_ENTRIES  # its records for this queue
+        self.next_record_index: i64 = 0  # index of the next one
         self.prior_messages: PriorMessages | None = None  # set until the session has read the messages that preceded it
         self.provisional_sent_offset: i64 = 0  # the last offset that it may have sent with a provisional time
         self.waiting_since: i64 = 0  # of a queue of copies: when its oldest message was first queued, in monotonic ms
@@ -220,7 +223,11 @@ class Backlog:
         self.fetched_rows.clear()
         self.fetched_bytes = 0
         self.last_fetched_row_id = 0
+        self.leave_row()
+
+    def leave_row(self) -> None:
         self.current_row = None
+        self.current_entries = NO_ENTRIES
 
     def unreadable(self) -> int:
         """Count the messages in the queue's gaps."""

@@ -111,23 +111,35 @@ class ReadErrors:
         self.failed_at: i64 = 0  # monotonic ms of the last error, 0 = the alarm is off
 
 
+DIVIDED_ROW_SHARE: Final = 16  # so the cache can have 16 MiB of such rows
+DIVIDED_ROW_BYTES: Final = 1500  # the objects around such a row
+
+
 @final
 class RowCache:
-    """A FIFO cache of decoded log rows that several queues need, by stored id."""
+    """A FIFO cache of the log rows that several queues need, by stored id.
+
+    A row that its queues decode together weighs its stored size. A divided row stays encoded, and weighs far less.
+    """
 
     def __init__(self) -> None:
         self.rows: dict[int, LogRow] = {}
-        self.bytes: i64 = 0  # serialized size of the cached rows
+        self.bytes: i64 = 0  # the weight of the rows
 
     def add(self, id: int, row: LogRow, limit: i64) -> None:
+        row.keeps_entries = not row.is_divided
         self.rows[id] = row
-        self.bytes += row.size
+        self.bytes += _weight_of(row)
         while self.bytes > limit and len(self.rows) > 1:
             self.forget(next(iter(self.rows)))
 
     def forget(self, id: int) -> None:
         if id in self.rows:
-            self.bytes -= self.rows.pop(id).size
+            self.bytes -= _weight_of(self.rows.pop(id))
+
+
+def _weight_of(row: LogRow) -> i64:
+    return (row.size + DIVIDED_ROW_BYTES) // DIVIDED_ROW_SHARE if row.is_divided else row.size
 
 
 @final

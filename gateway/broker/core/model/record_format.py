@@ -5,7 +5,7 @@ sets again, and the messages. Integers are MQTT variable byte integers, or fixed
 
 These bytes are on users' disks. Every released form must stay readable, and after a rollback an earlier release reads
 what this one wrote. A change to a message's layout must be made in ``pack_message``, ``read_message`` and
-``checksums.skip_message`` alike. Readers raise Corrupt for invalid data, which callers count as damage.
+``skip_message`` alike. Readers raise Corrupt for invalid data, which callers count as damage.
 """
 
 from typing import Final, final
@@ -144,23 +144,44 @@ def unpack_targets(key: bytes) -> list[StoredTarget]:
     out: list[StoredTarget] = []
     while reader.more():
         sid = reader.number()
-        flags = reader.u8()
-        if flags & TARGET_RUN:
-            more = reader.number()
-            while more >= 0:
-                out.append(StoredTarget(sid, flags & 3, flags & TARGET_RAP != 0, None))
-                sid += 1
-                more -= 1
-            continue
-        ids: list[int] | None = None
-        if flags & TARGET_IDS:
-            ids = []
-            count = reader.number()
-            while count > 0:
-                ids.append(reader.number())
-                count -= 1
-        out.append(StoredTarget(sid, flags & 3, flags & TARGET_RAP != 0, ids))
+        options_at = reader.at
+        more = skip_target(reader)
+        reader.at = options_at
+        first = read_target(reader, sid)
+        out.append(first)
+        while more > 0:
+            sid += 1
+            more -= 1
+            out.append(StoredTarget(sid, first.qos, first.retain_as_published, None))
     return out
+
+
+def read_target(reader: Reader, sid: int) -> StoredTarget:
+    """Read the options that follow a stored sid, for that queue or another one of its run."""
+    flags = reader.u8()
+    ids: list[int] | None = None
+    if flags & TARGET_RUN:
+        reader.number()
+    elif flags & TARGET_IDS:
+        ids = []
+        count = reader.number()
+        while count > 0:
+            ids.append(reader.number())
+            count -= 1
+    return StoredTarget(sid, flags & 3, flags & TARGET_RAP != 0, ids)
+
+
+def skip_target(reader: Reader) -> i64:
+    """Advance past the options that follow a stored sid. Return how many further sids share them."""
+    flags = reader.u8()
+    if flags & TARGET_RUN:
+        return reader.number()
+    if flags & TARGET_IDS:
+        count = reader.number()
+        while count > 0:
+            reader.number()
+            count -= 1
+    return 0
 
 
 def pack_message(message: Message, timed: bool = False) -> bytes:
@@ -270,6 +291,32 @@ def read_message(reader: Reader) -> Message:
             message.provenance = provenance
             message.props = props[len(provenance.packed()) :]
     return message
+
+
+def skip_fields(reader: Reader, count: i64) -> None:
+    while count > 0:
+        size = reader.number()
+        if size > reader.end - reader.at:
+            raise Corrupt("ends early")
+        reader.at += size
+        count -= 1
+
+
+def skip_message(reader: Reader) -> None:
+    """Advance past one stored message without decoding it."""
+    flags = reader.u8()
+    if flags & DEADLINE:
+        reader.at += 8  # the expiry time
+    if flags & INGESTED:
+        reader.at += 9  # the ingest time and flags
+    fields: i64 = 3  # topic, properties and payload
+    if flags & TIMED:
+        if reader.u8() == LONG_TIME:
+            reader.at += 9  # the clock state and the time
+        else:
+            reader.at += 3
+            fields = 2 + (reader.u8() & 1)  # the last bit of a short time says whether properties follow
+    skip_fields(reader, fields)
 
 
 def pack_publisher(publisher: Identity | None) -> bytes:

@@ -143,8 +143,6 @@ def test_large_commit_is_read_in_slices() -> None:
     client = TimedClient(b, "s", props=[])
     got = client.take()
     assert len(queue.loaded_deliveries) <= b.limits.window_messages // 2 + 1
-    part = next(iter(queue.fetched_rows.values()))
-    assert len(part._entries) < 1_000
     longest = 0
     while more := client.take():
         got += more

@@ -189,6 +189,38 @@ def test_unpacked_cache_is_bounded() -> None:
     assert taken(b, "two") == list(range(40))
 
 
+def leave_own_orders(b: MemoryBroker, devices: int, rounds: int, size: int) -> list[str]:
+    names = [f"agv{number}" for number in range(devices)]
+    for name in names:
+        client = connect(b, name)
+        client.subscribe(name, qos=1)
+        client.drop()
+    giver = connect(b, "giver", clean=True, expiry=0)
+    for order in range(rounds):
+        payload = str(order).encode().ljust(size)
+        giver.send(b"".join(mqtt.publish(name, payload, 1, pid=at + 1, version=5) for at, name in enumerate(names)))
+    return names
+
+
+def test_devices_with_their_own_backlogs_read_each_row_once_and_leave_no_cache() -> None:
+    b = broker(sys_interval_ms=0)
+    names = leave_own_orders(b, devices=20, rounds=30, size=4000)  # twice what the cache has of decoded rows
+    read: list[int] = []
+    real = b.store.read_now
+    b.store.read_now = lambda ids: read.extend(ids) or real(ids)
+    assert [taken(b, name) for name in names] == [list(range(30))] * 20
+    assert len(read) == len(set(read))
+    assert (core_of(b).row_cache.rows, core_of(b).row_cache.bytes) == ({}, 0)
+
+
+def test_cache_of_divided_rows_is_bounded() -> None:
+    b = broker(sys_interval_ms=0)
+    names = leave_own_orders(b, devices=2, rounds=180, size=50_000)
+    assert taken(b, names[0]) == list(range(180))
+    assert 15 << 20 < sum(row.size for row in core_of(b).row_cache.rows.values()) <= 16 << 20
+    assert taken(b, names[1]) == list(range(180))
+
+
 def test_reader_skips_cached_batches_of_other_queues() -> None:
     b = broker(sys_interval_ms=0)
     for name in ("x1", "x2", "y"):
