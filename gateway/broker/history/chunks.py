@@ -21,6 +21,9 @@ _COLUMN_RECORDS_MIN: Final = 8
 
 def pack_topic(topic_index: int, records: list[Numbered], is_binary: bool) -> bytes:
     """Return the runs of one topic, whose records are in the order of their offsets."""
+    if len(records) == 1:  # the usual case in a plant with many topics
+        offset, content = records[0]
+        return _RUN.pack(topic_index, 1, 0, offset) + len(content).to_bytes(8, "big") + content
     runs = []
     if is_binary:
         enough = max(_COLUMN_RECORDS_MIN, len(records) // 4)

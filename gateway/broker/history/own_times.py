@@ -1,7 +1,8 @@
 """Find the times that a message's values carry themselves."""
 
+import re
 from collections.abc import Iterable, Sequence
-from typing import final
+from typing import Final, final
 
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
@@ -13,6 +14,11 @@ from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, Sou
 from gateway.values.model import Value
 from gateway.values.reader import Reading
 from gateway.values.sparkplug_wire import UnusualError, timestamps_in
+
+# One JSON object without nesting or escapes. With the default options, only a date can give its values a time.
+_FLAT_OBJECT: Final = re.compile(rb'\{"[^{\[\\]*')
+# Every spelling of a date has one of these: a long number, an exponent or a year.
+_PART_OF_DATE: Final = re.compile(rb"\d(?:\d{7}|[eE]|(?<=2)[01]\d\d(?:\d\d)?(?!\d))")
 
 
 @final
@@ -38,16 +44,22 @@ class OwnTimes:
         """Return UTC ms. A value without a time of its own adds none."""
         if message.topic.startswith(b"spBv1.0/") and not message.topic.startswith(b"spBv1.0/STATE/"):
             return {time for time in _of_sparkplug(message.payload) if 0 < time < NUMBER_MAX}
+        payload = message.payload
+        has_no_date = _FLAT_OBJECT.fullmatch(payload) and not _PART_OF_DATE.search(payload)
+        if has_no_date and self._options_for(message) == DEFAULTS:  # this costs far less than reading it
+            return set()
         return {value.time for value in self.plain_values(message)} - {0, message.arrived_utc}
+
+    def _options_for(self, message: Message) -> Options:
+        topic = message.topic.decode(errors="replace")
+        if self._rules_of is None:
+            return self.options_of(topic)
+        return self._rules_of(topic, place_of(message, message.arrived_utc)).options
 
     def plain_values(self, message: Message) -> list[Value]:
         topic = message.topic.decode(errors="replace")
         is_synchronised = message.clock_state == SYNCHRONISED
-        if self._rules_of is None:
-            options = self.options_of(topic)
-        else:
-            options = self._rules_of(topic, place_of(message, message.arrived_utc)).options
-        reading = Reading(topic, message.payload, message.arrived_utc, is_synchronised, options)
+        reading = Reading(topic, message.payload, message.arrived_utc, is_synchronised, self._options_for(message))
         while not reading.advance():  # other threads can run between the steps
             pass
         return reading.result.values

@@ -305,7 +305,8 @@ def is_reserved_topic(limits: Limits, name: str) -> bool:
     if name.startswith(DELAYED) or (limits.decoded_prefix and name.startswith(limits.decoded_prefix + "/")):
         return True
     ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridge status
-    return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics or name in limits.tag_topics
+    is_of_server = name.startswith("$") and not may_publish(name)  # that call is not compiled
+    return ours or name == "$SYS" or is_of_server or name in limits.own_topics or name in limits.tag_topics
 
 
 def merge_subscriptions(session: Session | None, group: Group | None, subscriptions: list[Subscription]) -> Target:
