@@ -93,7 +93,7 @@ class Decoder:
         return packet
 
     def _join(self) -> None:
-        self._data = self._data[self._pos :] + bytes(self._later)
+        self._data = b"".join([self._data[self._pos :], self._later])
         self._later = bytearray()
         self._more = 0
         self._pos = 0

@@ -44,6 +44,7 @@ from gateway.broker.server.announcement import announced, remember_folder
 from gateway.broker.server.certificate_watch import CertificateWatch
 from gateway.broker.server.control_api import Commands
 from gateway.broker.server.format_gate import FormatGate
+from gateway.broker.server.large_blocks import LargeBlocks
 from gateway.broker.server.load_watch import LoadWatch
 from gateway.broker.server.safe_mode import SafeMode
 from gateway.broker.server.settings_faults import SettingsFaults
@@ -169,6 +170,7 @@ class Broker:
         self._disk_check_at = 0  # gateway ms of the next check
         self._restarts = False
         self._access = AccessControl(log)
+        self._large_blocks = LargeBlocks()
         self._stopping = asyncio.Event()
         disk = disk_of(settings.data_dir)
         storage = "" if disk is None else disk.storage()
@@ -192,6 +194,7 @@ class Broker:
         self._loop.set_exception_handler(self._on_loop_exception)
         control = await self._start()
         process.settle()
+        self._large_blocks.allow(self._settings.mqtt_max_packet_size, self.now())
         self._access.listeners.start()
         listening = f"listening on {', '.join(map(str, self._access.listeners.all))}"
         kind = "compiled" if compiled() else "interpreted"
@@ -465,6 +468,7 @@ class Broker:
         self._driver.tick(now)
         self._access.look(now)
         self._log.sweep()
+        self._large_blocks.tick(now)
         self._recover(now)
         self._after_turn(now)
 

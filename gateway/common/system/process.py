@@ -20,6 +20,8 @@ DESCRIPTORS: Final = 65_536  # initial size of the descriptor table, 8 bytes eac
 # Blocks larger than two reads use mmap, because a small block above them would pin them in the heap.
 HEAP_BLOCK_BYTES: Final = 512 << 10
 KEPT_BYTES: Final = 16 << 20
+_BLOCK_BYTES_MAX: Final = 32 << 20  # glibc accepts no more
+_KEPT_BLOCKS: Final = 4
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -62,6 +64,18 @@ def reuse_memory(block_bytes: int, kept_bytes: int) -> None:
     with contextlib.suppress(AttributeError):  # another C library
         LIBC.mallopt(_M_MMAP_THRESHOLD, block_bytes)
         LIBC.mallopt(_M_TRIM_THRESHOLD, kept_bytes)
+    release_memory()
+
+
+def reuse_large_blocks(message_bytes: int) -> None:
+    """Keep the memory of messages of up to this size for the next ones. New pages for each copy double their cost."""
+    block_bytes = min(message_bytes + HEAP_BLOCK_BYTES, _BLOCK_BYTES_MAX)
+    reuse_memory(block_bytes, _KEPT_BLOCKS * block_bytes)
+
+
+def release_memory() -> None:
+    """Return the freed memory to the kernel."""
+    with contextlib.suppress(AttributeError):  # another C library
         LIBC.malloc_trim(0)
 
 

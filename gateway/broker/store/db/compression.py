@@ -15,6 +15,9 @@ Dictionary = zstd.ZstdDict
 
 BYTES_MAX: Final = 32 * 1024 * 1024  # nothing larger is compressed, so nothing decompresses to more
 _BYTES_MIN: Final = 128  # smaller data is not compressed
+_SAMPLED_BYTES_MIN: Final = 1 << 20  # larger data is compressed only if a sample of it shrinks
+_SAMPLE_PIECES: Final = 16
+_PIECE_BYTES: Final = 8192
 _MAGIC: Final = b"\x28\xb5\x2f\xfd"
 # An uncompressed blob starts with a byte below 0x80.
 _PLAIN: Final = b"\xf1"
@@ -35,6 +38,8 @@ class Compressor:
         """Compress the data. Return None unless that saves an eighth, which offsets the size of the parity."""
         if not _BYTES_MIN <= len(data) <= BYTES_MAX:
             return None
+        if len(data) > _SAMPLED_BYTES_MIN and self.compress(_sample_of(data)) is None:  # such as an image
+            return None
         frame = self._zstd.compress(data, zstd.ZstdCompressor.FLUSH_FRAME)
         return self._marker + frame if 8 * len(frame) <= 7 * len(data) else None
 
@@ -42,6 +47,11 @@ class Compressor:
         """Return the columns (crc, data, parity) that ``unseal`` reads."""
         data = self.compress(data) or data
         return crc32(data), data, parity_of(data)
+
+
+def _sample_of(data: bytes) -> bytes:
+    step = len(data) // _SAMPLE_PIECES
+    return b"".join([data[start : start + _PIECE_BYTES] for start in range(0, len(data), step)])
 
 
 def dictionary_of(content: bytes) -> Dictionary:

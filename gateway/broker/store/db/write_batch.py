@@ -114,6 +114,11 @@ _INSERT_SEGMENTS: Final = (
     f" SELECT {_fields('0123')}, substr(?2, {_fields('45')}), substr(?2, {_fields('67')}), substr(?2, {_fields('89')}),"
     " iif(json_type(value, '$[10]') = 'null', NULL, zeroblob(json_extract(value, '$[10]'))) FROM json_each(?1)"
 )
+_INSERT_LARGE: Final = (
+    "INSERT OR REPLACE INTO segment (id, last, targets_crc, records_crc, targets, records, checksums, padding)"
+    " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, iif(?8 IS NULL, NULL, zeroblob(?8)))"
+)
+_PACKED_BYTES_MAX: Final = 512 << 10  # a larger row gets a statement of its own, which saves two copies of it
 _COUNTED_TARGETS: Final = (
     "SELECT group_concat(targets_crc || ':' || hex(targets), ' ') FROM segment WHERE typeof(targets_crc) = 'integer'"
     " AND id IN (SELECT value FROM json_each(?)) AND typeof(padding) = 'blob'"
@@ -188,17 +193,28 @@ def insert_segments(connection: sqlite3.Connection, rows: Sequence[SegmentRow]) 
         return
     # Delete all first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
     delete_segments(connection, [row.id for row in rows])
-    blobs, described, used = [b"\0"], [], 1
+    described: list[tuple[int | None, ...]] = []
+    blobs, used = [b"\0"], 1
     for row in rows:
+        if len(row.records) > _PACKED_BYTES_MAX:
+            _insert_packed(connection, described, blobs)  # the rows must go in in their order
+            blobs, described, used = [b"\0"], [], 1
+            connection.execute(_INSERT_LARGE, row)
+            continue
         places: list[int | None] = []
         for blob in (row.targets, row.records, row.checksums):
             places += (None, None) if blob is None else (used + 1, len(blob))
             blobs.append(blob or b"")
             used += len(blob or b"")
         described.append((*row[:4], *places, row.padding))
-    connection.execute(_INSERT_SEGMENTS, (_rows(described), b"".join(blobs)))
+    _insert_packed(connection, described, blobs)
     if added := sum([deliveries(row.targets) for row in rows if row.padding is not None]):
         connection.execute(ADD_TO_LOG_TOTAL, (added,))
+
+
+def _insert_packed(connection: sqlite3.Connection, described: list[tuple[int | None, ...]], blobs: list[bytes]) -> None:
+    if described:
+        connection.execute(_INSERT_SEGMENTS, (_rows(described), b"".join(blobs)))
 
 
 def delete_segments(connection: sqlite3.Connection, ids: list[int]) -> None:

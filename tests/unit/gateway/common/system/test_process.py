@@ -43,6 +43,23 @@ print(faults[-1] - faults[0])
     assert int(printed(code)) < 1200, "the pages of one turn"
 
 
+def test_memory_of_large_messages_is_reused_and_later_released() -> None:
+    code = """
+import resource
+from gateway.broker.server.large_blocks import RELEASE_MS, LargeBlocks
+resident = lambda: int(open("/proc/self/statm").read().split()[1])
+process.settle()
+blocks, faults, before = LargeBlocks(), [], resident()
+blocks.allow(16 << 20, 0)
+for _ in range(10):
+    [b"x" * 10_000_000 for _ in range(3)]
+    faults.append(resource.getrusage(resource.RUSAGE_SELF).ru_minflt)
+blocks.tick(RELEASE_MS)
+print(faults[-1] - faults[0], resident() - before)
+"""
+    assert max(map(int, printed(code).split())) < 1000, "a message has 2,500 pages"
+
+
 def test_batch_scheduling_keeps_the_niceness() -> None:
     code = """
 import os

@@ -42,3 +42,9 @@ def test_parity_repairs_a_short_run_of_bad_bytes_at_any_offset(size: int) -> Non
             bad = data[:start] + chance.randbytes(length) + data[start + length :]
             assert repair(bad, parity, crc32(data)) == data
     assert repair(bytes(size // 2) + data[size // 2 :], parity, crc32(data)) is None
+
+
+def test_large_data_is_compressed_if_a_sample_of_all_its_parts_shrinks() -> None:
+    noise = random.Random(1).randbytes(1 << 20)
+    assert Compressor().compress(noise + noise[::-1]) is None
+    assert decompress(Compressor().compress(noise + bytes(1 << 20))) == noise + bytes(1 << 20)

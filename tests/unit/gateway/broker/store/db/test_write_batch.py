@@ -177,6 +177,16 @@ def test_deleting_many_segments_uses_bounded_memory(connection: sqlite3.Connecti
     assert not connection.execute("SELECT id FROM segment").fetchall()
 
 
+@pytest.mark.parametrize("padded", [False, True])
+def test_large_rows_are_stored_like_small_ones(connection: sqlite3.Connection, padded: bool) -> None:
+    sizes = {1: 10, 2: 600_000, 3: 600_000, 4: 10}
+    rows = [segment_row(id, id, b"targets", bytes([id]) * size, padded=padded) for id, size in sizes.items()]
+    with transaction(connection):
+        insert_segments(connection, rows)
+    columns = "id, last, targets_crc, records_crc, targets, records, checksums, length(padding)"
+    assert connection.execute(f"SELECT {columns} FROM segment").fetchall() == rows
+
+
 def test_total_of_the_log_follows_replaced_and_deleted_rows_of_the_journaled_format(tmp_path):
     with small_log(tmp_path / DATABASE) as database:
         for id, count in ((4, 9), (5, 5), (4, 2)):
