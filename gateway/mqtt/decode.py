@@ -20,6 +20,8 @@ _FROM_SERVER: Final = 1 << packets.CONNACK | 1 << packets.SUBACK | 1 << packets.
 # the types whose fixed header flags are 0010 [MQTT-2.1.3-1]
 _FLAGS_2: Final = 1 << packets.PUBREL | 1 << packets.SUBSCRIBE | 1 << packets.UNSUBSCRIBE
 
+REMEMBERED_PROPS_MAX: Final = 64
+
 
 @final
 class Decoder:
@@ -46,6 +48,7 @@ class Decoder:
         self.passes_over: bool = False
         self.oversized_topic: bytes = b""  # of a PUBLISH that was refused for its size, if its topic had arrived
         self.any_failure_code: bool = False  # in CONNACK, acknowledgements and DISCONNECT, beyond those of the standard
+        self._plain_props: bytes = b""  # the last properties that were valid and all forwardable; peers repeat them
         self._skip: i64 = 0  # remaining bytes of a skipped payload
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
 
@@ -258,7 +261,14 @@ class Decoder:
         body = reader.varint() + reader.pos
         if body > end:
             raise MalformedPacket("PUBLISH ends inside its properties")
-        props, expiry, alias, identifiers = scan_message(data, reader.pos, body, packets.PUBLISH, self._server)
+        expiry, alias = -1, 0
+        identifiers: list[int] | None = None
+        if data[reader.pos : body] == self._plain_props:
+            props = self._plain_props
+        else:
+            props, expiry, alias, identifiers = scan_message(data, reader.pos, body, packets.PUBLISH, self._server)
+            if len(props) == body - reader.pos <= REMEMBERED_PROPS_MAX:
+                self._plain_props = props
         if alias == 0 and not topic:
             raise ProtocolError("PUBLISH with neither a topic nor an alias")
         if self._server and identifiers is not None:

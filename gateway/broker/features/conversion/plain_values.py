@@ -64,7 +64,7 @@ def names_metrics(connection: Connection, message: Message) -> bool:
     return (
         connection.stamping.stamp.sparkplug
         and len(message.payload) > 0
-        and message.topic.startswith((b"spBv1.0/", b"STATE/"))
+        and (message.topic.startswith(b"spBv1.0/") or message.topic.startswith(b"STATE/"))  # a tuple would be slow
     )
 
 
@@ -218,7 +218,10 @@ def _take_or_begin(
         reading = read_sparkplug(core, session, message, arrived, synchronised, options)
     else:
         is_named = False
-        reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
+        if _is_own_backlog(session, message):
+            reading = conversion_of(core).plans.reading(topic, message.payload, arrived, synchronised, options)
+        else:
+            reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
     tagging: Tagging | None = None
     if tags is not None:
         layout = reading.layout if isinstance(reading, MetricReading) else None
@@ -242,6 +245,15 @@ def _take_or_begin(
     )
     conversion.rights = permissions
     return conversion
+
+
+def _is_own_backlog(session: Session | None, message: Message) -> bool:
+    """Tell whether a message comes from the disk, and probably for no other queue. Its reading is then not kept."""
+    backlog = None if session is None else session.backlog
+    segment = message.segment
+    if backlog is None or backlog.is_fully_loaded or segment is None:
+        return False
+    return segment.references <= backlog.pending_by_segment.get(segment.id, 0)
 
 
 def _earlier_rules(core: Core, connection: Connection, message: Message, topic: str, arrived: int) -> Rules | None:
