@@ -1,0 +1,233 @@
+"""Find the costs that grow with somebody else's data. Exits with 1 on a miss.
+
+A gateway gets many of one thing, such as offline sessions, and another gateway ten times as many. Both then do the same
+work for one press, which has nothing to do with that thing. Its CPU time, in the gateway and in the command, may at
+most double. The manual's limits name the exceptions.
+"""
+
+import argparse
+import asyncio
+import json
+import resource
+import statistics
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+from unittest import mock
+
+from tests.bench.crowd import Client, allow_many_sockets, bystander, each, exact_cpu_s, reading, tag_topic
+from tests.bench.general_broker import STALL_MS_MAX, leave_sessions, retain_topics, send
+from tests.bench.goals import Goal, judge
+from tests.bench.process_tree import family
+from tests.support.aged import life
+from tests.support.process.configured_gateway import ConfiguredGateway
+from tests.support.process.harness import free_port
+from tests.support.process.status_page import Page
+
+RATIO_MAX = 2
+ROUNDS = 3
+NOISE_S = 0.02  # a smaller cost counts as this much
+PRESS = '[[source]]\nname = "press"\ntopic = "press/#"\nsilence = "never"\ntags = "name,address\\nForce,value"\n'
+
+
+def source_rows(count, tags):
+    table = "name,address,scale\\n" + "".join(f"Zone{at},ai{at},0.1\\n" for at in range(tags))
+    row = '[[source]]\nname = "m{0}"\ntopic = "site/m{0}/#"\nsilence = "never"\ntags = "{1}"\n'
+    return "".join(row.format(number, table) for number in range(count))
+
+
+class Site(ConfiguredGateway):
+    """It has the press, whose values go to the collector ``historian``."""
+
+    def start(self, rows=""):
+        self.page = Page(free_port())
+        self.broker.settings["http.listen"] = f"127.0.0.1:{self.page.port}"
+        self.config.write_text(self.config.read_text() + life.collector_settings("historian", "press/#") + PRESS + rows)
+        self.start_with_child_processes()
+        self.page.wait()
+
+    def cpu_s(self):
+        commands = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return commands.ru_utime + commands.ru_stime + sum(map(exact_cpu_s, family(self.broker.pid)))
+
+
+# What grows
+
+
+async def clients(site, count):
+    site.start()
+
+    async def join(number):
+        client = await Client.connect(site.broker.port, f"device{number}")
+        await client.subscribe(f"command/device{number}/#")
+        await client.publish(f"site/device{number}/data", reading(number))
+
+    await each(count, join)
+
+
+async def offline_sessions(site, count):
+    site.start()
+    await leave_sessions(site.broker, count, lambda number: f"command/device{number}")
+    await send(site.broker, ((f"command/device{number % count}", reading(number)) for number in range(10 * count)))
+
+
+async def subscriptions(site, count):
+    site.start()
+    scada = await Client.connect(site.broker.port, "scada", clean=False)
+    for first in range(0, count, 100):
+        await scada.subscribe(*map(tag_topic, range(first, first + 100)))
+
+
+async def topics(site, count):
+    site.start()
+    await (await Client.connect(site.broker.port, "logger", clean=False)).subscribe("site/#")
+    await send(site.broker, ((tag_topic(number), reading(number)) for number in range(count)))
+
+
+async def retained_messages(site, count):
+    site.start()
+    await retain_topics(site.broker, count)
+
+
+async def queued_messages(site, count):
+    """The disk limit is so small that the queue displaces the history, as in a long outage."""
+    site.broker.settings["store.max_bytes"] = max(count * 30, 4 << 20)
+    site.start(life.collector_settings("archive", "site/#"))
+    await send(site.broker, ((tag_topic(number % 200), reading(number)) for number in range(count)))
+
+
+async def machines(site, count, tags=10):
+    site.start(source_rows(count, tags))
+    payload = json.dumps({f"ai{at}": at for at in range(tags)}).encode()
+    await send(site.broker, ((f"site/m{number % count}/data", payload) for number in range(10 * count)))
+
+
+async def tags(site, count):
+    await machines(site, 20, count // 20)
+
+
+async def days(site, count):
+    with mock.patch.object(life, "DAYS", count):
+        life.make_aged(site.folder)
+    site.start()
+
+
+class Size(NamedTuple):
+    grow: Callable
+    small: int
+    exceptions: tuple[str, ...] = ()  # the work that is about all of them
+
+
+SIZES = [
+    Size(clients, 500),
+    Size(offline_sessions, 500),
+    Size(subscriptions, 2000),
+    Size(topics, 10_000),
+    Size(retained_messages, 10_000),
+    Size(queued_messages, 100_000),
+    Size(machines, 200),
+    Size(tags, 2000),
+    Size(days, 30),
+]
+
+# The work for the press
+
+
+async def messages(site):
+    historian = await (await Client.connect(site.broker.port, "historian", clean=False)).subscribe("press/#")
+    press = await Client.connect(site.broker.port, "press")
+    for number in range(1000):
+        await press.publish("press/data", reading(number), retain=number == 0)
+        await press.settled()
+    await historian.has_received(1000)
+    await historian.leave()
+    await press.leave()
+
+
+async def logins(site):
+    for _ in range(200):
+        panel = await (await Client.connect(site.broker.port, "panel")).subscribe("press/+")
+        await panel.has_received(1)
+        await panel.leave()
+
+
+async def idle(site):
+    await asyncio.sleep(2)
+
+
+def command(line):
+    return lambda site: asyncio.to_thread(site.run, line, None)
+
+
+async def page(site):
+    answer = await asyncio.to_thread(site.page.get, "/source?name=press")
+    assert answer.status == 200, answer.text
+
+
+WORK = {
+    "messages": messages,
+    "logins": logins,
+    "idle": idle,
+    "status": command("status"),
+    "doctor": command("doctor"),
+    "source show": command("source show press"),
+    "preview": command("source tags press --set Force,scale=2 --dry-run"),
+    "page": page,
+}
+
+
+async def cpu_s_of(site, work):
+    rounds = []
+    for _ in range(ROUNDS):
+        before = site.cpu_s()
+        await work(site)
+        rounds.append(site.cpu_s() - before)
+    return statistics.median(rounds)
+
+
+async def costs_at(site, grow, count):
+    """Return the CPU seconds of each work, and a bystander's longest wait during it."""
+    await grow(site, count)
+    await asyncio.to_thread(site.ask, "history_flush")
+    await asyncio.sleep(2)
+    costs, stalls_ms = {}, {}
+    for name, work in WORK.items():
+        async with bystander(site.broker) as waits:
+            costs[name] = await cpu_s_of(site, work)
+        stalls_ms[name] = max(waits)
+    return costs, stalls_ms
+
+
+def measured(grow, count):
+    with tempfile.TemporaryDirectory(prefix="forebay-bench-") as folder, Site(Path(folder)) as site:
+        return asyncio.run(costs_at(site, grow, count))
+
+
+def goals_of(size):
+    (small, _), (large, stalls_ms) = measured(size.grow, size.small), measured(size.grow, 10 * size.small)
+    what = f"{10 * size.small:,} {size.grow.__name__.replace('_', ' ')}"
+    goals = [
+        Goal(
+            f"{what}: {name}, {large[name]:.2f} s over {small[name]:.2f} s",
+            max(large[name], NOISE_S) / max(small[name], NOISE_S),
+            most=None if name in size.exceptions else RATIO_MAX,
+        )
+        for name in WORK
+    ]
+    worst = max(stalls_ms, key=stalls_ms.get)
+    return [*goals, Goal(f"{what}: longest wait, CPU ms, during {worst}", stalls_ms[worst], most=STALL_MS_MAX)]
+
+
+def main(arguments=None):
+    parser = argparse.ArgumentParser(prog="growth", description=__doc__)
+    parser.add_argument("--only", action="append", choices=[size.grow.__name__ for size in SIZES], help="repeatable")
+    options = parser.parse_args(arguments)
+    allow_many_sockets()
+    chosen = [size for size in SIZES if not options.only or size.grow.__name__ in options.only]
+    return max([judge(goals_of(size)) for size in chosen])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
