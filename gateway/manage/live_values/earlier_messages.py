@@ -22,7 +22,7 @@ SEARCHED_MAX: Final = 10_000  # messages at the end of the log
 SEARCHED_BYTES_MAX: Final = 4 << 20
 BLOCKS_MAX: Final = 200  # at the end of the history
 RETURNED_MAX: Final = 1000  # of those; reading their values costs far more than finding them
-RETURNED_FOR_EACH: Final = 20  # machine, if that is more
+RETURNED_FOR_EACH: Final = 20  # further machine
 FACTOR_MAX: Final = 8  # by which the searched bytes of the history grow for several machines
 PER_TOPIC_MAX: Final = 100  # tags may share a topic, each in a message of its own
 INPUT_ANSWER_S: Final = 1.0
@@ -45,7 +45,7 @@ def from_log(
     """
     found = []
     factor = min(machines, FACTOR_MAX)
-    returned_max = max(RETURNED_MAX, RETURNED_FOR_EACH * machines)
+    returned_max = RETURNED_MAX + RETURNED_FOR_EACH * (machines - 1)
     with contextlib.suppress(OSError):
         kept = reader.newest(gateway.data_dir, is_wanted, BLOCKS_MAX, factor * SEARCHED_BYTES_MAX)
         found += [(stored.message, stored.arrived) for stored in kept]
