@@ -57,9 +57,12 @@ def known_topics(gateway: Gateway, settings: Settings, filters: list[str]) -> li
 
 
 def last_messages(
-    gateway: Gateway, settings: Settings, filters: list[str], known: Iterable[str]
+    gateway: Gateway, settings: Settings, filters: list[str], known: Iterable[str], depth: int = PER_TOPIC_MAX
 ) -> list[StoredMessage]:
-    """Return them with their Sparkplug births, the oldest first. The search ends soon after all ``known`` topics."""
+    """Return up to ``depth`` of each topic, with their Sparkplug births, the oldest first.
+
+    The search ends soon after all ``known`` topics.
+    """
     index, is_readable = index_of(filters), readable_by(gateway.caller, settings)
     has_nodes = any(filter.startswith(SPARKPLUG) for filter in filters)
 
@@ -71,10 +74,10 @@ def last_messages(
     with contextlib.suppress(OSError):  # there is no history, or the health reports its fault
         missing = set(filter(is_wanted, known))
         topics = Selection(topics=is_wanted, beginnings=tuple(map(beginning_of, filters)), is_quick=True)
-        by_topic = _search(settings, topics, missing, with_queues=False)
+        by_topic = _search(settings, topics, missing, depth, with_queues=False)
         if missing or not by_topic:  # the history is off, or lacks what a kill has left in the queues
-            by_topic |= _search(settings, topics, missing, with_queues=True)
-    per_topic = max(1, min(PER_TOPIC_MAX, KEPT_MAX // max(1, len(by_topic))))
+            by_topic |= _search(settings, topics, missing, depth, with_queues=True)
+    per_topic = max(1, min(depth, max(depth, KEPT_MAX) // max(1, len(by_topic))))
     found = [stored for own in islice(by_topic.values(), KEPT_MAX) for stored in own[-per_topic:]]
     births = {(born.topic, born.birth.offset): (born, stored.births) for stored in found for born in stored.births}
     found += [birth_as_stored(born, all_births) for born, all_births in births.values() if is_wanted(born.topic)]
@@ -84,7 +87,7 @@ def last_messages(
 
 
 def _search(
-    settings: Settings, topics: Selection, missing: set[str], with_queues: bool
+    settings: Settings, topics: Selection, missing: set[str], depth: int, with_queues: bool
 ) -> dict[bytes, list[StoredMessage]]:
     """Read ever longer windows, from the newest on. The topics that are found are removed from ``missing``.
 
@@ -97,7 +100,7 @@ def _search(
     since, until = now - window_ms, now + REACH_MS
 
     def is_needed(topic: str) -> bool:
-        return topics.topics(topic) and len(by_topic.get(topic.encode(), ())) < PER_TOPIC_MAX
+        return topics.topics(topic) and len(by_topic.get(topic.encode(), ())) < depth
 
     def read(first: int, last: int) -> Iterator[StoredMessage]:
         selection = topics._replace(since=first, until=last, topics=is_needed)
@@ -115,10 +118,10 @@ def _search(
         if window and not newest:
             newest = window[-1].arrived
             earliest = max(newest - REACH_MS, 0)
-        for topic, messages in _last_by_topic(window).items():
+        for topic, messages in _last_by_topic(window, depth).items():
             by_topic[topic] = [*messages, *by_topic.get(topic, ())]
             missing.discard(of_topic(topic.decode(errors="replace")))
-        are_busy = all(len(messages) >= PER_TOPIC_MAX for messages in by_topic.values())
+        are_busy = all(len(messages) >= depth for messages in by_topic.values())
         if has_known and not missing and (are_busy or newest - since >= _SHAPES_MS):
             break
         if len(window) * _WINDOW_FACTOR <= _WINDOW_MAX:
@@ -134,11 +137,11 @@ def _end_of_messages(read: Callable[[int, int], Iterator[StoredMessage]], since:
     return times[first_empty] - 1 if first_empty < len(times) else until
 
 
-def _last_by_topic(window: Iterable[StoredMessage]) -> dict[bytes, deque[StoredMessage]]:
+def _last_by_topic(window: Iterable[StoredMessage], depth: int) -> dict[bytes, deque[StoredMessage]]:
     found: dict[bytes, deque[StoredMessage]] = {}
     for stored in window:
         if not ends_in(stored.message.props):  # the gateway's own
-            found.setdefault(stored.message.topic, deque(maxlen=PER_TOPIC_MAX)).append(stored)
+            found.setdefault(stored.message.topic, deque(maxlen=depth)).append(stored)
     return found
 
 

@@ -1,14 +1,15 @@
 """Find the counters of a replaced device, and continue their count with an offset for its successor."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import place_of
 from gateway.broker.history.revisions.stored import stored_revisions
-from gateway.broker.services.series.last_rows import data_topic
+from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.services.series.last_rows import REACH_MS, data_topic
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
@@ -18,6 +19,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machines.device_moves import in_force
 
 RISES_MIN: Final = 5  # that show a value to be a counter, whatever its name is
+STEADY_MESSAGES_MAX: Final = 10_000  # of a node, in which the last change of a counter is looked for
 _COUNTS: Final = re.compile(r"total|energy$|count|kwh|\bwh\b|consum|volume|m3|m³|parts|cycles", re.IGNORECASE)
 _TIMES: Final = re.compile(r"time|seq|\bts\b", re.IGNORECASE)
 
@@ -30,6 +32,7 @@ class Number(NamedTuple):
     address: str
     unit: str
     values: list[int | float]
+    only_in: str = ""  # the topic of the Sparkplug birth that has the last value, if no later message has one
 
     @property
     def key(self) -> tuple[str, str]:
@@ -45,26 +48,60 @@ class Number(NamedTuple):
         steps = [later - earlier for earlier, later in pairwise(self.values)]
         if self.values[-1] <= 0 or min(steps, default=0) < 0 or _TIMES.search(self.name):
             return False
+        return self.is_named_like_counter or sum(step > 0 for step in steps) >= RISES_MIN
+
+    @property
+    def is_named_like_counter(self) -> bool:
         is_named = any(_COUNTS.search(text) for text in (self.name, self.address, self.unit))
-        return (is_named and "power" not in self.name.lower()) or sum(step > 0 for step in steps) >= RISES_MIN
+        return is_named and "power" not in self.name.lower()
 
 
-def last_numbers(gateway: Gateway, parts: Sequence[Part]) -> list[Number]:
-    """Return what the device with these parts has last stored in its machine's series."""
+def last_numbers(gateway: Gateway, parts: Sequence[Part], counters: Collection[str] = ()) -> list[Number]:
+    """Return what the device with these parts has last stored in its machine's series.
+
+    A Sparkplug node sends only changes. So a counter that is only in its birth may have changed before the last few
+    messages. It is searched for further back, and is left out if its last value stays unknown. ``counters`` has the
+    names or addresses of further ones.
+    """
+    messages = last_messages(gateway, gateway.settings, [part.filter for part in parts], ())
+    numbers = _numbers_in(gateway, messages)
+    counts = [one for one in numbers.values() if one.is_named_like_counter or {one.name, one.address} & set(counters)]
+    for birth_topic in {count.only_in for count in counts} - {""}:
+        birth = next(stored for stored in reversed(messages) if _topic_of(stored) == birth_topic)
+        data = last_messages(gateway, gateway.settings, [data_topic(birth_topic)], (), STEADY_MESSAGES_MAX)
+        since_birth = [stored for stored in data if stored.message.offset > birth.message.offset]
+        found = _numbers_in(gateway, [birth, *since_birth])
+        is_within_reach = not since_birth or since_birth[-1].arrived - birth.arrived < REACH_MS
+        has_all_since_birth = len(since_birth) < STEADY_MESSAGES_MAX and is_within_reach
+        for key in [key for key, number in numbers.items() if number.only_in == birth_topic]:
+            if key in found and (has_all_since_birth or not found[key].only_in):
+                numbers[key] = found[key]
+            else:
+                del numbers[key]
+    return list(numbers.values())
+
+
+def _topic_of(stored: StoredMessage) -> str:
+    return stored.message.topic.decode(errors="replace")
+
+
+def _numbers_in(gateway: Gateway, messages: Iterable[StoredMessage]) -> dict[tuple[str, str], Number]:
     rules_of, values = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored(), StoredValues()
     found: dict[tuple[str, str], Number] = {}
-    for stored in last_messages(gateway, gateway.settings, [part.filter for part in parts], ()):
-        topic = stored.message.topic.decode(errors="replace")
+    for stored in messages:
+        topic = _topic_of(stored)
         rules = rules_of(topic, place_of(stored.message, stored.arrived))
         series = data_topic(rules.stored_topic(topic))
         if series.startswith((FORMER, SPARKPLUG + FORMER)):
             continue
+        birth_topic = "" if data_topic(topic) == topic else topic
         for read, tagged in values.pairs(stored, topic, rules):
             if isinstance(tagged.value, int | float) and not isinstance(tagged.value, bool):
                 known = found.get((series, read.name))
-                earlier = known.values if known is not None and known.name == tagged.name else []
-                found[series, read.name] = Number(series, tagged.name, read.name, tagged.unit, [*earlier, tagged.value])
-    return list(found.values())
+                own = known.values if known is not None and known.name == tagged.name else []
+                own.append(tagged.value)
+                found[series, read.name] = Number(series, tagged.name, read.name, tagged.unit, own, birth_topic)
+    return found
 
 
 def restarted_counters(gateway: Gateway, former: Sequence[Part], present: Sequence[Part]) -> list[str]:

@@ -1,7 +1,7 @@
 """Replace a machine's device, or a field that its firmware has renamed, and keep the series."""
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypedDict, final
 
 from gateway.broker.machines.sources import node_of, topics_text
@@ -260,10 +260,10 @@ class _Machine:
         with_keys(self._edit, self._gateway, self._source, keys).save()
 
 
-def _last_numbers(gateway: Gateway, parts: list[Part]) -> "list[Number]":
+def _last_numbers(gateway: Gateway, parts: list[Part], counters: Sequence[str] = ()) -> "list[Number]":
     from gateway.manage.machines.counters import last_numbers  # it loads the Sparkplug decoder
 
-    return last_numbers(gateway, parts) if parts else []
+    return last_numbers(gateway, parts, counters) if parts else []
 
 
 def counter_offer(counter: Counter) -> str:
@@ -281,7 +281,7 @@ def _continue_counts(gateway: Gateway, machine: _Machine, names: list[str]) -> l
     """Give the new device an offset for each of these names. Return the other counters that may need one."""
     from gateway.manage.machines.counters import offset_rows
 
-    numbers = _last_numbers(gateway, [part for part in machine.parts if part.is_former])
+    numbers = _last_numbers(gateway, [part for part in machine.parts if part.is_former], names)
     rows = {number.key: offset_rows(number, machine.parts, machine.tags) for number in numbers}
     for name in names:
         chosen = [row for number in numbers if name in (number.name, number.address) for row in rows[number.key]]

@@ -23,7 +23,9 @@ def search(tmp_path, monkeypatch):
         sent = sorted((time, topic) for topic, times in arrivals.items() for time in times)
         messages = [(topic, b"1", time) for time, topic in sent]
         write_history(tmp_path, [messages[start : start + 100] for start in range(0, len(messages), 100)])
-        found = last_messages._search(Settings(data_dir=tmp_path), Selection(), set(known), with_queues=False)
+        found = last_messages._search(
+            Settings(data_dir=tmp_path), Selection(), set(known), last_messages.PER_TOPIC_MAX, with_queues=False
+        )
         return {topic.decode(): [stored.arrived for stored in own[-2:]] for topic, own in found.items()}
 
     return run

@@ -1,6 +1,5 @@
 """One record for each machine: its label, its working hours, its pause and its copy."""
 
-
 import pytest
 
 from gateway.common.errors import UsageError
