@@ -26,6 +26,7 @@ class DeliveryFields(TypedDict):
     pace_lifted_by: str | None  # the limit for which this connection has sent faster than that
     subscriber_wait_s: int | None  # for how much longer the backlog may wait for the remote broker's subscribers
     session_forgotten_at: NotRequired[list[int]]  # the last UTC times at which the remote broker had lost the session
+    heard_filters: NotRequired[list[str]]  # of the rules that have a subscriber at the remote broker, by its answers
     refused: dict[str, int]  # by reason code
     possible_duplicates: int
     too_large: int

@@ -73,6 +73,10 @@ class Audience:
         self.missed.discard(crc32(topic))
         self.first_missed = self.last_missed  # the time before is reported
 
+    def is_present(self) -> bool:
+        """Tell whether the last message was heard, and no missed message waits to be reported."""
+        return self.was_last_heard and (not self.missed or self.first_missed == self.last_missed)
+
 
 @final
 class Audiences:
@@ -99,6 +103,9 @@ class Audiences:
         self.forgotten_at = [*self.forgotten_at, utc_ms][-FORGOTTEN_MAX:]
         self.is_unsaved = True
         return True
+
+    def heard_filters(self) -> list[str]:
+        return [filter for filter, audience in self.by_filter.items() if audience.is_present()]
 
     def was_forgotten_within(self, span_ms: int, utc_ms: int) -> bool:
         return len(self.forgotten_at) > 0 and 0 <= utc_ms - self.forgotten_at[-1] < span_ms

@@ -203,6 +203,7 @@ class UplinkPort:
             "pace_lifted_by": (remote.catch_up.pace_lifted_by or None) if remote is not None else None,
             "subscriber_wait_s": subscriber_wait.seconds_left(session, progress, now) if remote is not None else None,
             "session_forgotten_at": list(progress.audiences.forgotten_at),
+            "heard_filters": progress.audiences.heard_filters(),
             "refused": {f"0x{code:02X}": count for code, count in uplinks.refused.get(session.client_id, {}).items()},
             "possible_duplicates": sessions.duplicates if sessions is not None else 0,
             "too_large": uplinks.too_large.get(name, 0),

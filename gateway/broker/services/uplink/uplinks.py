@@ -174,6 +174,7 @@ def _orphan_row(name: str, session: OrphanSession) -> UplinkStatus:
         "pace_lifted_by": None,
         "subscriber_wait_s": None,
         "session_forgotten_at": [],
+        "heard_filters": [],
         "refused": {},
         "too_large": 0,
         "dead_topic": None,

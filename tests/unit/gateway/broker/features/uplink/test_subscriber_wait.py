@@ -236,3 +236,23 @@ def test_damaged_state_does_not_stop_the_uplink():
     central.publish(1)
     central.connect(present=True)
     assert central.row()["queue_messages"] == 0
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_rule_counts_as_heard_only_once_its_subscriber_has_returned(restarts):
+    central = after_outage(topics="ab")
+    assert len(central.row()["heard_filters"]) == 1
+    central.publish(2, "a")
+    central.publish(2, "b")
+    central.connect()
+    central.run(WAIT_S + 5)
+    assert central.gaps() and central.row()["heard_filters"] == []
+    if restarts:
+        central.restart_gateway()
+        central.connect(present=True)
+        assert central.row()["heard_filters"] == []
+    central.filters = ["#"]
+    central.run(STEP_S + 2)
+    central.publish(1, "a")
+    central.run(2)
+    assert len(central.row()["heard_filters"]) == 1, "although b has not sent again"
