@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, final
 
-from gateway.common.settings.file import read as read_settings
 from gateway.common.settings.ports import displaced
 from gateway.common.settings.table import Settings, SettingsOrigins, load
 from gateway.common.util.files import replace, set_owner
@@ -154,6 +153,8 @@ def install(machine: Machine, prefix: Path, base: Path, config: Path) -> Iterato
     if settings is None:
         yield Write(machine.at(config), f'data_dir = "{data_dir}"\n', 0o640, USER)
     elif _is_only_for_root(machine.at(config)):  # as after forebay init, while the service had no account
+        from gateway.common.settings.file import read as read_settings  # each command imports this module for USER
+
         yield Write(machine.at(config), read_settings(machine.at(config)), 0o640, USER)
     yield from _set_going(machine, changed, packaged)
 

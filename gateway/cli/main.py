@@ -15,18 +15,15 @@ from typing import Annotated, Final
 import typer
 
 from gateway import __version__
-from gateway.cli import fleet
-from gateway.cli.common import logins, other_systems
-from gateway.cli.common.remote import at_url
-from gateway.cli.common.target import choose, is_remote
+from gateway.cli.common import other_systems
 from gateway.cli.common.terminal import print_error, printing_json, use_utf8
 from gateway.cli.help import ALIASES, ALL_COMMANDS, HELP_OPTIONS, START_HERE
-from gateway.cli.local_only import mqtt_defaults
 from gateway.cli.tree import HELP_ALL, Commands
 from gateway.common.errors import UsageError
 from gateway.manage.errors import failure_of
 
 CHECK_UNKNOWN: Final = 3  # for any error of status --check, since a monitoring system takes 1 and 2 for verdicts
+_ONLY_HELP: Final[tuple[list[str], ...]] = ([], ["help"], ["--help"], ["-h"], ["--help-all"], ["--version"])
 
 app = typer.Typer(
     cls=Commands,
@@ -53,6 +50,12 @@ def _help_all(ctx: typer.Context, wanted: bool) -> None:
         raise typer.Exit
 
 
+def _login_names() -> list[str]:
+    from gateway.cli.common import logins
+
+    return logins.names()
+
+
 @app.callback()
 def _options(
     ctx: typer.Context,
@@ -68,7 +71,7 @@ def _options(
             metavar="NAME",
             help="Run the command on a gateway from forebay login. Separate several names or patterns (line-*) with "
             "commas; {gateway} in an argument stands for each name.",
-            autocompletion=logins.names,
+            autocompletion=_login_names,
         ),
     ] = "",
     url: Annotated[str, typer.Option(metavar="https://HOST:PORT", help="Run the command on this gateway.")] = "",
@@ -82,6 +85,11 @@ def _options(
         ),
     ] = None,
 ) -> None:
+    from gateway.cli.common import logins  # the help needs none of these
+    from gateway.cli.common.remote import at_url
+    from gateway.cli.common.target import choose
+    from gateway.cli.local_only import mqtt_defaults
+
     if not url and (token_file is not None or ca is not None):
         raise UsageError("--token-file and --ca: expected --url https://HOST:PORT as well")
     if url and gateway:
@@ -100,6 +108,10 @@ def main() -> None:
 
 
 def _run_on_each(words: list[str]) -> int:
+    if words in _ONLY_HELP:
+        return _run(["--help"] if words == ["help"] else words)
+    from gateway.cli import fleet
+
     names, rest = fleet.split(words)
     if rest[:1] == ["help"]:
         return _run([*itertools.takewhile(lambda word: not word.startswith("-"), rest[1:]), "--help"])
@@ -120,6 +132,8 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
         print_error("stopped")
         sys.exit(1)  # also for the rest of a fleet
     except Exception as error:
+        from gateway.cli.common.target import is_remote
+
         failure = failure_of(error)
         if failure is None and not other_systems.is_linux() and not is_remote():
             failure = other_systems.missing_feature(error)

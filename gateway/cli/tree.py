@@ -1,17 +1,17 @@
 """The root command group. It imports a command's module only when the command is used."""
 
-import copy
 import importlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, final
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command, get_group
 
+from gateway.cli import group_help, plain_values
 from gateway.cli.common.other_systems import is_linux
 from gateway.cli.help import ALIASES, COLLECTOR_VERBS, DEVICE_HELP, EVERYDAY, EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
-from gateway.cli.local_only import check_remote
+from gateway.cli.summaries import SUMMARIES
 from gateway.common.errors import UsageError
 
 # Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
@@ -72,6 +72,7 @@ SOURCES: Final = {
 }
 HELP_ALL: Final = "help_all"  # the key in the context's ``meta`` that asks for the whole help
 LINUX_ONLY: Final = ("demo", "init", "run", "web", "service", "appliance", "image", "consume")
+_NEEDS_LINUX: Final = "Available on Linux only."
 _PLACEHOLDERS: Final = {"int": "N", "float": "NUMBER", "path": "PATH", "Path": "PATH", "file": "FILE", "dir": "FOLDER"}
 _PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}
 
@@ -102,29 +103,17 @@ class Commands(TyperGroup):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.commands = _LazyCommands()  # type: ignore[assignment]
-        self._is_brief = False  # while the short help is printed
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        for parameter in self.get_params(ctx):
+            plain_values.use_for(parameter)
+        return super().parse_args(ctx, args)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        _name_values(self)  # Typer adds the completion options after __init__
-        self._is_brief = not ctx.meta.get(HELP_ALL)
-        try:
-            super().format_help(ctx, formatter)
-        finally:
-            self._is_brief = False
-
-    def list_commands(self, ctx: Any) -> list[str]:
-        return list(EVERYDAY if self._is_brief else self.commands)
-
-    def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        if not self._is_brief:
-            return super().get_command(ctx, cmd_name)
-        command: Any = self
-        for word in ALIASES.get((cmd_name,), (cmd_name,)):
-            if isinstance(command, TyperGroup):  # the stand-in for a group that needs Linux is none
-                command = command.commands[word]
-        listed = copy.copy(command)
-        listed.name, listed.rich_help_panel = cmd_name, EVERYDAY[cmd_name]
-        return listed
+        _name_values(self)
+        panels = _PANELS if ctx.meta.get(HELP_ALL) else EVERYDAY
+        listed = [TyperCommand(name, help=_summary_of(name), rich_help_panel=title) for name, title in panels.items()]
+        group_help.print_help(self, listed, ctx, formatter)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         for alias, words in ALIASES.items():
@@ -138,10 +127,17 @@ class Commands(TyperGroup):
         if args and args[0] in GUESSES and not ctx.resilient_parsing:
             raise UsageError(f"no such command '{args[0]}': {GUESSES[args[0]]}")
         if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
+            from gateway.cli.local_only import check_remote
+
             inner = isinstance(self.commands.get(args[0]), TyperGroup)
             if not inner or (len(args) > 1 and not args[1].startswith("-")):
                 check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))
         return super().resolve_command(ctx, args)
+
+
+def _summary_of(name: str) -> str:
+    first_word = ALIASES.get((name,), (name,))[0]
+    return _NEEDS_LINUX if first_word in LINUX_ONLY and not is_linux() else SUMMARIES[name]
 
 
 def _means_collector(args: list[str]) -> bool:
@@ -169,6 +165,10 @@ def load(name: str) -> Any:
             described.help += f"\n\nExample: forebay {path} {arguments}"
     for visible in (command, *_below(command)):
         _name_values(visible)
+        for parameter in visible.get_params(typer.Context(visible, help_option_names=HELP_OPTIONS)):
+            plain_values.use_for(parameter)
+        if isinstance(visible, TyperGroup):
+            group_help.put_commands_first(visible)
     return command
 
 
@@ -200,7 +200,8 @@ def _needing_linux(name: str) -> Any:
     """Return a stand-in for a command whose module cannot be imported on this system."""
 
     def refuse() -> None:
-        """Available on Linux only."""
         raise UsageError(f"forebay {name} needs Linux; from this computer, manage a gateway with forebay login HOST")
 
-    return _single(name, refuse, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
+    return _single(
+        name, refuse, help=_NEEDS_LINUX, context_settings={"allow_extra_args": True, "ignore_unknown_options": True}
+    )

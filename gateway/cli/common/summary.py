@@ -1,15 +1,17 @@
 """A table with one row per gateway."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Generic, NotRequired, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NotRequired, TypedDict, TypeVar
 
 import typer
-from rich.console import RenderableType
 
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import show
 from gateway.cli.fleet import Member
 from gateway.manage.errors import failure_of
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 T = TypeVar("T")
 _AT_ONCE: Final = 16
@@ -63,7 +65,7 @@ def summarize(
                 outcome["exit_code"] = exit_code(outcome["result"])
         return outcomes
 
-    def draw(_: object) -> RenderableType:
+    def draw(_: object) -> "RenderableType":
         rows = []
         for name, outcome in outcomes.items():
             if outcome["result"] is None:

@@ -7,13 +7,15 @@ import sys
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rich.console import Console, RenderableType
 
 from gateway.common.errors import UsageError
 from gateway.common.util.safe_csv import utc_text
+
+if TYPE_CHECKING:
+    from rich.console import Console, RenderableType
 
 _NOT_ASCII = re.compile(r"[^\x00-\x7e]")
 _PIPE_COLUMNS = 1000
@@ -31,14 +33,16 @@ def use_utf8() -> None:
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
-def stdout() -> Console:
+def stdout() -> "Console":
     """Return a console for tables. Rows are not wrapped in a pipe or file, so that grep works."""
+    from rich.console import Console  # a command that prints JSON or plain lines does not need it
+
     return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
 
 
 def table(
     headings: Sequence[str] | None, rows: Iterable[Iterable[object]], right: Container[str] = ()
-) -> RenderableType:
+) -> "RenderableType":
     """Lay out rows, with control characters escaped. ``right`` names the columns to align right.
 
     Without headings, each row is a name and its value.
@@ -53,6 +57,13 @@ def table(
     for row in rows:
         made.add_row(*(shown(str(cell)) for cell in row))
     return made
+
+
+def plain_rows(rows: Sequence[tuple[str, str]]) -> str:
+    """Lay out names and their values as ``table`` does, for a pipe or a file. That saves loading its library."""
+    names = [shown(name) for name, _ in rows]
+    width = max(map(len, names), default=0)
+    return "\n".join(f"{name:{width}}  {shown(text)}".rstrip() for name, (_, text) in zip(names, rows, strict=True))
 
 
 def time_of(ms: int | None) -> str:
@@ -132,6 +143,7 @@ def confirm(question: str) -> None:
 @contextmanager
 def bar(title: str, wanted: bool = True) -> Iterator[Callable[[float, str], None]]:
     """Show a progress bar if stderr is a terminal. Yields a callback that takes a percentage and a note."""
+    from rich.console import Console
     from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn  # few commands need it
 
     console = Console(stderr=True)

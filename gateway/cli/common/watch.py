@@ -2,32 +2,34 @@
 
 import time
 from collections.abc import Callable
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rich.console import RenderableType
 
 from gateway.cli.common.terminal import json_text, stdout
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 WatchOption = Annotated[
     float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Refresh interval; 0 = print once.")
 ]
 
 
-def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json: bool, every_s: float) -> None:
+def show(ask: Callable[[], Any], draw: Callable[[Any], "RenderableType"], as_json: bool, every_s: float) -> None:
     """Print the result of ``ask``, repeating every ``every_s`` seconds if set. Repeated JSON results take one line
     each.
     """
-    console = stdout()
     if not every_s:
         answer = ask()
         if as_json:
             typer.echo(json_text(answer, indent=2))
         else:
-            console.print(draw(answer))
+            stdout().print(draw(answer))
         return
     from rich.live import Live  # only --watch needs it
 
+    console = stdout()
     try:
         if as_json:
             while True:

@@ -12,7 +12,7 @@ from gateway.common.status.sources import SourceSummary
 
 def listed_sources(cli: Invocation) -> list[SourceSummary] | None:
     """Return None for a gateway of an earlier release."""
-    from gateway.manage.operations import sources  # a healthy status needs none of its imports
+    from gateway.manage.machines import sources  # a healthy status needs none of its imports
 
     try:
         return cli.call(sources.overview)["sources"]

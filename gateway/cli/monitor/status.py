@@ -11,7 +11,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
 from gateway.cli.common.target import for_target
-from gateway.cli.common.terminal import table
+from gateway.cli.common.terminal import plain_rows, table
 from gateway.cli.common.watch import WatchOption, show
 from gateway.cli.monitor import check as plugin
 from gateway.cli.monitor.health_rows import every_reason, listed_sources, rows_of_line, rows_of_reason
@@ -84,7 +84,10 @@ def status(
     def rows(answer: Status) -> list[tuple[str, str]]:
         return _brief_rows(cli, answer) if is_brief else _rows(answer, _sources_for(cli, answer), everything)
 
-    show(lambda: cli.call(broker.status), lambda answer: table(None, rows(answer)), cli.as_json, watch)
+    if watch or cli.as_json or sys.stdout.isatty():
+        show(lambda: cli.call(broker.status), lambda answer: table(None, rows(answer)), cli.as_json, watch)
+    else:
+        typer.echo(plain_rows(rows(cli.call(broker.status))))
 
 
 def _sources_for(cli: Invocation, answer: Status) -> list[SourceSummary]:

@@ -7,8 +7,9 @@ level comes first. Within a level, destinations come before machines, and machin
 import contextlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
-from typing import Final, NamedTuple
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Final, NamedTuple, final
 
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, UPLINK, DestinationId
 from gateway.common.base.wording import first_few, natural_order
@@ -17,7 +18,6 @@ from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
 from gateway.common.problems.causes import OF_SUBJECT
 from gateway.common.problems.short_faults import Fault
 from gateway.common.status.health import VERDICTS, Reason, headline_of, more_text
-from gateway.common.util.safe_csv import utc_text
 
 # What a line is about
 DESTINATION: Final = "destination"
@@ -49,7 +49,9 @@ class Machine(NamedTuple):
     is_paused: bool = False
 
 
-class Line(NamedTuple):
+@final
+@dataclass(frozen=True, slots=True)
+class Line:
     level: str
     about: str
     subject: str  # empty if the fault is a whole sentence
@@ -81,7 +83,7 @@ class Line(NamedTuple):
             values = "they" if text.endswith("values") else "its values"
             text += f", so {values} wait on the gateway (nothing is lost until the queue is full)"
         if self.since is not None:
-            text += f", since {utc_text(self.since)[:19]}Z"
+            text += f", since {datetime.fromtimestamp(self.since / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
         return f"{text} ({self.few_names})" if self.few_names else text
 
     @property
@@ -218,7 +220,7 @@ def _lines_of_fault(fault: Fault, cases: list[_Case], sizes: Mapping[str, int]) 
     if len(groups) > GROUP_LINES_MAX:
         together = [case for group in groups for case in by_group[group]]
         line = _shared_line(f"{len(together)} machines in {len(groups)} groups", fault.of_several, together)
-        lines = [_with_shared_cause(line._replace(names=groups), fault)]
+        lines = [_with_shared_cause(replace(line, names=groups), fault)]
     else:
         lines = [_line_of_group(fault, group, by_group[group], sizes.get(group, 0)) for group in groups]
 
@@ -236,12 +238,12 @@ def _line_of_group(fault: Fault, group: str, cases: list[_Case], size: int) -> L
         line = _shared_line(group, text, cases)
     else:
         line = _shared_line(f"{len(cases)} of {size} machines in {group}", fault.of_several, cases)
-    line = line._replace(group=group)
+    line = replace(line, group=group)
     return _with_shared_cause(line, fault) if 2 * len(cases) > size else line
 
 
 def _with_shared_cause(line: Line, fault: Fault) -> Line:
-    return line._replace(next_step=SHARED_CAUSE, advice=SHARED_CAUSE) if fault.is_outage else line
+    return replace(line, next_step=SHARED_CAUSE, advice=SHARED_CAUSE) if fault.is_outage else line
 
 
 def _shared_line(subject: str, fault: str, cases: list[_Case]) -> Line:

@@ -148,6 +148,7 @@ def group(title: str) -> Callable[[type[T]], type[T]]:
 
     def declare(cls: type[T]) -> type[T]:
         _TITLES[cls] = title
+        cls.__doc__ = cls.__doc__ or title  # or else dataclass would work one out, which is slow
         return dataclasses.dataclass(kw_only=True, init=False, repr=False, eq=False)(cls)
 
     return declare

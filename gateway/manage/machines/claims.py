@@ -16,12 +16,11 @@ from gateway.common.base.topics import overlap
 from gateway.common.errors import UsageError
 from gateway.common.messages import message
 from gateway.common.settings.groups.source import SourceRule, table_of_part
-from gateway.common.settings.groups.source_parts import FILTERS_MAX, Part, rebased
+from gateway.common.settings.groups.source_parts import Part, rebased
 from gateway.common.settings.groups.source_tags import SourceTag, write_source_tags
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.editing.row_editor import SOURCES, Edit
-from gateway.manage.machines.former_names import is_several
-from gateway.manage.machines.own_filters import filters_for, own_topics
+from gateway.manage.machines.own_filters import own_parts, own_topics
 
 NAMED_MAX: Final = 5
 
@@ -39,22 +38,6 @@ def keys_of_parts(parts: Sequence[Part]) -> dict[str, Any]:
 
 def key_of_tags(tags: Sequence[SourceTag]) -> dict[str, Any]:
     return {"tags": tomlkit.string(write_source_tags(tags), multiline=True) if tags else None}
-
-
-def own_parts(records: Records, source: SourceSummary, topics: Sequence[str] | None = None) -> list[Part]:
-    """Return the parts for a machine's own topics: none if those are not known. Raises UsageError for too many."""
-    if is_several(source):  # they are named by their common filter
-        return [Part(source["name"])]
-    topics = (own_topics(records, source) or source["topics"]) if topics is None else topics
-    filters = filters_for(records, source, topics)
-    if len(filters) > FILTERS_MAX:
-        collected = [topic for topic in topics if any(sent.times.was_collected for sent in records.sent_within(topic))]
-        filters = filters_for(records, source, collected) or filters
-    if len(filters) > FILTERS_MAX:
-        text = "{name} has more than {most} topics, and no level of them names the device. Give it a topic filter first"
-        advice = ": forebay source topics {name} --topic FILTER"
-        raise UsageError(message("invalid_value", text, advice=advice, name=source["name"], most=FILTERS_MAX))
-    return [Part(filter) for filter in filters]
 
 
 def keys_of_own_topics(records: Records, source: SourceSummary) -> dict[str, Any]:

@@ -13,7 +13,11 @@ from gateway.broker.machines.sources import ANY, node_of
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import SPARKPLUG, breadth_of
 from gateway.common.base.topics import overlap
+from gateway.common.errors import UsageError
+from gateway.common.messages import message
+from gateway.common.settings.groups.source_parts import FILTERS_MAX, Part
 from gateway.common.status.sources import SourceSummary
+from gateway.manage.machines.former_names import is_several
 
 _SERIAL: Final = re.compile(r"[0-9a-f]{6,}|[a-z]*[0-9]{4,}[a-z0-9]*")
 
@@ -86,3 +90,19 @@ def is_serial(word: str) -> bool:
 
 def words_of(text: str) -> list[str]:
     return re.findall(r"[^\W_]+", text.lower())
+
+
+def own_parts(records: Records, source: SourceSummary, topics: Sequence[str] | None = None) -> list[Part]:
+    """Return the parts for a machine's own topics: none if those are not known. Raises UsageError for too many."""
+    if is_several(source):  # they are named by their common filter
+        return [Part(source["name"])]
+    topics = (own_topics(records, source) or source["topics"]) if topics is None else topics
+    filters = filters_for(records, source, topics)
+    if len(filters) > FILTERS_MAX:
+        collected = [topic for topic in topics if any(sent.times.was_collected for sent in records.sent_within(topic))]
+        filters = filters_for(records, source, collected) or filters
+    if len(filters) > FILTERS_MAX:
+        text = "{name} has more than {most} topics, and no level of them names the device. Give it a topic filter first"
+        advice = ": forebay source topics {name} --topic FILTER"
+        raise UsageError(message("invalid_value", text, advice=advice, name=source["name"], most=FILTERS_MAX))
+    return [Part(filter) for filter in filters]

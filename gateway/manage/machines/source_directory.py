@@ -12,6 +12,7 @@ from gateway.broker.machines.identity import Machine, machines_in
 from gateway.broker.machines.known_sources import KnownSource, is_not_added, machine_in, stored_sources
 from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of, of_node
+from gateway.broker.machines.subjects import client_names, subjects_of
 from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
@@ -129,7 +130,7 @@ def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | 
     by_name = (source for source in added_first if source["name"] == name)
     by_part = (source for source in added_first if name in (source["login"], source["input"], source["declaration"]))
     by_label = (source for source in added_first if name and source.get("label") == name)
-    by_client = (source for source in added_first if name in source.get("own_clients", _client_names(source)))
+    by_client = (source for source in added_first if name in source.get("own_clients", client_names(source)))
     found = next(chain(by_name, by_part, by_label, by_client), None)
     return found or by_former_name(added_first, name) or _by_filter(added_first, name)
 
@@ -141,12 +142,6 @@ def _by_filter(sources: Iterable[SourceSummary], filter: str) -> SourceSummary |
     declared = (source for source in sources if source["declaration"] and source["kind"] in ADDED)
     found = [source for source in declared if filter in source["topics"] and "own_clients" not in source]
     return found[0] if len(found) == 1 else None
-
-
-def _client_names(source: SourceSummary) -> set[str]:
-    """A client without a persistent session is not among the clients while it is off."""
-    names = {client["client_id"] for client in source["clients"]}
-    return names | {source["client_name"]} if "client_name" in source else names
 
 
 def by_traffic(source: SourceSummary) -> tuple[float, int, str]:
@@ -394,17 +389,6 @@ class _Directory:
         if source["kind"] in (DEVICE, CLIENT, INPUT):
             return "not connected"
         return "quiet" if source["last_seen"] else "no message yet"
-
-
-def subjects_of(source: SourceSummary) -> set[str]:
-    """Return the names under which the problems know a source."""
-    names = {source["name"]}
-    if source["kind"] not in ADDED:
-        names.update(filter(None, map(node_of, source["topics"])))
-    names.update(_client_names(source))
-    if source["kind"] in ADDED:
-        names.update(filter(None, (source["login"], source["input"], source["declaration"])))
-    return names
 
 
 def _rank(found: Found) -> tuple[int, str]:

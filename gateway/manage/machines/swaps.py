@@ -12,9 +12,8 @@ from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import PARTS_MAX, Part, distance
 from gateway.common.status.sources import SourceSummary
 from gateway.common.util.times import utc_ms
-from gateway.manage.machines.claims import own_parts
 from gateway.manage.machines.device_moves import Move, move_to
-from gateway.manage.machines.own_filters import own_topics, record_of
+from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
 from gateway.manage.machines.source_directory import QUIET_MS
 
 

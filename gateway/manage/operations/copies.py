@@ -15,10 +15,10 @@ from gateway.common.settings.plc.tag_table import write_table
 from gateway.common.status.sources import ADDED, DEVICE, SourceSummary
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts, own_parts
+from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import example_for, move_to, moved_parts, passed_on, with_topics_of
 from gateway.manage.machines.machine_rows import says_nothing
-from gateway.manage.machines.own_filters import record_of
+from gateway.manage.machines.own_filters import own_parts, record_of
 from gateway.manage.machines.source_directory import find_source
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.operation import operation

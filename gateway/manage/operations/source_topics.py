@@ -10,10 +10,10 @@ from gateway.common.settings.groups.source_parts import Part, rebased
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.editing.row_editor import SOURCES, Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts, own_parts
+from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import Move
 from gateway.manage.machines.machine_rows import keys_of_first_topics, new_row, with_keys
-from gateway.manage.machines.own_filters import own_topics, record_of
+from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.machines.table_faults import intruders_of
 from gateway.manage.operation import operation

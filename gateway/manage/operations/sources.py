@@ -33,7 +33,7 @@ from gateway.common.settings.groups.source import (
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import INPUT_DOWN
-from gateway.common.status.sources import EXPECTED, SourceDetails, SourceOverview, SourceSummary, StoppedField
+from gateway.common.status.sources import EXPECTED, SourceDetails, SourceSummary, StoppedField
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import utc_ms
@@ -57,6 +57,7 @@ from gateway.manage.machines.source_lookup import (
     working_hours_of,
 )
 from gateway.manage.machines.source_proposals import Proposal, propose
+from gateway.manage.machines.sources import overview as overview
 from gateway.manage.operation import operation
 from gateway.manage.operations import report
 
@@ -151,12 +152,6 @@ def _add_linked_machines(gateway: Gateway, declared: list[DeclaredSource], seen:
 
 def _known(gateway: Gateway) -> dict[str, KnownSource]:
     return stored_sources(read_facts(gateway)["known"])
-
-
-@operation("GET", "/sources/overview", READ_ONLY)
-def overview(gateway: Gateway) -> SourceOverview:
-    """List all sources, the busiest first, and the clients that were refused in the last 24 hours."""
-    return read_overview(gateway)
 
 
 @operation("GET", "/sources/show", READ_ONLY)

@@ -32,9 +32,9 @@ from gateway.common.status.values import LiveValue
 from gateway.manage.editing.row_editor import Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines import machine_rows
-from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, keys_of_parts, own_parts
+from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import in_force, is_device_row
-from gateway.manage.machines.own_filters import own_topics, record_of
+from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.sent_values import SentValues, sent_values
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated

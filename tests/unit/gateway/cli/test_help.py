@@ -9,8 +9,9 @@ import pytest
 import typer
 from typer.main import get_command
 
-from gateway.cli.help import EVERYDAY, EXAMPLES, GROUPS
+from gateway.cli.help import ALIASES, EVERYDAY, EXAMPLES, GROUPS
 from gateway.cli.main import app
+from gateway.cli.summaries import SUMMARIES
 from tests.support.process.command import Forebay
 
 ROOT: Any = get_command(app)
@@ -66,3 +67,17 @@ def test_usual_ways_to_ask_for_help_work(forebay: Forebay, words: str, usage: st
     code, out, _ = forebay(*words.split())
     assert code == 0 and f"Usage: forebay {usage}" in out
     assert ("Start here: forebay demo" in out) == (usage == "[OPTIONS]")
+
+
+@pytest.mark.parametrize("name", SUMMARIES)
+def test_the_summary_of_a_command_is_the_first_paragraph_of_its_help(name: str) -> None:
+    command = ROOT
+    for word in ALIASES.get((name,), (name,)):
+        command = command.commands[word]
+    assert SUMMARIES[name] == " ".join(command.help.split("\n\n")[0].split()), "copy it into gateway/cli/summaries.py"
+
+
+@pytest.mark.parametrize(("words", "command"), [((), "status"), (("source",), "retire")])
+def test_commands_come_before_the_options(forebay: Forebay, words: tuple[str, ...], command: str) -> None:
+    out = forebay(*words, "--help").out
+    assert out.index(f" {command}  ") < out.index(" Options ─") < out.index("Show this message")

@@ -8,8 +8,8 @@ from gateway.common.errors import UsageError
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.groups.source_parts import FILTERS_MAX, PARTS_MAX, Part
 from gateway.common.settings.table import Settings
-from gateway.manage.machines.claims import own_parts
 from gateway.manage.machines.device_moves import move_to, moved_parts
+from gateway.manage.machines.own_filters import own_parts
 from gateway.manage.machines.swaps import former_parts
 
 
