@@ -44,5 +44,6 @@ def test_no_text_lists_protocols_or_databases_by_hand():
     two_in_a_list = re.compile(rf"(?:{name})(?:,| and| or) (?:{name})")
     files = [*SOURCE.rglob("*.py"), *(SOURCE / "web/templates").rglob("*.html")]
     texts = {path.relative_to(SOURCE).as_posix(): path.read_text() for path in files}
+    del texts["cli/summaries.py"]  # test_help.py compares it with the texts that are made from the tables
     likely = {file: text for file, text in texts.items() if two_in_a_list.search(text)}
     assert [file for file, text in likely.items() if two_in_a_list.search(DOCSTRING_OR_COMMENT.sub("", text))] == []
