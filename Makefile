@@ -125,7 +125,7 @@ docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settin
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.monitor.problem_reference > docs/reference/problems.md
 	PYTHONPATH=. .venv/bin/python -m tests.unit.gateway.web.metrics_page > docs/reference/metrics.md
-	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
+	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py tests/browser/test_whole_plant.py::test_pictures
 
 lock:  ## update the pinned dependencies (needs uv)
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra inputs --extra postgresql --group build pyproject.toml -o requirements/run.txt

@@ -16,6 +16,7 @@ from gateway.web.edit import Editing
 from gateway.web.forms.routes import form_routes
 from gateway.web.health import Health
 from gateway.web.live import live
+from gateway.web.machine_data import MachineData
 from gateway.web.manage_pages import ManagePages
 from gateway.web.origin import SameOriginOnly
 from gateway.web.page_state import PageState
@@ -44,6 +45,7 @@ def application(state: PageState) -> ASGIApp:
     pages, guard = PageHandlers(state), Guard(state)
     editing = Editing(state, pages)
     manage = ManagePages(state, pages)
+    data = MachineData(state, pages)
     tags = TagsPage(state, pages)
     routes = [
         Route("/metrics", health.metrics),
@@ -56,6 +58,8 @@ def application(state: PageState) -> ASGIApp:
         Route("/source", guard.wrap(pages.source)),
         Route("/sources/tags", guard.wrap(tags.show, bytes_max=TAGS_BYTES_MAX), methods=["GET", "POST"]),
         Route("/sources/tags.csv", guard.wrap(tags.download)),
+        Route("/source/trends.json", guard.wrap(data.trends)),
+        Route("/machines.json", guard.wrap(data.groups)),
         Route("/values", guard.wrap(pages.values)),
         Route("/destinations", guard.wrap(pages.destinations)),
         Route("/destination", guard.wrap(pages.destination)),

@@ -44,7 +44,7 @@ async def with_heartbeat(events: AsyncGenerator[str, None]) -> AsyncIterator[str
 
 
 async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncGenerator[str, None]:
-    sent_view = sent_line = token = ""
+    sent_view = sent_more = sent_line = token = ""
     only_viewed = state.access.only_views(state.access.visitor(request))
     state.poll.look()
     try:
@@ -52,12 +52,16 @@ async def _events(state: PageState, request: Request, name: str, subject: str) -
             if state.access.only_views(visitor) != only_viewed:  # the page must be loaded for the new role
                 break
             number, is_admin = state.poll.number, state.callers.of_visitor(request, visitor).is_admin
-            if name and (view := await state.view(name, subject, is_admin)) != sent_view:
-                yield event("view", sent_view := view)
+            if name:
+                made = await state.view(name, subject, is_admin)
+                if made.view != sent_view:
+                    yield event("view", sent_view := made.view)
+                if made.more != sent_more:
+                    yield event("more", sent_more := made.more)
             if not token:  # the page may be older than the login
                 yield event("token", token := state.access.form_token(visitor))
             await state.health()
-            if (line := state.status_line()) != sent_line:
+            if (line := await state.status_line()) != sent_line:
                 yield event("state", sent_line := line)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(state.poll.next(number), QUIET_S)

@@ -19,6 +19,7 @@ FOR_VIEWERS: Final = (  # a viewer may get these paths and no other
     "/sparkplug",
     "/node",
     "/values",
+    "/machines.json",
     "/destinations",
     "/destination",
     "/backlog",

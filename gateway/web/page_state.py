@@ -14,16 +14,12 @@ from gateway.common.auth.tokens import READ_ONLY, Tokens
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, SUBSCRIBER, UPLINK
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
+from gateway.common.problems.lines import Line
 from gateway.common.settings.table import Settings
-from gateway.common.status.broker import Status
-from gateway.common.status.health import Health
+from gateway.common.status.broker import Report, Status
+from gateway.common.status.health import Health, Reason
 from gateway.common.status.sources import (
-    CLIENT,
     DEVICE,
-    EXPECTED,
-    INPUT,
-    NODE,
-    TOPICS,
     SourceDetails,
     SourceSummary,
     StoppedField,
@@ -39,13 +35,15 @@ from gateway.manage.doctor import doubts, examination, sample_review, stopped_fi
 from gateway.manage.doctor.examination import Examination
 from gateway.manage.doctor.finding import Finding, ranked
 from gateway.manage.gateway import Caller, Gateway
-from gateway.manage.machines.source_directory import REFUSED_MS, find_source
+from gateway.manage.machines.source_directory import REFUSED_MS
 from gateway.manage.machines.source_lookup import working_hours_of
 from gateway.manage.operations.sources import details_of
 from gateway.manage.wording.first_steps import declares_destination
+from gateway.manage.wording.problem_lines import problem_lines
 from gateway.web.access import Access
 from gateway.web.callers import Callers
 from gateway.web.control import Control, NoBrokerError, RefusedError
+from gateway.web.day_records import REUSED_S, DayRecords
 from gateway.web.outage_test import OutageTest
 from gateway.web.plant import Plant
 from gateway.web.poll import Poll
@@ -55,16 +53,22 @@ from gateway.web.runner import Runner
 from gateway.web.views import (
     advice,
     backlog,
+    bands,
     destination_page,
     destinations,
     flows,
+    machine_page,
+    machine_table,
     names,
     nodes,
     overview,
+    problems,
     sources,
     status,
+    tiles,
     times,
 )
+from gateway.web.views.machines import Group
 from gateway.web.views.rows import matching
 from gateway.web.views.values import NodeValues
 
@@ -76,6 +80,7 @@ _HEADER: Final = Caller("the web UI", READ_ONLY)
 PLANT_WIDE: Final = (commands.source_facts, commands.traffic)
 SESSIONS_PER_S: Final = 30
 PLANT_WIDE_S_MAX: Final = 10.0
+SECOND_PART: Final = "second_part"  # of a view's values: those of its template NAME_more
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
 SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
@@ -85,6 +90,15 @@ class Wanted(NamedTuple):
     subject: str  # an id, or the text to search for
     is_admin: bool
     waits: bool  # for a new health verdict
+
+
+class Made(NamedTuple):
+    """The two live parts of a page. The second changes rarely, and is rendered and sent only then."""
+
+    number: int  # of the poll
+    view: Markup
+    more: Markup
+    more_values: Values | None
 
 
 @final
@@ -97,21 +111,25 @@ class PageState:
         self.poll = poll
         self.control = control
         self.log = log
-        self.pages = Pages()
+        self.pages = Pages(band_words=bands.WORDS)
         self.results = Results()
         self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
         self.runner = Runner(settings, log, access.log)
         self.saved = self.runner.saved
         self.plant = Plant(self.saved, control, self._cached)
+        self._day = DayRecords()
         self.outage = OutageTest(settings.data_dir)
         poll.on_report = lambda report: self.outage.take(report["status"], report["sessions"], utc_ms())
-        self._made: dict[tuple[str, Wanted, tzinfo | None], tuple[int, Markup]] = {}
+        self._made: dict[tuple[str, Wanted, tzinfo | None], Made] = {}
+        self._lines: list[Line] = []
+        self._lines_from: tuple[object, object] = (None, None)  # the health and the sources
         self._answers: dict[str, tuple[float, Any]] = {}  # question -> until when it holds, answer
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
         self._profiles_until = 0.0
         self._profiles_changed_at = 0
         self._judged: Examination | None = None
+        self.header = Markup()
         self.health_error = ""
         self.is_being_set_up = False  # it has no destination, and has never had one
         self._health_until = 0.0
@@ -121,24 +139,37 @@ class PageState:
         self._judging = asyncio.Lock()
         self._background: asyncio.Task[None] | None = None
 
-    async def view(self, name: str, subject: str = "", is_admin: bool = False, waits: bool = True) -> Markup:
-        """Render the live part of a page, once per broker report."""
+    async def view(self, name: str, subject: str = "", is_admin: bool = False, waits: bool = True) -> Made:
+        """Render the live parts of a page, once per broker report."""
         wanted = Wanted(subject, is_admin, waits)
         key = name, wanted, times.zone()
-        number, made = self._made.get(key, (-1, Markup()))
-        if number == self.poll.number:
-            return made
+        before = self._made.get(key)
+        if before is not None and before.number == self.poll.number:
+            return before
         number = self.poll.number
         names.use_settings(await self.saved.last_valid())
         try:
             template, values = await VIEWS[name](self, wanted)
-            made = self.pages.fragment(f"live/{template}", values)
         except (NoBrokerError, RefusedError) as error:
-            made = self.pages.fragment("live/none", {"why": str(error)})
+            template, values = "none", {"why": str(error)}
+        more_values = values.get(SECOND_PART)
+        if more_values is None:
+            more = Markup()
+        elif before is not None and before.more_values == more_values:
+            more = before.more
+        else:
+            more = self.pages.fragment(f"live/{template}_more", more_values)
         if len(self._made) > 500:
             self._made.clear()
-        self._made[key] = number, made
+        made = self._made[key] = Made(number, self.pages.fragment(f"live/{template}", values), more, more_values)
         return made
+
+    def _outdate_views(self) -> None:
+        self._made = {key: made._replace(number=-1) for key, made in self._made.items()}
+
+    def _gateway(self, saved: Settings) -> Gateway:
+        """Return the gateway for what the pages read by themselves."""
+        return Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
 
     def forget(self) -> None:
         """Drop all that is cached, so that the next page shows the effect of a form."""
@@ -149,11 +180,27 @@ class PageState:
         self._doubts_until = 0.0
         self._changes += 1
 
-    def status_line(self) -> Markup:
-        """Return the status line at the top of each page."""
+    async def status_line(self) -> Markup:
+        """Renew and return ``header``, the status line at the top of each page."""
         judged = None if self.poll.report is None else self._judged
-        header = advice.header(judged and judged.health, self.poll.error or self.health_error, self.is_being_set_up)
-        return self.pages.fragment("live/state", header)
+        lines = judged and (await self.lines(judged) if judged.reasons else [])
+        header = advice.header(lines, self.poll.error or self.health_error, self.is_being_set_up)
+        self.header = self.pages.fragment("live/state", header)
+        return self.header
+
+    def reasons_of(self, judged: Examination) -> list[Reason]:
+        return advice.without_first_steps(judged.reasons) if self.is_being_set_up else judged.reasons
+
+    async def lines(self, judged: Examination) -> list[Line]:
+        """Return the problems as short lines. They are merged again only if the health or the sources are new."""
+        overview = await self.plant.overview(True)
+        if judged is not self._lines_from[0] or overview is not self._lines_from[1]:
+            found = overview["sources"]
+            if self.is_being_set_up:
+                found = [one | {"reasons": advice.without_first_steps(one["reasons"])} for one in found]
+            self._lines = problem_lines(self.reasons_of(judged), found, self.poll.report and self.poll.report["status"])
+            self._lines_from = judged, overview
+        return self._lines
 
     async def is_small(self) -> bool:
         """Tell whether a loading page can wait for the health. Otherwise, its event stream brings it."""
@@ -196,14 +243,14 @@ class PageState:
             began, changes = time.monotonic(), self._changes
             saved = await self.saved.last_valid()
             self.is_being_set_up = not (declares_destination(saved) or self.outage.has_delivered)
-            gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
+            gateway = self._gateway(saved)
             try:
                 self._judged = await asyncio.to_thread(examination.examine, gateway, with_doctor)
             except (NoBrokerError, RefusedError) as error:
                 self._judged, self.health_error = None, str(error)
                 return
             self.health_error = ""
-            self._made.clear()
+            self._outdate_views()
             if changes == self._changes:  # otherwise a form has outdated it already
                 self._health_until = max(_reused_until(began), began + self._plant_wide_interval_s())
 
@@ -224,7 +271,7 @@ class PageState:
         from gateway.manage.machines.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
 
         saved = await self.saved.last_valid()
-        gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
+        gateway = self._gateway(saved)
         return await asyncio.to_thread(all_stopped_fields, gateway)
 
     async def ask(self, question: Call[Result]) -> Result:
@@ -252,15 +299,22 @@ class PageState:
         self._answers[key] = now + reused_s, answer
         return answer
 
-    async def details_of(self, source: SourceSummary) -> SourceDetails:
-        """Add a source's destinations and gaps. They need a whole report, so they are reused for a while."""
-        key, began = f"details of {source['name']}", time.monotonic()
-        if began >= self._answers.get(key, (0.0, None))[0]:
-            saved = await self.saved.last_valid()
-            gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
-            details = await asyncio.to_thread(details_of, gateway, source)
-            self._answers[key] = _reused_until(began), details
-        return cast(SourceDetails, self._answers[key][1])
+    async def details_of(self, source: SourceSummary, waits: bool) -> SourceDetails | None:
+        """Add a source's destinations and gaps. They need a whole report, so they are reused for a minute, unless the
+        source changes its state. Without ``waits``, return None if they would have to be read.
+        """
+        key = f"details of {source['name']}: {source['state']}, {len(source['topics'])}"
+        until, details = self._answers.get(key, (0.0, None))
+        if time.monotonic() >= until and waits and not self.poll.is_silent:
+            details = await asyncio.to_thread(details_of, self._gateway(await self.saved.last_valid()), source)
+            self._answers[key] = time.monotonic() + REUSED_S, details
+        return cast(SourceDetails | None, details)
+
+    async def interruptions(self, waits: bool) -> bands.Interruptions | None:
+        """Return those of the last day, or None if they are not known yet."""
+        if self.poll.is_silent:
+            return None
+        return await self._day.interruptions(self._gateway(await self.saved.last_valid()), waits)
 
     async def resend_offer(self, shown: destinations.Shown, status: Status) -> Offer | None:
         """Return what the history has and a declared destination was never sent. It is reused for a while."""
@@ -270,7 +324,7 @@ class PageState:
         key, began = f"offer for {queues[0].client_id}", time.monotonic()
         if began >= self._answers.get(key, (0.0, None))[0]:
             saved = await self.saved.last_valid()
-            gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
+            gateway = self._gateway(saved)
             name, queue = shown.destination.name, queues[0].client_id
             offer = await asyncio.to_thread(offer_for, gateway, name, queue, history["since"])
             self._answers[key] = _reused_until(began), offer
@@ -304,50 +358,66 @@ def _reused_until(began: float) -> float:
 async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     report, history, plant, now = await state.poll.fresh(), state.poll.history, state.plant, utc_ms()
     judged = await state.judged(wanted.waits)
-    coming = await plant.sources(report["status"], wanted.is_admin)
+    groups = _current(await plant.groups(report["status"], wanted.is_admin), now)
+    senders = [machine for group in groups for machine in group.machines]
     going = await plant.destinations(report["status"], judged.reasons if judged else ())
-    senders, receivers = [row for source, row in coming if sources.is_current(source, now)], going.rows()
-    plots = await plant.backlog_plots(report["status"], receivers, backlog.PERIODS[backlog.DEFAULT_PERIOD])
+    receivers, lines = going.rows(), await state.lines(judged) if judged else []
+    guide = await _guide(state, report, going, bool(senders))
+    if judged is None:
+        headline = problems.Headline(advice.CHECKING, "")
+    elif guide and guide["is_open"] and not lines:
+        headline = problems.before_first_delivery(guide["has_values"], guide["has_destination"])
+    else:
+        headline = problems.headline(state.reasons_of(judged), receivers, senders)
+    return "overview", {
+        "headline": headline,
+        "problems": [problems.problem_of(line, wanted.is_admin, now) for line in lines[: problems.LINES_MAX]],
+        "more_problems": max(0, len(lines) - problems.LINES_MAX),
+        "tank": overview.tank(report, receivers, (await plant.queues()).sessions),
+        "inflow": overview.inflow(senders, history),
+        "outflow": overview.outflow(receivers, history),
+        "pause": sources.pause_text((await plant.overview(True)).get("pause")),
+        "is_admin": wanted.is_admin,
+        SECOND_PART: {"plant": tiles.plant(groups), "guide": guide, "is_admin": wanted.is_admin},
+    }
+
+
+def _current(groups: list[Group], now: int) -> list[Group]:
+    current = ([one for one in group.machines if sources.is_current(one.source, now)] for group in groups)
+    return [group._replace(machines=own) for group, own in zip(groups, current, strict=True) if own]
+
+
+async def _guide(
+    state: PageState, report: Report, going: destinations.Destinations, has_senders: bool
+) -> Values | None:
+    now = utc_ms()
     if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
-        queues = await plant.queues()
+        queues = await state.plant.queues()
         state.outage.take(report["status"], queues.sessions, now, len(queues.senders))
     if going.has_delivered:
         state.outage.note_delivery()
-    has_source = bool(senders) or any(source["kind"] == DEVICE for source in (await plant.overview(True))["sources"])
-    has_sent = any(source["last_seen"] for source, _ in coming)
-    has_delivered = bool(receivers) and state.outage.has_delivered
+    known = (await state.plant.overview(True))["sources"]
+    has_source = has_senders or any(source["kind"] == DEVICE for source in known)
+    has_sent = any(source["last_seen"] for source in known)
+    has_delivered = bool(going.shown) and state.outage.has_delivered
     saved = await state.saved.last_valid()
     notifies = bool(saved.alarm_channels() or saved.alarms_webhook or saved.alarms_webhook_file)
-    return "overview", {
-        "verdict": advice.verdict(judged and judged.health, wanted.is_admin, state.is_being_set_up),
-        "tank": overview.tank(report, receivers, (await plant.queues()).sessions),
-        "sources": overview.side(senders, history, "in"),
-        "destinations": overview.side(receivers, history, "delivered"),
-        "pause": sources.pause_text((await plant.overview(wanted.is_admin)).get("pause")),
-        "plots": [plot for plot in plots[: overview.PLOTS] if plot.peak],
-        "guide": overview.guide(
-            has_source, has_sent, bool(receivers), has_delivered, notifies, state.outage.progress, now
-        ),
-        "is_admin": wanted.is_admin,
-    }
+    return overview.guide(has_source, has_sent, bool(going.shown), has_delivered, notifies, state.outage.progress, now)
 
 
 async def _sources(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    found = await state.plant.sources(state.poll.report and state.poll.report["status"], wanted.is_admin)
-    found.sort(key=lambda listed: (listed.source["kind"] == CLIENT, listed.row.name))
-    kinds = {"devices": (DEVICE, CLIENT), "inputs": (INPUT,), "expected": (EXPECTED,), "others": (NODE, TOPICS)}
-    lists = {
-        name: matching((row for source, row in found if source["kind"] in own), wanted.subject)
-        for name, own in kinds.items()
-    }
-    refusals, now = (await state.plant.overview(wanted.is_admin))["refusals"], utc_ms()
-    entries = [sources.refusal_entry(row, now) for row in refusals]
+    """The subject is the query of the page's address."""
+    listing, now = machine_table.Listing.of(wanted.subject), utc_ms()
+    groups = await state.plant.groups(state.poll.report and state.poll.report["status"], wanted.is_admin)
+    day = await state.interruptions(wanted.waits)
+    known = await state.plant.overview(wanted.is_admin)
+    entries = [sources.refusal_entry(row, now) for row in known["refusals"]]
     return "sources", {
-        **lists,
-        **wanted._asdict(),
-        "refusals": [entry for entry in entries if wanted.subject.casefold() in " ".join(entry).casefold()],
-        "pause": sources.pause_text((await state.plant.overview(wanted.is_admin)).get("pause")),
-        "is_refusing": bool(refusals) and now - refusals[0]["last"] < REFUSED_MS,
+        **machine_table.table(groups, listing, day, now),
+        "is_admin": wanted.is_admin,
+        "refusals": [entry for entry in entries if listing.find.casefold() in " ".join(entry).casefold()],
+        "pause": sources.pause_text(known.get("pause")),
+        "is_refusing": bool(entries) and now - known["refusals"][0]["last"] < REFUSED_MS,
     }
 
 
@@ -358,15 +428,20 @@ async def _traffic(state: PageState, wanted: Wanted) -> tuple[str, Values]:
 
 
 async def _source(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    found = await state.plant.sources(state.poll.report and state.poll.report["status"], wanted.is_admin)
-    source = find_source((listed.source for listed in found), wanted.subject)
-    if source is None:
+    status, now = state.poll.report and state.poll.report["status"], utc_ms()
+    listed = await state.plant.source(wanted.subject, status, wanted.is_admin)
+    if listed is None:
         raise RefusedError(f"{wanted.subject} is not a known source")
-    row = next(listed.row for listed in found if listed.source is source)
-    details = await state.details_of(source)
+    source, row = listed
+    values = machine_page.head(source, row, now, wanted.is_admin)
+    if (details := await state.details_of(source, wanted.waits)) is None:
+        return "source", values
     if (hours := working_hours_of(await state.saved.last_valid(), source)) != ALWAYS:
         row = row._replace(facts=(*row.facts, ("working hours", hours)))
-    return "source", sources.page(source, row, details, utc_ms(), wanted.is_admin) | wanted._asdict()
+    day = await state.interruptions(wanted.waits)
+    period, served = bands.last_day(now, day and day.recorded_from), (await state.plant.destinations(status)).shown
+    more = machine_page.facts(source, row, details, now) | machine_page.last_day(source, details, served, period)
+    return "source", values | {SECOND_PART: more | {"is_admin": wanted.is_admin}}
 
 
 async def _destinations(state: PageState, wanted: Wanted) -> tuple[str, Values]:

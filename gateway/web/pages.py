@@ -15,6 +15,7 @@ from gateway.common.auth.policy import ADMIN
 from gateway.common.base.destinations import OUTPUT, DestinationId, destination_of
 from gateway.common.control import commands
 from gateway.common.installation.audit_log import REFUSED
+from gateway.common.status.sources import title_of
 from gateway.common.system.clock import read_clocks
 from gateway.manage.delivery import queued
 from gateway.manage.delivery.stored_report import DEFAULT_PERIOD
@@ -32,6 +33,8 @@ from gateway.web.page_state import VIEWS, PageState
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
 from gateway.web.views import backlog, destination_page, names, timeline, times
+from gateway.web.views.machine_table import Listing
+from gateway.web.views.machines import Group, groups_of
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -79,6 +82,7 @@ class Guard:
                     await self._state.poll.fresh()
                 names.use_settings(await self._state.saved.last_valid())
                 await self._state.judged(await self._state.is_small(), with_doctor=request.scope["path"] == "/flows")
+                await self._state.status_line()
             response = await page(request, visitor, form)
             if request.method == "POST" and not open:
                 self._state.forget()
@@ -145,7 +149,7 @@ class PageHandlers:
             "here": here,
             "tabs": TABS,
             "tab": tab_of(here),
-            "state": self._state.status_line(),
+            "state": self._state.header,
             "user": visitor.user,
             "token": self._state.access.form_token(visitor),
             "is_admin": self._is_admin(visitor),
@@ -163,11 +167,11 @@ class PageHandlers:
         ).result
 
     async def _view(
-        self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", **more: Any
+        self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", page: str = "page", **more: Any
     ) -> Response:
         made = await self._state.view(view, subject, self._is_admin(visitor), await self._state.is_small())
         values = self.frame(visitor, title, here, view=view, subject=subject, live=made, **more)
-        return HTMLResponse(self._state.pages.page("page", values))
+        return HTMLResponse(self._state.pages.page(page, values))
 
     async def overview(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return await self._view(visitor, "Overview", "/", "overview")
@@ -175,12 +179,13 @@ class PageHandlers:
     async def _listing(self, request: Request, visitor: Visitor, title: str, name: str, lead: str = "") -> Response:
         """Show a view whose rows can be searched."""
         text = request.query_params.get("find", "")[:FILTER_CHARS_MAX]
-        values = {"name": name, "text": text, "is_beside": not lead, "token": self._state.access.form_token(visitor)}
+        values = {"name": name, "text": text, "token": self._state.access.form_token(visitor)}
         above = self._state.pages.fragment("list_tools", values)
         return await self._view(visitor, title, f"/{name}", name, text, above=above, lead=lead)
 
     async def sources(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        return await self._listing(request, visitor, "Sources", "sources")
+        listing = Listing.of(request.url.query)
+        return await self._view(visitor, "Sources", "/sources", "sources", listing.query, "sources", listing=listing)
 
     async def traffic(self, request: Request, visitor: Visitor, _: Form) -> Response:
         return await self._listing(request, visitor, "Sources", "traffic")
@@ -190,11 +195,7 @@ class PageHandlers:
         source = find_source((await self._state.plant.overview(self._is_admin(visitor)))["sources"], name)
         if source is None:
             return self.message(visitor, "Source", "/sources", f'There is no source named "{name}".', 404)
-        values = {"name": source["name"], "token": self._state.access.form_token(visitor)}
-        below = self._state.pages.fragment("source_tags", values)
-        return await self._view(
-            visitor, source["label"] or source["name"], "/sources", "source", source["name"], below=below
-        )
+        return await self._view(visitor, title_of(source), "/sources", "source", source["name"], "source")
 
     async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
         return await self._listing(request, visitor, "Destinations", "destinations")
@@ -291,10 +292,22 @@ class PageHandlers:
             oldest = {row["client_id"]: row["oldest_ms"] for row in polled["sessions"]} if polled else {}
             counts = await self._state.plant.counts()
             values["report"] = await asyncio.to_thread(timeline.report, found, now, oldest, counts)
+            groups = await self._reported_machines(request, visitor)
+            values["machines"] = await asyncio.to_thread(timeline.machine_bands, found, groups, now)
         except HttpError as error:
             values["fault"], status = str(error), error.status
         frame = self.frame(visitor, "Report", "/report", query=request.query_params, **values)
         return HTMLResponse(self._state.pages.page("report", frame), status)
+
+    async def _reported_machines(self, request: Request, visitor: Visitor) -> list[Group]:
+        """Return the machines that have sent, or only the one that the report is about."""
+        polled = self._state.poll.report
+        groups = await self._state.plant.groups(polled and polled["status"], self._is_admin(visitor))
+        machines = [machine for group in groups for machine in group.machines if machine.source["topics"]]
+        if name := request.query_params.get("source", "").strip():
+            chosen = find_source((machine.source for machine in machines), name)
+            machines = [machine for machine in machines if machine.source is chosen]
+        return groups_of(machines)
 
     async def report_csv(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:
@@ -309,7 +322,8 @@ class PageHandlers:
             extension = request.url.path.rpartition(".")[2]
             if extension == "xlsx":
                 selection["zone"] = str(times.zone() or "")
-                download = await self.run(history_workbook.export, request, visitor, own_times=True, **selection)
+                options = {"own_times": True, "by_machine": bool(request.query_params.get("by_machine"))}
+                download = await self.run(history_workbook.export, request, visitor, **options, **selection)
             else:
                 selection["format"] = extension
                 download = await self.run(history_export.export, request, visitor, own_times=True, **selection)

@@ -5,7 +5,7 @@ import base64
 import contextlib
 import operator
 import time
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 from gateway.broker.report import traffic
@@ -21,6 +21,7 @@ from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.health import Reason
+from gateway.common.status.inputs import InputStatus
 from gateway.common.status.sources import SourceFacts, SourceOverview, SourceSummary
 from gateway.common.util.files import FileVersion, file_version
 from gateway.common.util.filter_index import FilterIndex
@@ -31,13 +32,14 @@ from gateway.manage.machines.source_directory import (
     QUIET_MS,
     Accounts,
     by_traffic,
+    find_source,
     overview_of,
     read_accounts,
     without_accounts,
 )
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.saved_settings import SavedSettings
-from gateway.web.views import backlog, destinations, sources
+from gateway.web.views import backlog, destinations, machines, sources
 from gateway.web.views.destinations import Destinations, Queues
 from gateway.web.views.rates import Rates
 from gateway.web.views.rows import Row
@@ -71,6 +73,7 @@ class Plant:
         self._accounts = Accounts([], {})
         self._overview: SourceOverview = {"sources": [], "refusals": []}
         self._joined_from: tuple[object, ...] = ()
+        self._groups: dict[tuple[bool, frozenset[str]], list[machines.Group]] = {}  # by role and running inputs
         self._backlog_log = BacklogLog({}, [])
         self._backlog_version: FileVersion = None
         self._source_rates, self._queue_rates = Rates(), Rates()
@@ -99,7 +102,7 @@ class Plant:
         counted = await self._answer(commands.traffic, self._traffic_of, _Traffic({}, FilterIndex()))
         if not self._joined_from or not all(map(operator.is_, self._joined_from, (settings, facts, counted))):
             self._overview = await asyncio.to_thread(self._join, settings, facts, counted)
-            self._joined_from = (settings, facts, counted)
+            self._joined_from, self._groups = (settings, facts, counted), {}
         return self._overview if is_admin else without_accounts(self._overview)
 
     def _traffic_of(self, answer: TrafficRows) -> _Traffic:
@@ -120,20 +123,47 @@ class Plant:
         overview["sources"].sort(key=by_traffic)
         return overview
 
+    async def _present_sources(self, status: Status | None, is_admin: bool) -> Iterator[SourceSummary]:
+        """Give the inputs that do not run, and the topics of removed ones, their states."""
+        settings = await self._saved.last_valid()
+        stopped = {row.name for row in settings.input} - _running_inputs(status).keys()
+        ended = self._removed_inputs(settings.input, utc_ms())
+
+        def present(source: SourceSummary) -> SourceSummary:
+            if source["input"] in stopped:
+                return source | {"state": machines.NOT_RUNNING}
+            if not source["login"] and (source["last_seen"] or NEVER) <= ended.get(source["name"], 0):
+                return source | {"state": "quiet"}
+            return source
+
+        return map(present, (await self.overview(is_admin))["sources"])
+
     async def sources(self, status: Status | None, is_admin: bool) -> list[Listed]:
         """Return the sources, the busiest first."""
-        settings, now = await self._saved.last_valid(), utc_ms()
-        inputs = {row.name: row for row in settings.input}
-        running = {} if status is None else {row["name"]: row for row in status.get("inputs", [])}
-        ended, found = self._removed_inputs(settings.input, now), []
-        for source in (await self.overview(is_admin))["sources"]:
+        return await self._with_rows(await self._present_sources(status, is_admin), status)
+
+    async def source(self, name: str, status: Status | None, is_admin: bool) -> Listed | None:
+        found = find_source(await self._present_sources(status, is_admin), name)
+        return found and (await self._with_rows([found], status))[0]
+
+    async def _with_rows(self, found: Iterable[SourceSummary], status: Status | None) -> list[Listed]:
+        inputs = {row.name: row for row in (await self._saved.last_valid()).input}
+        running, now, listed = _running_inputs(status), utc_ms(), []
+        for source in found:
             row = sources.row_of(source, now)
             if source["input"] in inputs:
                 row = sources.with_input(row, inputs[row.key], running.get(row.key))
-            elif not source["login"] and (source["last_seen"] or NEVER) <= ended.get(source["name"], 0):
-                row = row._replace(state="quiet", level="")
-            found.append(Listed(source, row))
-        return found
+            listed.append(Listed(source, row))
+        return listed
+
+    async def groups(self, status: Status | None, is_admin: bool) -> list[machines.Group]:
+        """Return all machines by group. They are sorted once for each join."""
+        await self.overview(True)
+        key = is_admin, frozenset(_running_inputs(status))
+        if (groups := self._groups.get(key)) is None:
+            found, now = await self._present_sources(status, is_admin), utc_ms()
+            groups = self._groups[key] = machines.groups_of(machines.machine_of(source, now) for source in found)
+        return groups
 
     def _removed_inputs(self, inputs: Iterable[InputRow], now: int) -> dict[str, int]:
         before, self._inputs = self._inputs, {topic_group(row.topic) for row in inputs}
@@ -158,6 +188,10 @@ class Plant:
         except (NoBrokerError, RefusedError):
             return absent
         return found
+
+
+def _running_inputs(status: Status | None) -> dict[str, InputStatus]:
+    return {} if status is None else {row["name"]: row for row in status.get("inputs", [])}
 
 
 def _counts(answer: TrafficRows) -> list[traffic.Row]:

@@ -17,7 +17,7 @@ from gateway.web.navigation import FOR_ADMINS, FOR_VIEWERS
 
 Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
-LISTS_BYTES: Final = 85_000  # of a page: with all around them, styles and script it stays below 150,000
+LISTS_BYTES: Final = 85_000  # of a page: with all around them, styles and script it stays below 175,000
 ROW_BYTES_MAX: Final = 20_000  # one name without end must not hide all the others
 
 
@@ -51,7 +51,7 @@ class Room:
 class Pages:
     """Renders templates with autoescaping, because client ids and topics are untrusted."""
 
-    def __init__(self) -> None:
+    def __init__(self, **constants: object) -> None:
         self._templates = Environment(
             loader=FileSystemLoader(HERE / "templates"),
             autoescape=True,
@@ -60,7 +60,7 @@ class Pages:
             lstrip_blocks=True,
         )
         self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room, for_admins=FOR_ADMINS)
-        self._templates.globals.update(for_viewers=FOR_VIEWERS, only_views=False)
+        self._templates.globals.update(for_viewers=FOR_VIEWERS, only_views=False, **constants)
         self._templates.globals.update(all_databases=ALL_DATABASES, any_protocol=ANY_PROTOCOL)
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.globals["manual_for"] = manual.for_page

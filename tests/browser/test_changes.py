@@ -4,7 +4,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import ADMIN, Access, stored_role
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, visit
-from tests.browser.pages import see, serious
+from tests.browser.pages import accessible, see
 from tests.support.process.status_page import broker_with_page
 
 TAGS = "name,address,type,scale\n" + "".join(f"Zone{number},{40001 + number},int16,0.1\n" for number in range(30))
@@ -35,7 +35,7 @@ def test_change_is_asked_about_shown_and_undone(browser, width, tmp_path):
 
     def look():
         if not isinstance(axe, str):
-            serious(page, axe, page.url)
+            accessible(page, axe, page.url)
 
     with broker:
         site.wait()

@@ -12,7 +12,7 @@ from gateway.appliance.updates.update_history import Version
 from gateway.broker.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.browser import chromium
 from tests.browser.conftest import visit
-from tests.browser.pages import see, serious
+from tests.browser.pages import accessible, see
 from tests.support.appliance.signed_bundles import bundle, needs_rauc
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
@@ -36,7 +36,7 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
 
     def leave_for(path: str) -> None:
         if not isinstance(axe, str):
-            serious(page, axe, page.url)
+            accessible(page, axe, page.url)
         page.goto(f"http://127.0.0.1:{gateway.http}{path}")
 
     def uplinks() -> list[dict]:

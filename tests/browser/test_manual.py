@@ -7,7 +7,9 @@ from tests.browser.conftest import Stand
 
 def test_help_opens_the_section_of_the_page(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/resend")
-    visitor.goto(stand.address + visitor.get_by_role("link", name="Help", exact=True).get_attribute("href"))
+    visitor.goto(
+        stand.address + visitor.get_by_role("link", name="Help", exact=True, include_hidden=True).get_attribute("href")
+    )
     visitor.get_by_role("heading", name="Resend a period", level=1).wait_for()
     assert visitor.evaluate("document.documentElement.scrollWidth <= innerWidth")
 

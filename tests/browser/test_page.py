@@ -10,7 +10,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import STORED_VIEWER, Access
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, Stand, new_context, sign_in, visit
-from tests.browser.pages import PAGES, see, serious
+from tests.browser.pages import PAGES, accessible, follow, see
 from tests.browser.plant import NODE
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.required import require
@@ -18,7 +18,7 @@ from tests.support.process.status_page import broker_with_page
 from tests.support.process.waiting import wait_for
 from tests.support.sparkplug.replay_rig import control
 
-BYTES_MAX = 150_000
+BYTES_MAX = 175_000
 
 
 def number(page: Any, selector: str) -> float:
@@ -42,6 +42,8 @@ def test_login_returns_to_the_requested_page_and_logout_ends_the_session(strange
     stranger.get_by_label("Password").fill(PASSWORD)
     stranger.get_by_role("button", name="Log in").click()
     stranger.get_by_role("heading", name="Sessions").wait_for()
+    if (menu := stranger.get_by_role("button", name="Menu")).is_visible():
+        menu.click()
     stranger.get_by_role("button", name=re.compile("Log out")).click()
     stranger.get_by_role("heading", name="Log in").wait_for()
 
@@ -56,7 +58,7 @@ def test_status_page_numbers_update_live(visitor: Any, stand: Stand) -> None:
     visitor.wait_for_function(
         "was => Number(document.querySelector('.held b').textContent.replaceAll(',', '')) > was", arg=held
     )
-    assert visitor.locator(".hero svg.spark").count() == 2
+    assert visitor.locator(".flow .spark polyline").count() == 1
 
 
 def test_queue_length_updates_live_without_losing_the_keyboard_focus(
@@ -96,8 +98,11 @@ def test_live_values_of_plain_and_sparkplug_topics(visitor: Any, stand: Stand) -
     visitor.goto(f"{stand.address}/values")
     for row in (r"Zone 1 18\d(\.\d)? C good \d s", r"<b>O2</b> 0 bad \d s", r"Oil temperature 6\d good \d s"):
         visitor.get_by_role("row", name=re.compile(f"^{row}$".replace("/", r"\/"))).wait_for()
-    visitor.get_by_label("Name contains").fill("oil")
-    assert visitor.get_by_role("rowheader").all_inner_texts() == [NODE, "Oil temperature"]
+    visitor.get_by_label("Find a machine, a tag or a topic").fill("oil")
+    assert visitor.get_by_role("rowheader").all_inner_texts() == ["Oil temperature"]
+    assert visitor.locator("#tree .fold").all_inner_texts() == ["presses 1", NODE, NODE], "group, machine and topic"
+    visitor.goto(f"{stand.address}/values?filter=plant/oven/%23")
+    see(visitor, "2 values")
 
 
 def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
@@ -107,9 +112,9 @@ def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
     control(stand.broker, "reload_users")
     page = tab.page
     sign_in(page, stand, "wall")
-    page.get_by_role("link", name="Live values").click()
+    follow(page, "Live values")
     page.get_by_role("rowheader", name="Oil temperature").wait_for()
-    page.get_by_role("link", name="Destinations", exact=True).click()
+    follow(page, "Destinations")
     see(page, "Other brokers")
     assert page.get_by_role("link", name=re.compile("^Add |^Settings$")).count() == 0
     tab.reset()
@@ -164,7 +169,7 @@ def test_pages_show_broker_down_and_up_again(browser: Any, tmp_path: Path) -> No
             see(one.locator("#state"), "No connection to the gateway")
         broker.start()
         for one in (visitor, report, topics):
-            see(one, "ok: no alarm, error or open gap")
+            see(one.locator("#state"), "nothing is stored")
         with Wire.connect(broker.port, "plc") as plc:
             plc.publish_done("line/again", b"1", retain=True)
         see(topics, "line/again")
@@ -216,6 +221,13 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
                 return
         raise AssertionError(f"no way to {name}")
 
+    def tab_to_page(name: str) -> None:
+        stranger.wait_for_load_state()
+        if stranger.get_by_role("button", name="Menu").is_visible():
+            tab_to("Menu")
+            stranger.keyboard.press("Enter")
+        tab_to(name)
+
     stranger.goto(stand.address)
     stranger.wait_for_function("() => document.activeElement !== document.body")  # autofocus waits for a frame
     assert focused() == "User"
@@ -228,9 +240,11 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     stranger.keyboard.press("Enter")
     assert stranger.evaluate("document.activeElement.id") == "main"
     stranger.goto(stand.address)
-    tab_to("Sources")
+    tab_to_page("Sources")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Sources", exact=True).wait_for()
+    tab_to("More")
+    stranger.keyboard.press("Enter")
     tab_to("Sparkplug")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Sparkplug nodes").wait_for()
@@ -240,7 +254,7 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     tab_to("Request rebirth")
     stranger.keyboard.press("Space")
     see(stranger, "Rebirth requested.")
-    tab_to("Settings")
+    tab_to_page("Settings")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings", exact=True).wait_for()
     tab_to("log ", 80)  # the group, behind the tabs, the common settings and the other groups
@@ -253,14 +267,14 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     tab_to("Cancel")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings", exact=True).wait_for()
-    tab_to("Log out")
+    tab_to_page("Log out")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Log in").wait_for()
 
 
 @pytest.mark.parametrize("paths", [PAGES, PAGES[::4]], ids=["all pages", "some pages"])
 @pytest.mark.parametrize(("width", "scheme"), [(390, "dark"), (1280, "light")])
-def test_axe_finds_no_serious_accessibility_violation(
+def test_axe_finds_no_accessibility_violation(
     browser: Any, stand: Stand, login: Any, width: int, scheme: str, paths: tuple[str, ...]
 ) -> None:
     script = chromium.axe()
@@ -270,20 +284,20 @@ def test_axe_finds_no_serious_accessibility_violation(
     page = next(pages)
     for path in [*paths, "/session/end?id=historian-away", "/manual/fix/troubleshoot.html"]:
         page.goto(stand.address + path)
-        serious(page, script, path)
+        accessible(page, script, path)
     page.goto(f"{stand.address}/settings")
     page.locator("summary", has_text="mqtt").click()
     page.get_by_label("mqtt.max_inflight").fill(str(width // 10 + len(paths)))
     page.get_by_role("button", name="Review changes").click()
     see(page, "Change these settings?")
-    serious(page, script, "/settings/review")
+    accessible(page, script, "/settings/review")
     page.get_by_role("button", name="Save and apply").click()
     see(page, "Settings changed")
-    serious(page, script, "/settings/save")
+    accessible(page, script, "/settings/save")
     page.context.clear_cookies()
     sign_in(page, stand, USER, "wrong")
     see(page, "Wrong user name or password")
-    serious(page, script, "/login")
+    accessible(page, script, "/login")
     next(pages, None)
 
 

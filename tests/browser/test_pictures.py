@@ -3,9 +3,7 @@
 With FOREBAY_PICTURES set, all pages are visited, and their screenshots are saved below that folder.
 """
 
-import base64
 import contextlib
-import os
 import re
 from pathlib import Path
 from typing import Any, Final
@@ -17,14 +15,13 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import ADMIN, Access
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, WIDTHS, visit
-from tests.browser.pages import PAGES, see, serious
+from tests.browser.pages import PAGES, WHERE, accessible, save_for_docs, see
 from tests.browser.plant import SimulatedTraffic
 from tests.support.process.harness import Broker
 from tests.support.process.status_page import broker_with_page, status_of
 from tests.support.process.waiting import wait_for
 from tests.support.sparkplug.replay_rig import control
 
-WHERE: Final = os.environ.get("FOREBAY_PICTURES", "")
 CHANGING: Final = ("/", "/sources", "/destinations", "/backlog", "/report")  # these differ most between the states
 FORMS: Final = (  # they look the same in every state
     *(f"/{kind}/add" for kind in ("devices", "inputs", "sources", "collectors", "outputs", "uplinks", "mappings")),
@@ -39,9 +36,13 @@ name = "historian"
 topics = ["plant/#", "spBv1.0/#"]
 [[source]]
 name = "press-7"
+label = "Press 7"
+group = "Press shop"
 topic = "plant/press-7/#"
 [[source]]
 name = "oven"
+label = "Oven"
+group = "Line 4"
 topic = "plant/oven/#"
 [[uplink]]
 name = "head-office"
@@ -55,9 +56,7 @@ def save(page: Any, name: str) -> None:
         page.set_viewport_size({"width": width, "height": 844})
         page.screenshot(path=str(Path(WHERE) / "screenshots" / f"{name}-{width}.png"), full_page=True)
         if f"{name}-{width}" in IN_DOCS:
-            cdp = page.context.new_cdp_session(page)
-            shot = cdp.send("Page.captureScreenshot", {"format": "webp", "quality": 85})
-            (Path(WHERE) / "pictures" / f"{name}-{width}.webp").write_bytes(base64.b64decode(shot["data"]))
+            save_for_docs(page, f"{name}-{width}")
 
 
 def look(page: Any, address: str, state: str) -> None:
@@ -71,7 +70,7 @@ def look(page: Any, address: str, state: str) -> None:
                 page.wait_for_timeout(2500)  # for rates and values
             save(page, f"{state}-{path[1:].partition('?')[0].replace('/', '-') or 'overview'}")
         if path in CHANGING and not isinstance(axe, str):
-            serious(page, axe, f"{path} ({state})")
+            accessible(page, axe, f"{path} ({state})")
 
 
 @pytest.mark.timeout(900)
@@ -93,6 +92,7 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
         see(page, "0 of 5 done")
+        page.get_by_role("button", name="Menu").click()
         for link in page.get_by_role("navigation").get_by_role("link").all():
             box = link.bounding_box()
             assert 0 <= box["x"] <= min(WIDTHS) - box["width"]
@@ -104,7 +104,6 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
             page.goto(address)
             see(page, "3 of 5 done")
             see(page, "Nothing needs your attention")
-            page.locator("summary", has_text="First steps").click()  # they would fill the picture
             look(page, address, "healthy")
 
             central.kill9()
@@ -117,6 +116,7 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
             see(page, re.compile("Data is missing|earlier values are missing"))
             look(page, address, "failing")
             page.goto(address)
+            page.locator(".problem summary", has_text="missing").first.click()
             page.get_by_role("link", name="Show the gaps").click()
             assert "CE" in page.locator(".gap summary").first.inner_text().split()[-1], "CET or CEST"
             page.goto("about:blank")

@@ -7,7 +7,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import ADMIN, Access, stored_role
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, visit
-from tests.browser.pages import see, serious
+from tests.browser.pages import accessible, follow, see
 from tests.support.mqtt.wire import Wire
 from tests.support.process.status_page import broker_with_page
 
@@ -53,12 +53,13 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
         press("Save the changes", "Nothing is saved yet")
         assert changed_rows() == ["Power 1500 continues Power 1.5 kW rescaled tele/tasmota_5C0001/SENSOR"]
         if not isinstance(axe, str):
-            serious(page, axe, page.url)
+            accessible(page, axe, page.url)
         press("Yes, apply it", "The tags are saved")
 
         send("meter", "5C0002", 1)
         page.goto(f"http://127.0.0.1:{site.port}/source?name=meter")
-        press("Replace the device", "If that is the new device, enter", "link")
+        follow(page, "Replace the device")
+        see(page, "If that is the new device, enter")
         page.get_by_label("Its topic filter").fill("tele/tasmota_5C0003/#")
         press("Continue the series", "belongs to the source oven")
         page.get_by_label("Its topic filter").fill("tele/tasmota_5C0002/#")
@@ -68,7 +69,8 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
         press("Continue the series", "Nothing is saved yet")
         assert changed_rows() == ["Total 1 continues Total 5001 rescaled tele/tasmota_5C0001/SENSOR"]
         press("Yes, apply it", "continues the series")
-        press("Change its topics", "Its tags now apply to", "link")
+        follow(page, "Change its topics")
+        see(page, "Its tags now apply to")
         page.goto("about:blank")
     [row] = tomllib.loads(file.read_text())["source"]
     assert (row["topic"], row["also"][0]["topic"]) == ("tele/tasmota_5C0002/#", "stat/tasmota_5C0002/#")

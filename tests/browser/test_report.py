@@ -12,7 +12,7 @@ import pytest
 
 from tests.browser import chromium
 from tests.browser.conftest import visit
-from tests.browser.pages import see, serious
+from tests.browser.pages import accessible, see
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.support.process.status_page import broker_with_page
@@ -81,12 +81,11 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
     assert "missing" in states(page, "unlucky")
     assert "missing" not in states(page, "historian") | states(page, "away")
     page.get_by_role("heading", name="incomplete Messages are missing").wait_for()
-    assert re.search(
-        r"line/a\s+Messages: 30\s+Last seen: \d", page.locator("section", has_text="Last seen").inner_text()
-    )
+    page.get_by_text("Messages by source and topic").click()
+    assert re.search(r"line/a\s+Messages: 30\s+Last seen: \d", page.locator("#topics").inner_text())
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     if not isinstance(axe := chromium.axe(), str):
-        serious(page, axe, page.url)
+        accessible(page, axe, page.url)
     page.get_by_role("group", name="Timeline of unlucky").get_by_role("link").first.click()
     selected = page.locator(".gap:has(:target)")
     assert re.search(r"30 messages are missing for unlucky.*Cause: deleted by an", selected.inner_text(), re.DOTALL)
@@ -124,7 +123,7 @@ def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: Reporting
     page.goto(f"{site.address}/report?last=15m")
     page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
     with page.expect_download() as download:
-        page.get_by_role("button", name="Values for Excel").click()
+        page.get_by_role("button", name="Excel, one sheet").click()
     book = openpyxl.load_workbook(io.BytesIO(download.value.path().read_bytes()))
     headings, *rows = book["Values"].values
     assert download.value.suggested_filename == "history.xlsx"
@@ -133,9 +132,10 @@ def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: Reporting
 
 def test_selected_source_shows_when_nothing_collected_it(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/report?last=15m")
-    page.get_by_role("link", name="yard/gate").click()
+    page.get_by_text("Messages by source and topic").click()
+    page.locator("#topics").get_by_role("link", name="yard/gate").click()
     assert "yard/gate" in page.locator("section", has_text="Sent while no destination").inner_text()
-    page.get_by_label("Source or topic").fill("line/a")
+    page.get_by_label("Machine or topic").fill("line/a")
     page.get_by_role("button", name="Show").click()
     see(page, "Messages of line/a: 30")
     assert page.get_by_text("Sent while no destination").count() == 0

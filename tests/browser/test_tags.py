@@ -6,7 +6,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import ADMIN, Access, stored_role
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, visit
-from tests.browser.pages import see, serious
+from tests.browser.pages import accessible, see
 from tests.support.mqtt.wire import Wire
 from tests.support.process.status_page import broker_with_page
 
@@ -102,6 +102,6 @@ def test_tags_are_edited_as_a_table(browser, width, tmp_path):
             press("Yes, apply it", "sent as 412")
         assert tables("source") == ["name,address,scale,unit,store\nPressure,ai1,0.01,bar,\nrssi,rssi,,,no\n"]
         if not isinstance(axe, str):
-            serious(page, axe, page.url)
+            accessible(page, axe, page.url)
         page.goto("about:blank")
     next(pages, None)

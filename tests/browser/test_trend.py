@@ -62,7 +62,7 @@ def test_last_night_is_drawn_and_a_test_is_mailed(page, gateway_folder):
             page.route("**/history/trend?*", lambda route: route.fulfill(status=429, json={"error": "busy"}), times=1)
             page.get_by_label("Tag", exact=True).fill(NAME)
             page.get_by_role("button", name="Add the tag").click()
-            see(page, f"{NAME} of works/press")
+            see(page, f"{NAME} of plc")
             assert ["tag=force" in url for url in asked if "history/trend" in url] == [False, False]
             assert page.locator("main img").count() == 0
             with page.expect_download() as download:

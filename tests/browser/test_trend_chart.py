@@ -20,8 +20,7 @@ def page(browser):
     with browser.new_context(locale="en-GB", timezone_id="Europe/Warsaw") as context:
         page = context.new_page()
         page.set_content('<main><div class="card"><div id="chart"></div></div></main>')
-        for name in ("app.css", "forms.css", "trend.css"):
-            page.add_style_tag(path=STATIC / name)
+        page.add_style_tag(path=STATIC / "app.css")
         for name in ("trend_scales.js", "trend_chart.js"):
             page.add_script_tag(path=STATIC / name)
         yield page

@@ -18,17 +18,22 @@ _watches: Final[Held[Watch]] = Held("value browser", 16, 15.0)
 
 
 @operation("POST", "/values/watch", OPERATOR, audited=False, for_viewers=True)
-def watch(gateway: Gateway, filter: str = "#", source: str = "", search: str = "") -> dict[str, str]:
+def watch(
+    gateway: Gateway, filter: str = "#", source: str = "", search: str = "", sources: list[str] | None = None
+) -> dict[str, str]:
     """Follow the values on a topic filter, and return the `id` for reading. It ends after 15 s without a request.
 
-    The name of a `source` selects its topics instead. `search` leaves only the values with this text in TOPIC/NAME.
+    The name of a `source`, or those of several `sources`, select their topics instead. `search` leaves only the values
+    with this text in TOPIC/NAME.
     """
-    if source:
-        if not (topics := require_source(read_overview(gateway)["sources"], source)["topics"]):
-            raise RefusedError(f"{source} has sent no message yet")
+    names = [source] if source else sources or []
+    if names:
+        everyone = read_overview(gateway)["sources"]
+        if not (topics := [topic for name in names for topic in require_source(everyone, name)["topics"]]):
+            raise RefusedError(f"{names[0]} has sent no message yet")
         filter = common(topics)
     require_filter(filter)
-    return {"id": _watches.open(watching(gateway, filter, index_of(topics).overlaps if source else bool, search))}
+    return {"id": _watches.open(watching(gateway, filter, index_of(topics).overlaps if names else bool, search))}
 
 
 @operation("GET", "/values/watch", OPERATOR, slow=True, for_viewers=True)

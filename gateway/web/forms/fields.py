@@ -72,6 +72,7 @@ BLOCK: Final = Kind("area")
 TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
 FILE: Final = Kind("file")  # the same, without a box for the text
 HIDDEN: Final = Kind("hidden")
+SUGGESTED: Final = Kind("suggested")  # any text; its options are offered while typing
 CHOICE: Final = Kind("select")
 SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
 TIME: Final = Kind("datetime-local", _moment, _local)

@@ -16,6 +16,7 @@ from gateway.web.render import Values
 from gateway.web.runner import Runner
 
 ROWS_MAX: Final = 200  # of a table
+SELECTION: Final = "selection"  # the field that holds the machines which a form is about
 
 
 class Link(NamedTuple):
@@ -78,6 +79,7 @@ class Job:
         self.changed: Values = {}
         self.warnings: list[str] = []
         self.remarks: list[str] = []  # shown like warnings, and kept from a check to the page of the result
+        self.selected: list[str] = []  # the names of the machines, if the form is about a selection
         self.step = ""  # what the button that asked for a preview stands for
         self.change: Change | None = None  # of the last operation that edits, or of its dry run
         self.confirmed: str | None = None  # the digest of a change that was agreed to; None if nobody can be asked

@@ -17,7 +17,7 @@ from gateway.web.changes_page import page_of
 from gateway.web.forms import fields, wording
 from gateway.web.forms.edits import WAS, Texts, began_with, digest
 from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
-from gateway.web.forms.form import Content, Form, Job, Note, Printed
+from gateway.web.forms.form import SELECTION, Content, Form, Job, Note, Printed
 from gateway.web.forms.paging import ROWS, Paging, turned
 from gateway.web.forms.typed_passwords import TypedPasswords
 from gateway.web.navigation import tab_of
@@ -28,6 +28,7 @@ from gateway.web.results import Result
 from gateway.web.views.times import zone_at
 
 CONFIRMED: Final = "confirmed"  # the button that answers a question; its value is the digest of the preview
+OPENS: Final = "opens"  # a POST with this field only opens the form, for a selection that is too long for a link
 
 
 class Fault(NamedTuple):
@@ -60,9 +61,10 @@ class FormPages:
         async def handle(request: Request, visitor: Visitor, posted: dict[str, str]) -> Response:
             caller = with_host(self._state.callers.of_visitor(request, visitor), request)
             posted = turned(posted)
-            subject = {"name": posted["name"]} if "name" in posted else {}
+            subject = {name: posted[name] for name in ("name", SELECTION) if name in posted}
             job = Job(self._state.runner, caller, subject | dict(request.query_params))
-            view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
+            is_sent = request.method == "POST" and OPENS not in posted
+            view = await self._view(form, job, visitor.session, posted if is_sent else None)
             warnings = [Note(wording.shown(line, form.fields)) for line in dict.fromkeys(job.remarks + job.warnings)]
             change = job.change if view.changed else None
             if change is not None and job.confirmed is not None and not (view.content.printed or view.content.tables):

@@ -12,6 +12,17 @@ from gateway.web.render import Values
 from gateway.web.views.sources import title_of
 from gateway.web.views.times import minute_of
 
+PAUSE_LEAD: Final = (
+    "For a shutdown, a holiday or an overhaul. A paused machine may be off without an alarm, and the report shows "
+    "that time as planned. Values that still come are stored."
+)
+UNTIL: Final = Field(
+    "until", "Until", TIME, "When it should be running again. The pause ends by itself.", required=True
+)
+STOP_POLLING: Final = Field(
+    "stop_polling", "Also stop reading PLCs", SWITCH, "Nothing is then stored, even while a PLC runs."
+)
+
 
 async def _machines(job: Job) -> Content:
     overview: SourceOverview = await job.run(sources.overview)
@@ -50,15 +61,14 @@ FORMS: Final = (
     Form(
         path="/sources/pause",
         title="Pause until a date",
-        lead="For a shutdown, a holiday or an overhaul. A paused machine may be off without an alarm, and the report "
-        "shows that time as planned. Values that still come are stored.",
+        lead=PAUSE_LEAD,
         back="/sources",
         operation=pauses.pause,
         load=_machines,
         fields=(
             Field("name", "Machine", CHOICE),
-            Field("until", "Until", TIME, "When it should be running again. The pause ends by itself.", required=True),
-            Field("stop_polling", "Also stop reading PLCs", SWITCH, "Nothing is then stored, even while a PLC runs."),
+            UNTIL,
+            STOP_POLLING,
         ),
         arguments=_pause,
         button="Pause",

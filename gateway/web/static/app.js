@@ -2,6 +2,7 @@
 "use strict";
 (() => {
   const view = document.querySelector("[data-live]");
+  const more = document.getElementById("more");
   const state = document.getElementById("state");
 
   // The server shows times in this browser's zone. A page that it has made without knowing the zone is loaded again.
@@ -14,12 +15,23 @@
 
   const keyOf = (node) => (node.nodeType === 1 ? node.getAttribute("data-key") : null);
 
+  // The visitor folds and unfolds sections. The server only unfolds one at the moment at which it begins to matter.
+  const sentOpen = new WeakSet(document.querySelectorAll("details[open]"));
+  const unfold = (old, fresh) => {
+    if (fresh.open && !sentOpen.has(old)) old.open = true;
+    if (fresh.open) sentOpen.add(old);
+    else sentOpen.delete(old);
+  };
+
   const attributes = (old, fresh) => {
+    const isSection = old.tagName === "DETAILS";
+    if (isSection) unfold(old, fresh);
+    const isSent = (name) => !(isSection && name === "open");
     for (const { name } of [...old.attributes]) {
-      if (!fresh.hasAttribute(name) && !(old.tagName === "DETAILS" && name === "open")) old.removeAttribute(name);
+      if (!fresh.hasAttribute(name) && isSent(name)) old.removeAttribute(name);
     }
     for (const { name, value } of fresh.attributes) {
-      if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+      if (old.getAttribute(name) !== value && isSent(name)) old.setAttribute(name, value);
     }
   };
 
@@ -68,21 +80,20 @@
     if (source) source.close();
     source = null;
   };
-  const DOT = '<i aria-hidden="true"></i>';
 
   // A page that may hold typed text or a password stays, and goes on after a login in another tab.
   const loggedOut = () => {
     close();
-    if (view || document.getElementById("watch")) return location.reload();
+    if (view || document.querySelector("#watch, #tree")) return location.reload();
     isLoggedOut = true;
-    put(state, `<a class="chip bad" href="/login" target="_blank">${DOT}Logged out: log in again in a new tab</a>`);
+    put(state, `<a class="chip bad" href="/login" target="_blank">Logged out: log in again in a new tab</a>`);
     setTimeout(open, 3000);
   };
 
   const lostNotice = Object.assign(document.createElement("p"), { className: "notice bad lost", role: "alert" });
   const showLost = () => {
     view?.classList.add("gone");
-    put(state, `<span class="chip bad">${DOT}No connection to the gateway</span>`);
+    put(state, `<span class="chip bad">No connection to the gateway</span>`);
     lostNotice.textContent = `The gateway has not answered since ${heardAt.toLocaleString()}. This page is out of date.`;
     if (!lostNotice.isConnected) document.getElementById("main").prepend(lostNotice);
   };
@@ -106,7 +117,7 @@
     if (source || !state || document.hidden) return;
     source = new EventSource(view?.dataset.live ?? "/live");
     awaitEvent();
-    for (const kind of ["heartbeat", "token", "view", "state"]) {
+    for (const kind of ["heartbeat", "token", "view", "more", "state"]) {
       source.addEventListener(kind, () => {
         heardAt = new Date();
         lostNotice.remove();
@@ -121,7 +132,9 @@
     source.addEventListener("view", (event) => {
       view.classList.remove("gone");
       put(view, event.data);
+      view.dispatchEvent(new Event("updated"));
     });
+    source.addEventListener("more", (event) => put(more, event.data));
     source.addEventListener("state", (event) => put(state, event.data));
     source.addEventListener("bye", loggedOut);
     source.onerror = async ({ target }) => {
@@ -138,6 +151,22 @@
   document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
   addEventListener("pagehide", close);
   addEventListener("pageshow", open);
+  // A page's own script has given the view another address.
+  view?.addEventListener("redirected", () => {
+    close();
+    open();
+  });
+
+  // A menu closes at Escape, and at a click beside it.
+  document.addEventListener("click", ({ target }) => {
+    for (const menu of document.querySelectorAll(".menu[open]")) menu.open = menu.contains(target);
+  });
+  document.addEventListener("keydown", ({ key }) => {
+    const menu = key === "Escape" && document.querySelector(".menu[open]");
+    if (!menu) return;
+    menu.open = false;
+    menu.firstElementChild.focus();
+  });
 
   // In the capture phase, so that it comes before a form's own handler.
   document.addEventListener(

@@ -8,7 +8,18 @@
   const BUSY = 429;
   const RETRY_MS = 2000;
   const MOST_RETRIES = 30;
-  let lines, since, until, redraw, reading;
+  let lines = [];
+  let since, until, redraw, reading;
+
+  let plant = plantNames.none;
+
+  const titleOf = (line) => (plant.named(line.source) ?? plant.ownerOf(line.result?.series || line.source))?.title;
+  // The field shows a machine under its own name, and the gateway is asked by the name that it lists.
+  const typedSource = () => {
+    const typed = byId("source").value.trim();
+    return plant.machines.find((machine) => machine.title === typed)?.name ?? typed;
+  };
+  const shownSource = (name) => plant.named(name)?.title ?? name;
 
   const queryOf = ({ source, series, tag }) => new URLSearchParams({ source, series, tag, since, until });
 
@@ -53,7 +64,7 @@
   };
 
   const offerTagsOfSource = () => {
-    const line = { source: byId("source").value.trim(), series: "", tag: "" };
+    const line = { source: typedSource(), series: "", tag: "" };
     if (reading.signal.aborted) reading = new AbortController();
     if (line.source) read(line, reading.signal, () => {}).then(offerTags, () => {});
   };
@@ -74,7 +85,10 @@
   const list = (line, index) => {
     const item = add(byId("lines"), "li");
     item.style.borderColor = trendChart.COLOURS[index];
-    const name = add(item, "div", { textContent: `${line.tag} of ${line.result.series || line.source}` });
+    const series = line.result.series || line.source;
+    const title = titleOf(line) ?? series;
+    const name = add(item, "div", { textContent: `${line.tag} of ${title}` });
+    if (title !== series) add(add(name, "small"), "code", { textContent: series });
     add(name, "small", { textContent: summary(line.result) });
     const others = line.result.tags.filter(([series, tag]) => tag === line.tag && series !== line.result.series);
     if (line.result.series && others.length) {
@@ -94,7 +108,7 @@
     if (!lines.length) return say("Add a tag below, or click one under Values.");
     byId("since").value = localText(since);
     byId("until").value = localText(until);
-    byId("source").value ||= lines[0].source;
+    byId("source").value ||= shownSource(lines[0].source);
     offerTags(lines.at(-1).result);
     lines.forEach(list);
     redraw = trendChart.draw(byId("chart"), lines, since, until, (from, to) => go(lines, Math.floor(from), Math.ceil(to)));
@@ -115,7 +129,7 @@
     byId("reading").hidden = false;
     progress.value = 0;
     if (sources.length && !tags.length) {
-      byId("source").value = sources[0];
+      byId("source").value = shownSource(sources[0]);
       offerTagsOfSource();
     }
     try {
@@ -147,7 +161,7 @@
   byId("add").onsubmit = (event) => {
     event.preventDefault();
     if (lines.length === trendChart.COLOURS.length) return say(`A chart has at most ${lines.length} tags.`);
-    const [source, tag] = [byId("source").value.trim(), byId("tag").value];
+    const [source, tag] = [typedSource(), byId("tag").value];
     const beside = lines.find((line) => line.source === source && line.result?.tags.some(([, name]) => name === tag));
     changeTags([...lines, { source, series: beside?.series ?? "", tag }]);
     byId("tag").value = "";
@@ -163,5 +177,13 @@
   byId("cancel").onclick = () => reading.abort();
   addEventListener("resize", () => redraw?.());
   addEventListener("popstate", () => load());
-  load();
+  plantNames
+    .read()
+    .then((found) => {
+      plant = found;
+      byId("machines").replaceChildren(...plant.machines.map((machine) => new Option("", machine.title)));
+    })
+    // Without the names, the chart has the topics.
+    .catch(() => {})
+    .then(() => load());
 })();

@@ -5,8 +5,9 @@ from typing import Final
 from urllib.parse import quote, urlencode
 
 from gateway.common.problems.catalogue import PROBLEMS
+from gateway.common.problems.lines import Line
 from gateway.common.problems.problem import Link
-from gateway.common.status.health import ATTENTION, FAILING, OK, Health, Reason, headline_of
+from gateway.common.status.health import ATTENTION, FAILING, OK, Reason, headline_of
 from gateway.manage.wording.first_steps import lacks_destination
 from gateway.web import manual
 from gateway.web.render import Values
@@ -14,51 +15,27 @@ from gateway.web.views.rows import BAD, GOOD, WARN
 from gateway.web.views.times import localized
 
 LEVELS: Final = {OK: GOOD, ATTENTION: WARN, FAILING: BAD}
-HEADLINES: Final = {
-    OK: "Nothing needs your attention",
-    ATTENTION: "Attention needed",
-    FAILING: "Data is missing or at risk",
-}
 PAST_LOSS: Final = "Some earlier values are missing, but that loss has ended"
-ONLY_WAITING: Final = "Values cannot be delivered, but nothing is lost"
 CHECKING: Final = "Checking the health"
 
 
-def _without_first_steps(health: Health) -> Health:
+def without_first_steps(reasons: Sequence[Reason]) -> list[Reason]:
     """Leave out what the guide shows as its next step."""
-    reasons = [reason for reason in health["reasons"] if not lacks_destination(reason)]
-    return {"verdict": reasons[0]["level"] if reasons else OK, "reasons": reasons}
+    return [reason for reason in reasons if not lacks_destination(reason)]
 
 
-def header(health: Health | None, error: str, is_being_set_up: bool = False) -> Values:
-    """Return the health as shown at the top of every page. ``error`` says why there is none."""
-    if health is None:
-        return {"level": BAD, "text": f"No broker: {error}"} if error else {"level": "checking", "text": CHECKING}
-    if is_being_set_up and health["reasons"]:
-        health = _without_first_steps(health)
-        if not health["reasons"]:
-            return {"level": "checking", "text": "setting up: nothing is stored until you add a destination"}
-    verdict, reasons = health["verdict"], health["reasons"]
-    why = localized(headline_of(reasons[0])) if reasons else "no alarm, error or open gap"
-    if len(reasons) > 1:
-        why += f" (and {len(reasons) - 1} more)"
-    return {"level": LEVELS[verdict], "text": f"{verdict}: {why}"}
-
-
-def verdict(health: Health | None, is_admin: bool, is_being_set_up: bool = False) -> Values:
-    if health is None:
-        return {"level": "", "headline": CHECKING, "reasons": []}
-    if is_being_set_up:
-        health = _without_first_steps(health)
-    reasons = [reason_of(reason, is_admin) for reason in health["reasons"]]
-    return {"level": LEVELS[health["verdict"]], "headline": _headline(health), "reasons": reasons}
-
-
-def _headline(health: Health) -> str:
-    failing = [PROBLEMS[reason["problem"]] for reason in health["reasons"] if reason["level"] == FAILING]
-    if failing and all(problem.only_delays for problem in failing):
-        return ONLY_WAITING
-    return PAST_LOSS if is_past_loss(health["reasons"]) else HEADLINES[health["verdict"]]
+def header(lines: Sequence[Line] | None, error: str, is_being_set_up: bool = False) -> Values:
+    """Return the health as shown at the top of every page. ``error`` says why the problems are not known."""
+    if lines is None:
+        level, text = (BAD, f"No broker: {error}") if error else ("checking", CHECKING)
+        return {"level": level, "verdict": "", "text": text, "title": text}
+    if not lines:
+        if is_being_set_up:
+            title = "Nothing is stored until you add a destination"
+            return {"level": "checking", "verdict": "setting up", "text": "nothing is stored", "title": title}
+        return {"level": GOOD, "verdict": OK, "text": "no problems", "title": "No alarm, error or open gap"}
+    text = "1 problem" if len(lines) == 1 else f"{len(lines)} problems"
+    return {"level": LEVELS[lines[0].level], "verdict": lines[0].level, "text": text, "title": localized(lines[0].text)}
 
 
 def is_past_loss(reasons: Sequence[Reason]) -> bool:

@@ -17,7 +17,7 @@ from gateway.manage.delivery.destination_states import WORKING, Destination, Des
 from gateway.manage.delivery.resend_offer import Offer
 from gateway.manage.wording.buffer_text import room_for_outage
 from gateway.web.render import Values
-from gateway.web.views import advice, replays
+from gateway.web.views import advice, problems, replays
 from gateway.web.views.destinations import Shown
 from gateway.web.views.rows import link
 from gateway.web.views.sources import ago
@@ -51,13 +51,13 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
     if state["kind"] == UPLINK:
         facts += [fact for uplink in status["uplinks"] if uplink["name"] == row.name for fact in _uplink_facts(uplink)]
     host = shown.destination.host
-    listed = [advice.reason_of(reason, is_admin) for reason in own]
+    listed = [problems.own_problem(reason, is_admin, "/destination") for reason in own]
     buttons = [button for button in _buttons(shown, output) if is_admin or not button.needs_admin]
     offered = {one["href"] for one in listed}
     return {
         "row": row,
         "headline": _headline(state, own, _has_delivered(shown.destination, output)),
-        "reasons": [one | {"href": ""} if one["href"].startswith("/destination") else one for one in listed],
+        "reasons": listed,
         "facts": [(label, value) for label, value in facts if value],
         "sparkplug": host and replays.card(host),
         "buttons": [button for button in buttons if button.href not in offered],

@@ -14,6 +14,7 @@ from gateway.common.base.destinations import (
     kind_of,
     owner_of,
 )
+from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.drop_reasons import drop_reason
@@ -87,6 +88,7 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
     facts = [("dropped", count(dropped))] if dropped else []
     if destination.kind == UPLINK and state["queued"]:  # its queue often has a limit of its own
         facts.insert(0, ("queue size", size(sum(session["queue_bytes"] for session in own))))
+    is_held_up = any(PROBLEMS[reason["problem"]].only_delays for reason in state["reasons"])
     is_idle = state["level"] == OK and state["state"] not in WORKING
     return Row(
         destination.name,
@@ -99,6 +101,7 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
         error=advice.first_sentence(state["reasons"]),
         facts=tuple(facts),
         key=destination.name,
+        is_sending=destination.activity in WORKING and not is_held_up,
         queued=state["queued"],
         queues=tuple(queues),
     )

@@ -72,7 +72,8 @@ class RecentFigures:
             self.rates = {name: (value - last.totals[name]) / (at - last.at) for name, value in totals.items()}
         self.averages = self._window.take(totals, at)
         queue = float(queued.in_gateway(report["status"]))
-        for name, value in {**self.rates, "queue": queue}.items():
+        known_rates = {} if last is None else self.rates  # a chart that began at 0 would show an outage
+        for name, value in {**known_rates, "queue": queue}.items():
             self.series.setdefault(name, Series()).add(value, at)
         for row in report["sessions"]:
             name = row["client_id"]

@@ -1,4 +1,4 @@
-"""Template values for the overview: the tank between the sources and the destinations, and the guide."""
+"""Template values for the Overview: the flow from the sources through the basin to the destinations, and the guide."""
 
 import math
 from collections.abc import Sequence
@@ -8,19 +8,18 @@ from gateway.common.status.broker import Report
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.units import count, rate, size, span
 from gateway.manage.delivery import queued
-from gateway.manage.wording import history_text
 from gateway.manage.wording.buffer_text import room_for_outage
 from gateway.web.outage_test import Progress
 from gateway.web.render import Values
 from gateway.web.views.history import RecentFigures, chart
+from gateway.web.views.machines import Machine
 from gateway.web.views.names import named
-from gateway.web.views.rows import GOOD, Row, worst_first
+from gateway.web.views.rows import Row, worst_first
 from gateway.web.views.status import eta, percent
 
-SHOWN: Final = 6  # rows on each side
-PLOTS: Final = 2  # of the highest backlogs
-BASIN_FLOOR: Final = 150  # of the drawing
-BASIN_DEPTH: Final = 118
+DESTINATIONS_SHOWN: Final = 4
+BASIN_FLOOR: Final = 142  # of the drawing
+BASIN_DEPTH: Final = 128
 PASSED_SHOWN_MS: Final = 86_400_000  # then the guide is gone
 
 
@@ -34,30 +33,36 @@ def tank(report: Report, destinations: list[Row], sessions: Sequence[SessionRow]
     history = store.get("history")
     has_backlog = queued.has_backlog(status)
     # not to scale: a typical small backlog would be invisible
-    level = max(math.sqrt(fill), 0.12 if has_backlog else 0.04)
+    level = max(math.sqrt(fill), 0.15 if has_backlog else 0.07)
     return {
         "queued": count(sum(row.queued for row in destinations)),
         "elsewhere": count(elsewhere) if elsewhere else "",
         "oldest": span(queue["oldest_ms"]) if has_backlog else "",
-        "fill": fill,
-        "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
+        "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.0f}",
         "lasts": room_for_outage(status),
         "percent": percent(store["used_bytes"], store["max_bytes"]),
         "budget": size(store["max_bytes"]),
-        "history": history_text.brief(history) if history else "",
         "has_holes": bool(history and history["holes"]),
         "eta": eta(drain["eta_s"]) if drain["eta_s"] else "",
     }
 
 
-def side(rows: list[Row], history: RecentFigures, series: str) -> Values:
-    """Return the sources or the destinations, those with trouble first."""
+def inflow(machines: Sequence[Machine], history: RecentFigures) -> Values:
     return {
-        "rate": rate(history.averages.get(series, 0)),
-        "chart": chart(history.series.get(series)),
-        "rows": worst_first(rows)[:SHOWN],
-        "total": len(rows),
-        "working": sum(row.level == GOOD or row.is_sending for row in rows),
+        "rate": rate(history.averages.get("in", 0)),
+        "chart": chart(history.series.get("in"), 60),
+        "total": len(machines),
+        "sending": sum(machine.is_sending for machine in machines),
+    }
+
+
+def outflow(destinations: Sequence[Row], history: RecentFigures) -> Values:
+    """Those with trouble come first. A destination that takes values counts as working, even if it has a gap."""
+    return {
+        "rate": rate(history.averages.get("delivered", 0)),
+        "rows": worst_first(destinations)[:DESTINATIONS_SHOWN],
+        "total": len(destinations),
+        "working": sum(row.is_sending for row in destinations),
     }
 
 

@@ -1,4 +1,4 @@
-"""The row in which a source or a destination is shown, on the overview and in its own list."""
+"""The row in which a source or a destination is shown, in a list."""
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -9,7 +9,10 @@ from gateway.common.util.units import rate
 GOOD: Final = "good"
 WARN: Final = "warn"
 BAD: Final = "bad"
-_ORDER: Final = (BAD, WARN, GOOD, "")
+OFF: Final = "off"  # as planned
+IDLE: Final = "idle"  # nothing comes, and nothing is expected
+PAST: Final = "past"  # a problem that has ended
+_ORDER: Final = (BAD, WARN, OFF, GOOD, IDLE, "")
 
 
 class Queue(NamedTuple):
@@ -29,7 +32,7 @@ class Row(NamedTuple):
     error: str = ""
     facts: tuple[tuple[str, str], ...] = ()
     key: str = ""  # the name by which its forms know it; "" if it has none
-    is_sending: bool = False  # set for a source whose state is not about its own activity
+    is_sending: bool = False  # values get through to a destination, whatever other problems it has
     queued: int = 0  # the messages that ``figure`` names
     queues: tuple[Queue, ...] = ()  # of a destination
     label: str = ""  # of a source; it is shown in place of its name

@@ -1,13 +1,10 @@
-"""The rows of the sources, and the template values of a source's page."""
+"""The rows of the sources, and the words for their facts."""
 
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from gateway.broker.machines.sources import node_of, topics_text
-from gateway.common.problems.states import OFFLINE, UNCOLLECTED
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.status.inputs import CONNECTED, InputStatus
-from gateway.common.status.report import GapRow, InterruptionRow
+from gateway.common.status.inputs import InputStatus
 from gateway.common.status.sources import (
     ADDED,
     CLIENT,
@@ -15,26 +12,19 @@ from gateway.common.status.sources import (
     INPUT,
     NODE,
     TOPICS,
-    ClientRow,
     PauseRow,
     RefusalRow,
-    SourceDetails,
     SourceSummary,
-    StoppedField,
 )
 from gateway.common.util.units import count, span
-from gateway.manage.delivery.report_events import by_event, cause_text
-from gateway.manage.doctor.stopped_fields import what_stopped
-from gateway.manage.machines.source_directory import LISTED_MS, ONLINE, QUIET_MS, REPLACED, SENDING
-from gateway.web.render import Values
+from gateway.manage.machines.source_directory import LISTED_MS, REPLACED
 from gateway.web.views import advice
-from gateway.web.views.names import named
-from gateway.web.views.rows import GOOD, WARN, Row, link, per_second
-from gateway.web.views.times import local, minute_of, range_of
+from gateway.web.views.machines import NOT_RUNNING, mark_of
+from gateway.web.views.rows import WARN, Row, link, per_second
+from gateway.web.views.times import minute_of
 
 SHOWN_MAX: Final = 8  # entries of each list on a source's page
 _KINDS: Final = {DEVICE: "MQTT device", INPUT: "PLC", CLIENT: "MQTT client"}
-_ACTIVITY_LEVELS: Final = {OFFLINE: WARN, SENDING: GOOD, ONLINE: GOOD, CONNECTED: GOOD}  # without a problem
 
 
 class Entry(NamedTuple):
@@ -42,9 +32,13 @@ class Entry(NamedTuple):
     detail: str
 
 
+def kind_of(source: SourceSummary) -> str:
+    is_node = bool(source["topics"] and node_of(source["topics"][0]))
+    return _KINDS.get(source["kind"], "Sparkplug node" if is_node else "MQTT")
+
+
 def row_of(source: SourceSummary, now: int) -> Row:
     age = None if source["last_seen"] is None else max(now - source["last_seen"], 0)
-    is_node = bool(source["topics"] and node_of(source["topics"][0]))
     connected = [client for client in source["clients"] if client["connected"]]
     details = [] if source["kind"] in (NODE, TOPICS) else [topics_text(source["topics"], 1)]
     if connected:
@@ -55,16 +49,15 @@ def row_of(source: SourceSummary, now: int) -> Row:
     pause = source["pause"]
     return Row(
         source["name"] or "(no name)",
-        _KINDS.get(source["kind"], "Sparkplug node" if is_node else "MQTT"),
+        kind_of(source),
         source["state"],
-        advice.LEVELS[source["level"]] if source["reasons"] else _ACTIVITY_LEVELS.get(source["state"], ""),
+        mark_of(source),
         ", ".join(filter(None, details)),
         per_second(source["rate"]),
         "" if age is None else ago(age),
         link("/source", name=source["name"]),
         error=advice.first_sentence(source["reasons"]),
         key=_key(source) or "",
-        is_sending=source["state"] == UNCOLLECTED and age is not None and age <= QUIET_MS,
         label=source["label"],
         facts=(("paused", f"until {minute_of(pause['until'])}"),) if pause and not pause["is_for_all"] else (),
     )
@@ -94,7 +87,7 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
     """Add the address and the figures of an input."""
     row = row._replace(detail=str(declared.address))
     if status is None:
-        return row._replace(state="not running", level=WARN)
+        return row._replace(state=NOT_RUNNING, level=WARN)
     facts = [*row.facts, ("topic", status["topic"]), ("tags", count(status["tags"]))]
     facts += [
         ("deadband", deadband_text(declared)),
@@ -128,80 +121,8 @@ def refusal_entry(refusal: RefusalRow, now: int) -> Entry:
     )
 
 
-def _stopped_entry(source: SourceSummary, field: StoppedField) -> Values:
-    successor = field["new_fields"][0] if len(field["new_fields"]) == 1 else ""
-    href = link("/sources/replace", name=source["name"], former=field["address"], new=successor)
-    return {"text": what_stopped(field), "href": href}
-
-
-def page(source: SourceSummary, row: Row, details: SourceDetails, now: int, is_admin: bool = False) -> Values:
-    """``details`` may be older than ``source``."""
-    facts = [
-        ("name", source["name"] if source["label"] else ""),
-        ("rate", row.rate),
-        ("last message", row.figure or "none yet"),
-        ("messages in 24 hours", count(source["messages"])),
-        ("destinations", ", ".join(details["destinations"]) or "none"),
-        ("address", row.detail) if source["input"] else ("login", source["login"] or ""),
-        *row.facts,
-    ]
-    if expires := source["certificate_expires"]:
-        facts.append(("certificate", f"{'expires' if expires > now else 'expired'} on {local(expires):%Y-%m-%d}"))
-    reasons = [advice.reason_of(reason, is_admin) for reason in source["reasons"]]
-    uncollected = set(source["uncollected"])
-    topics = sorted(source["topics"], key=lambda topic: topic not in uncollected)[:SHOWN_MAX]
-    gaps = [_gap_entry(event) for event in reversed(by_event(details["gaps"]))]
-    as_gaps = {(gap["from"], gap["cause"]) for gap in details["gaps"]}
-    with_gaps = {gap["event"] for gap in details["gaps"] if "event" in gap}
-    pauses = [row for row in details["interruptions"] if (row["from"], row["cause"]) not in as_gaps]
-    gaps += [
-        Entry(f"Interruption: {cause_text(event)}", _period(event))
-        for event in reversed(by_event(row for row in pauses if row.get("event") not in with_gaps))
-    ]
-    return {
-        "source": source,
-        "row": row,
-        "pause": pause_text(source["pause"]),
-        "reasons": [one | {"href": ""} if one["href"].startswith("/source?") else one for one in reasons],
-        "facts": [(label, value) for label, value in facts if value],
-        "topics": [
-            {"filter": topic, "node": node_of(topic), "is_uncollected": topic in uncollected} for topic in topics
-        ],
-        "stopped": [_stopped_entry(source, field) for field in details.get("stopped_fields", [])[:SHOWN_MAX]],
-        "clients": [_client_entry(client) for client in source["clients"][:SHOWN_MAX] if not source["input"]],
-        "gaps": gaps[:SHOWN_MAX],
-        "refusals": [refusal_entry(refusal, now) for refusal in source["refusals"][:SHOWN_MAX]],
-        "expect": _expect_link(source),
-    }
-
-
-def _expect_link(source: SourceSummary) -> str:
-    """A machine with several topics is declared by its name, from which the gateway finds its filters."""
-    if len(source["topics"]) != 1:
-        return link("/sources/add", name=source["name"])
-    [topic], name = source["topics"], {"name": source["name"]} if source["login"] else {}
-    return link("/sources/add", **name, **({"node": node_of(topic)} if node_of(topic) else {"topic": topic}))
-
-
 def _key(source: SourceSummary) -> str | None:
     """Return the name by which the forms of its kind know it."""
     if source["kind"] == DEVICE:
         return source["login"] if source["has_account"] else None
     return source["input"] or source["declaration"]
-
-
-def _period(event: Sequence[GapRow | InterruptionRow]) -> str:
-    return range_of(min(row["from"] for row in event), max(row["to"] for row in event))
-
-
-def _gap_entry(event: list[GapRow]) -> Entry:
-    missing = sum(gap["messages"] or 0 for gap in event)
-    amount = f"Gap of {count(missing)} messages" if missing else "Possible gap"
-    destinations = sorted({named(gap["destination"]) for gap in event if gap["destination"]})
-    whose = f" for {', '.join(destinations)}" if destinations else ""
-    return Entry(f"{amount}{whose}: {cause_text(event)}", _period(event))
-
-
-def _client_entry(client: ClientRow) -> Entry:
-    state = f"connected from {client['host']}, {per_second(client['rate'])}" if client["connected"] else "offline"
-    return Entry(client["client_id"], f"client, {state}")

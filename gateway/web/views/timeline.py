@@ -38,9 +38,11 @@ from gateway.manage.operations.report import forgotten_note
 from gateway.manage.operations.resend import OUTSIDE_LOG
 from gateway.manage.wording import history_text
 from gateway.web.render import Values
+from gateway.web.views import bands
+from gateway.web.views.machines import Group
 from gateway.web.views.names import named
 from gateway.web.views.rows import link
-from gateway.web.views.times import clock_of, local, localized, range_of, zone
+from gateway.web.views.times import clock_of, local, localized, range_of, short_time, zone
 
 COLUMNS: Final = 240  # of a timeline; each shows the worst state of its time
 RECENT: Final = {
@@ -132,14 +134,20 @@ def _bounds(text: str) -> tuple[int, int]:
     return round(begin.timestamp() * 1000), round(end.timestamp() * 1000) - 1
 
 
-def ticks(since: int, until: int) -> list[Values]:
+def period_title(period: bands.Period) -> str:
+    if period.until - period.since >= bands.DAY_MS:
+        return "Last 24 hours"
+    return f"Since {short_time(period.since, period.until)}"
+
+
+def ticks(since: int, until: int, most: int = TICKS_MAX) -> list[Values]:
     """Return the marks of the time axis, at round local times, with their positions in percent."""
     length = until - since + 1
-    step = next((step_s for step_s in _STEPS_S if length <= 1000 * step_s * TICKS_MAX), length // (1000 * TICKS_MAX))
+    step = next((step_s for step_s in _STEPS_S if length <= 1000 * step_s * most), length // (1000 * most))
     begin = local(since).replace(tzinfo=None)
     midnight = begin.replace(hour=0, minute=0, second=0, microsecond=0)
     passed, found = (begin - midnight).seconds // step, []
-    for number in range(passed, passed + TICKS_MAX + 2):
+    for number in range(passed, passed + most + 2):
         mark = midnight + timedelta(seconds=number * step)
         x = 100 * (1000 * mark.replace(tzinfo=zone()).timestamp() - since) / length
         if 6 <= x <= 94:  # its label needs room
@@ -197,6 +205,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "legend": list(STATES.items()),
         "first": _first_field(since, found.get("recorded_from")),
         "end": f"{local(until + 60_000):%Y-%m-%dT%H:%M}",
+        "begins_unrecorded": (found.get("recorded_from") or 0) > since,
         "running": found["running"],
         "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
         "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
@@ -236,6 +245,23 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "more_doubles": max(0, len(doubles) - ROWS_MAX),
         "doubles_meaning": DOUBLES_MEANING,
     }
+
+
+def machine_bands(found: Report, groups: Sequence[Group], now_ms: int) -> list[Values]:
+    """Return a band for each group and each of its machines. The interrupted machines come first."""
+    since = max(found["from"], found.get("recorded_from") or 0)
+    until = max(min(found["to"], now_ms), found["from"] + 1)
+    period, interruptions = bands.Period(found["from"], until), bands.Interruptions(found["interruptions"])
+    unrecorded = [bands.Span(bands.UNKNOWN, found["from"], since)] if since > found["from"] else []
+    shown = []
+    for group in groups:
+        own = [(one, bands.band(interruptions.of([one.source], until) + unrecorded, period)) for one in group.machines]
+        spans = interruptions.of((one.source for one in group.machines), until)
+        interrupted = {one.name for one, band in own if any(piece.kind != bands.UNKNOWN for piece in band.pieces)}
+        own.sort(key=lambda pair: pair[0].name not in interrupted)
+        band = bands.band(spans + unrecorded, period)
+        shown.append({"group": group, "band": band, "machines": own, "interrupted": len(interrupted)})
+    return sorted(shown, key=lambda one: not one["interrupted"])
 
 
 def _first_field(since: int, recorded_from: int | None) -> str:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
 from gateway.common.util.times import zone_text
+from gateway.common.util.units import span
 
 ZONE_COOKIE: Final = "forebay_zone"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -50,6 +51,16 @@ def clock_of(ms: int) -> str:
 
 def minute_of(ms: int) -> str:
     return f"{local(ms):%Y-%m-%d %H:%M} {zone_at(ms)}"
+
+
+def short_time(ms: int, now: int) -> str:
+    """Format a recent time for a line of a list: 07:38, or with its day if that is not today."""
+    moment = local(ms)
+    return f"{moment:%H:%M}" if moment.date() == local(now).date() else f"{moment.day} {moment:%b %H:%M}"
+
+
+def duration(ms: int) -> str:
+    return f"{max(ms, 0) // 1000} s" if ms < 60_000 else span(ms)
 
 
 def range_of(first: int, last: int) -> str:

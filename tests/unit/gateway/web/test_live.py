@@ -42,6 +42,7 @@ async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_pa
         rig.answers["sessions_by_role"] = by_role(queue)
         stream = await opened(rig)
         assert "<b>12</b>" in await after(stream)
+        assert (await after(stream)).startswith("event: more\n")
         assert (await after(stream)).startswith("event: token\n")
         assert (await after(stream)).startswith("event: state\n")
         assert rig.site.poll.viewers == 1
@@ -62,7 +63,7 @@ async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_pa
 async def test_idle_stream_sends_keep_alives(tmp_path: Path, monkeypatch: Any) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
-        for _ in ("view", "token", "state"):
+        for _ in ("view", "more", "token", "state"):
             await after(stream)
         monkeypatch.setattr(module, "HEARTBEAT_S", 0.01)
         assert await after(stream) == module.event("heartbeat", "")
@@ -87,10 +88,12 @@ async def test_unknown_view_and_too_many_event_streams_are_refused(tmp_path: Pat
 
 
 async def test_stream_sends_only_changes_and_ends_when_the_role_changes():
-    state = Mock(view=AsyncMock(side_effect="aab"), health=AsyncMock(), status_line=Mock(side_effect="xyy"))
+    parts = [Mock(view=view, more=more) for view, more in ("am", "an", "bn")]
+    state = Mock(view=AsyncMock(side_effect=parts), health=AsyncMock(), status_line=AsyncMock(side_effect="xyy"))
     state.poll.next, state.poll.viewers = AsyncMock(), 0
     state.access.form_token.return_value = "t"
     state.access.only_views.side_effect = [False] * 4 + [True]
     sent = [text async for text in await opened(Mock(site=state))]
-    wanted = [("view", "a"), ("token", "t"), ("state", "x"), ("state", "y"), ("view", "b"), ("bye", "")]
+    wanted = [("view", "a"), ("more", "m"), ("token", "t"), ("state", "x")]
+    wanted += [("more", "n"), ("state", "y"), ("view", "b"), ("bye", "")]
     assert sent == [event(*one) for one in wanted]

@@ -14,9 +14,10 @@ from gateway.common.settings.groups.pause import moment_text
 from gateway.common.util.times import utc_ms
 from gateway.manage.doctor.health import judge
 from gateway.manage.machines.source_directory import NO_FACTS
+from gateway.manage.wording.problem_lines import problem_lines
 from gateway.web import page_state
 from gateway.web.navigation import TABS
-from gateway.web.views import advice
+from gateway.web.views import advice, problems
 from gateway.web.views.rates import STALE_S, Rates
 from tests.support.process.waiting import until
 from tests.unit.gateway.web.reports import by_role, judged, session, uplink
@@ -83,8 +84,8 @@ async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
             CLOUD,
         )
         text = await words(rig, "/")
-    assert re.search(r"Coming in.* oven silent .* line/press/# sending .* Queued .* Going out", text)
-    assert "historian offline 15 queued, oldest 5.6 s cloud offline 12 queued, oldest 1 min" in text
+    assert re.search(r"Coming in.* 1 of 2 sources sending .* Queued .* Going out .* line/press/# oven : silent", text)
+    assert "0 of 2 destinations working historian offline 15 queued cloud offline 12 queued" in text
     assert "edge" not in text
 
 
@@ -101,10 +102,10 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
             rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]
             await rig.site.poll.ask()
             text = await words(rig, "/sources")
-            assert re.search(rf"kiln PLC: opc.tcp://127.0.0.1\S* {state} .*{error or ''}", text)
-            assert row.user_name not in text and "Other sources" not in text
+            assert f"All machines 1 {state} " in text and f"kiln {state} PLC" in text and row.user_name not in text
+            assert re.search(rf"{error or ''}.* address opc.tcp://127.0.0.1", await words(rig, "/source?name=kiln"))
         rig.config.write_text("")
-        assert f"{row.topic} MQTT quiet" in await words(rig, "/sources")
+        assert f"{row.topic} quiet MQTT" in await words(rig, "/sources")
 
 
 async def test_device_has_its_name_for_every_role_but_only_an_admin_sees_unused_accounts(tmp_path):
@@ -112,17 +113,23 @@ async def test_device_has_its_name_for_every_role_but_only_an_admin_sees_unused_
         rig.site.settings.access_file.write_text('[roles]\npress = "device"\nspare = "device"\n')
         rig.answers["source_facts"] = facts("random-id", "press", "typed-password")
         text = await words(rig, "/sources")
-    assert "press MQTT device: random-id from 10.0.0.7" in text and "spare" not in text
+    assert "press connected MQTT device" in text and "spare" not in text
     assert "Unknown user client random-id, from 10.0.0.7" in text and "typed-password" not in text
 
 
 async def test_declarations_are_listed_without_a_broker_and_offer_only_the_roles_actions(tmp_path):
     async with Rig(tmp_path, config=CONFIG, broker=False) as rig:
-        for view, form in (("sources", "/sources/edit?name=oven"), ("destinations", "/collectors/edit?name=historian")):
-            assert form in await rig.site.view(view, "", is_admin=True)
-            for_operator = await rig.site.view(view)
+        for view, subject, form in (
+            ("source", "oven", "/sources/edit?name=oven"),
+            ("destinations", "", "/collectors/edit?name=historian"),
+        ):
+            assert form in (await rig.site.view(view, subject, is_admin=True)).view
+            for_operator = (await rig.site.view(view, subject)).view
             assert form.partition("=")[2] in for_operator
-            assert set(re.findall(r'href="(/\w+)/(?:add|edit|remove)', for_operator)) <= {"/uplinks"}
+            assert set(re.findall(r'href="(/\w+)/(?:add|edit|remove|retire)', for_operator)) <= {"/uplinks"}
+        for is_admin in (True, False):
+            table = (await rig.site.view("sources", "", is_admin)).view
+            assert "oven" in table and ("checkbox" in table) == is_admin
 
 
 @pytest.mark.parametrize(
@@ -157,8 +164,8 @@ async def test_large_gateway_does_not_wait_for_its_health_and_shows_no_outdated_
         for checks in (1, 2):
             async with rig.site._judging:  # the check takes its time
                 assert "Checking the queues" in (await rig.get("/flows")).text
-                assert (await rig.get("/")).text.count("Checking the health") == 2
-            await until(lambda: "Checking" not in rig.site.status_line(), "the page has started no check")
+                assert (await rig.get("/")).text.count(">Checking the health<") == 2
+            await until(lambda: rig.site._judged is not None, "the page has started no check")
             assert "No data is coming in yet" in (await rig.get("/")).text
             assert "No source sends to a destination yet" in (await rig.get("/flows")).text
             assert [request["cmd"] for request in rig.asked].count("doctor") == checks
@@ -187,8 +194,9 @@ async def test_a_destination_has_the_cause_of_the_health_in_the_list_and_on_its_
         rig.answers["health"]["alarms"] = [offline.as_row()]
         rig.answers["sessions_by_role"] = by_role(session("historian", connected=False, subscriptions=READS))
         assert "historian MQTT client: line/# offline " in await words(rig, "/destinations")
-        for path in ("/", "/destinations", "/destination?name=historian"):
-            assert offline.text in (await words(rig, path)).partition("Overview Sources")[2]
+        assert "The destination historian is offline" in await words(rig, "/")
+        for path in ("/destinations", "/destination?name=historian"):
+            assert offline.text in await words(rig, path)
         text = await words(rig, "/destination?name=historian")  # this broker has no records of it
         assert "may be missing" in text and "none is lost" not in text
         assert (await rig.get("/destination?name=nobody")).status == 404
@@ -226,7 +234,8 @@ async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
     ],
 )
 def test_next_step_links_to_its_form_and_names_no_command(found, is_admin, href):
-    (shown,) = advice.verdict(judge([found], []), is_admin)["reasons"]
+    (line,) = problem_lines(judge([found], [])["reasons"], [])
+    shown = problems.problem_of(line, is_admin, 0)
     assert shown["href"] == href
     assert "forebay" not in shown["step"]
 
@@ -240,12 +249,11 @@ def test_rate_needs_a_recent_sample_and_ignores_a_counter_that_started_over():
 
 def test_a_gateway_without_a_destination_shows_the_next_step_instead_of_errors():
     lacking = [catalogue.NOTHING_COLLECTED.found(example="a"), catalogue.SOURCE_UNCOLLECTED.found("oven", topic="a")]
-    health = judge(lacking, [])
-    assert advice.header(health, "")["level"] == "bad"
-    assert advice.header(health, "", is_being_set_up=True)["text"].startswith("setting up: nothing is stored")
-    assert advice.verdict(health, True, is_being_set_up=True)["reasons"] == []
+    assert advice.without_first_steps(judge(lacking, [])["reasons"]) == []
+    assert advice.header([], "", is_being_set_up=True)["verdict"] == "setting up"
     health = judge([*lacking, catalogue.STORE_FAILS.found(cause="no room")], [])
-    assert advice.header(health, "", is_being_set_up=True)["text"].startswith("failing: the gateway cannot write")
+    lines = problem_lines(advice.without_first_steps(health["reasons"]), [])
+    assert advice.header(lines, "", is_being_set_up=True)["title"].startswith("the gateway cannot write")
 
 
 async def test_the_tank_holds_the_sum_of_the_rows_and_names_the_rest(tmp_path):
@@ -256,7 +264,7 @@ async def test_the_tank_holds_the_sum_of_the_rows_and_names_the_rest(tmp_path):
             CLOUD,
         )
         text = await words(rig, "/")
-    assert re.search(r"Queued 27 .* 7 more wait in other queues.* offline 15 queued.* offline 12 queued", text)
+    assert re.search(r"Queued 27 .* offline 15 queued.* offline 12 queued.* 7 more wait in other queues", text)
 
 
 async def test_pause_of_all_machines_is_shown_only_while_it_lasts(tmp_path):

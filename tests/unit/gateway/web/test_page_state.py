@@ -37,15 +37,15 @@ async def test_every_view_renders(tmp_path: Path, name: str) -> None:
         made = await rig.site.view(
             name, "uplink/cloud" if name == "destination" else "g/e" * (name in ("node", "session", "source"))
         )
-        assert "Nothing to show" not in made
-        assert len(made) > 100
+        assert "Nothing to show" not in made.view
+        assert len(made.view) > 100
 
 
 @pytest.mark.parametrize("name", ["flows", "session", "sparkplug", "node"])
 async def test_broker_errors_are_shown(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers |= dict.fromkeys(("session", "sparkplug_nodes", "health"), CommandError("not that one"))
-        assert "not that one" in await rig.site.view(name, "x")
+        assert "not that one" in (await rig.site.view(name, "x")).view
 
 
 async def test_view_is_rendered_once_per_status_report(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ async def test_unknown_node_is_reported(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         rig.answers["sparkplug_nodes"] = []
-        assert "g/nobody is not a known node" in await rig.site.view("node", "g/nobody")
+        assert "g/nobody is not a known node" in (await rig.site.view("node", "g/nobody")).view
 
 
 async def test_large_broker_responses_are_shared_between_pages(tmp_path: Path) -> None:
@@ -89,9 +89,9 @@ async def test_number_of_nodes_with_tracked_values_is_limited(tmp_path: Path) ->
 async def test_doctor_runs_in_the_web_process(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
-        assert "durability" in await rig.site.view("flows")
+        assert "durability" in (await rig.site.view("flows")).view
         rig.site.poll.number += 1
-        assert "durability" in await rig.site.view("flows")
+        assert "durability" in (await rig.site.view("flows")).view
     assert len([one for one in rig.asked if one["cmd"] == "doctor"]) == 1
 
 
@@ -101,7 +101,7 @@ async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str) -> No
         rig.answers |= judged(store_error=error)
         await rig.site.poll.fresh()
         text = (await rig.get("/")).text
-        assert ("failing: the gateway cannot write" if error else "ok: no alarm") in text
+        assert ("failing: </span>1 problem" if error else "setting up: </span>") in text
         assert error in text
 
 
@@ -131,7 +131,7 @@ async def test_doctor_page_shows_the_doubts_about_live_sources(tmp_path: Path) -
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         rig.answers["value_samples"] = [sample | {"payload": base64.b64encode(b'{"level":"19.5"}').decode()}]
-        page = await rig.site.view("flows")
+        page = (await rig.site.view("flows")).view
         assert "on line/silo, a number is in quotes" in page
         assert "a number is in quotes" in page and "apply the fix" in page
 

@@ -7,8 +7,9 @@ import pytest
 from gateway.common.problems import catalogue
 from gateway.common.settings.table import Settings
 from gateway.manage.doctor.health import judge
+from gateway.manage.wording.problem_lines import problem_lines
 from gateway.web import edit, live
-from gateway.web.views import advice
+from gateway.web.views import advice, problems
 
 
 @pytest.mark.parametrize(
@@ -33,8 +34,9 @@ def test_settings_begin_with_the_everyday_ones_and_have_each_once():
 def test_text_of_a_driver_stands_below_the_headline():
     cause = "connection failed: port 5432: Connection refused"
     health = judge([catalogue.OUTPUT_FAILING.found("plant", reason=cause, fix="start it", command="")], [])
-    (reason,) = advice.verdict(health, True)["reasons"]
-    assert reason["cause"] == cause and "5432" not in reason["text"] + advice.header(health, "")["text"]
+    (line,) = problem_lines(health["reasons"], [])
+    shown = problems.problem_of(line, True, 0)
+    assert shown["cause"] == cause and "5432" not in shown["fault"] + advice.header([line], "")["title"]
 
 
 async def test_stream_has_heartbeats_while_a_view_takes_long_and_ends_it_when_closed(monkeypatch):

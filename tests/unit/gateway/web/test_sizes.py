@@ -27,7 +27,7 @@ from tests.unit.gateway.web.rig import Rig
 
 pytestmark = pytest.mark.slow
 
-BYTES_MAX: Final = 150_000  # with all that the page loads, as tests/browser weighs a real one
+BYTES_MAX: Final = 175_000  # with all that the page loads, as tests/browser weighs a real one
 MANY: Final = 1200
 ALARMS: Final = {problem.alarm for problem in PROBLEMS.values() if not problem.surveyed}
 
@@ -139,11 +139,16 @@ async def test_full_page_stays_small_and_reports_omissions(tmp_path: Path, view:
         if view in ("overview", "flows"):
             await rig.site.judged(with_doctor=True)  # a page of so large a gateway does not wait for it
             rig.site._health_until = math.inf
+        if view == "source":
+            await rig.site.view("source", name(7))  # nor for a source's details
         said = await rig.get(f"/{view}".removesuffix("overview") + query.get(view, ""))
     size = len(said.text.encode()) + loaded(said.text)
     assert size < BYTES_MAX
     assert size > BYTES_MAX // 3 or view in ("diagnostics", "source"), "this page is not full"
-    omitted = {"overview": r"of 2,400 destinations", "diagnostics": list(DROP_REASONS)[-1]}  # the latter omits nothing
+    omitted = {
+        "overview": r"of 2,400 <span[^>]*>destinations",
+        "diagnostics": list(DROP_REASONS)[-1],
+    }  # the latter omits nothing
     omitted["source"] = "192 more topics"
     more = r"[1-9]\d* (more|earlier lines)([^<]*<code>(forebay|journalctl) |[ a-z]*: find them)"
     assert re.search(omitted.get(view, more), said.text)

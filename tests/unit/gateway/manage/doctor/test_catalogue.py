@@ -10,7 +10,8 @@ from gateway.broker.services.nodes.birthless import RETURN_MS
 from gateway.cli.monitor import problem_reference
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.settings.table import TABLE
-from gateway.web.views import advice
+from gateway.manage.wording.problem_lines import problem_lines
+from gateway.web.views import problems
 from tests.unit.gateway.manage.doctor.printed_commands import assert_works
 from tests.unit.gateway.manage.doctor.problem_cases import (
     CASES,
@@ -57,7 +58,7 @@ async def test_row_keeps_the_three_rules(name, plant):
     # Rule 3: the step works as typed, here and from afar, and the web UI has a link in place of a command.
     for command in commands_of(found):  # tests/system/management/test_problem_steps.py also runs each
         assert_works(command)
-    for shown in advice.verdict({"verdict": "failing", "reasons": reasons}, True)["reasons"]:
+    for shown in (problems.problem_of(line, True, 0) for reason in reasons for line in problem_lines([reason], [])):
         assert shown["href"] and "forebay " not in shown["step"]
         assert shown["href"].partition("#set.")[2] in ("", *TABLE)
 

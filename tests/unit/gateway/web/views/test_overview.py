@@ -19,8 +19,7 @@ def test_guide_points_to_the_first_open_step_and_goes_a_day_after_the_test():
 
 
 def test_trouble_is_shown_however_many_rows_there_are():
-    side = overview.side(
-        [Row("a", "", "", level) for level in ["", *["good"] * 9, "warn", "bad"]], RecentFigures(), "in"
-    )
+    rows = [Row("a", "", "", level, is_sending=level != "warn") for level in ["", *["good"] * 9, "warn", "bad"]]
+    side = overview.outflow(rows, RecentFigures())
     assert [row.level for row in side["rows"][:3]] == ["bad", "warn", "good"]
-    assert (side["working"], side["total"]) == (9, 12)
+    assert (side["working"], side["total"]) == (11, 12), "a destination with a gap still takes values"

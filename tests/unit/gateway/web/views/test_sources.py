@@ -7,9 +7,11 @@ from gateway.common.problems.catalogue import LOGIN_REFUSED, SOURCE_UNCOLLECTED
 from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
-from gateway.manage.machines.source_directory import NO_FACTS, Accounts, overview_of
-from gateway.web.views import overview, sources
+from gateway.common.status.sources import DEVICE, NODE
+from gateway.manage.machines.source_directory import NO_FACTS, SENDING, Accounts, overview_of
+from gateway.web.views import machine_page, overview, sources
 from gateway.web.views.history import RecentFigures
+from gateway.web.views.machines import machine_of
 from gateway.web.views.rows import Row
 from gateway.web.views.sources import row_of
 
@@ -25,12 +27,12 @@ def test_source_without_a_destination_is_active_while_it_sends(age_ms: int, acti
     settings = Settings(source=SourceRules().parse([{"name": "press", "topic": "line/press", "silence": "5m"}]))
     facts = NO_FACTS | {"alarms": [{"alarm": SOURCE_UNCOLLECTED.alarm, "subject": "press", "text": ""}]}
     found = overview_of(settings, facts, Accounts([], {}), {"line/press": Seen(last=NOW - age_ms)}, NOW)
-    rows = [row_of(source, NOW) for source in found["sources"]]
+    rows = [machine_of(source, NOW) for source in found["sources"]]
     assert [row.state for row in rows] == ["not collected"]
-    assert overview.side(rows, RecentFigures(), "in")["working"] == active
+    assert overview.inflow(rows, RecentFigures())["sending"] == active
 
 
-SOURCE = {"name": "press", "kind": sources.DEVICE, "state": sources.SENDING, "topics": ["a"], "rate": 20}
+SOURCE = {"name": "press", "kind": DEVICE, "state": SENDING, "topics": ["a"], "rate": 20}
 SOURCE |= {"level": "ok", "reasons": [], "label": "", "pause": None}
 SOURCE |= {"last_seen": NOW, "clients": [], "login": "press", "has_account": True, "input": None, "declaration": None}
 
@@ -45,7 +47,7 @@ def test_row_has_the_age_of_the_last_message_and_the_connected_clients(age_ms, t
 
 
 def test_overview_keeps_a_silent_source_for_a_day_unless_it_was_added():
-    node, tomorrow = SOURCE | {"kind": sources.NODE}, NOW + 86_400_000
+    node, tomorrow = SOURCE | {"kind": NODE}, NOW + 86_400_000
     assert sources.is_current(node, tomorrow - 1) and not sources.is_current(node, tomorrow)
     assert sources.is_current(SOURCE, tomorrow) and not sources.is_current(SOURCE | {"topics": []}, NOW)
 
@@ -68,14 +70,14 @@ def test_page_puts_uncollected_topics_and_new_gaps_first_and_repeats_no_gap_as_a
     details = {
         "destinations": [],
         "gaps": [gap, gap | {"from": 5, "messages": None}],
-        "interruptions": [gap, gap | {"from": 9}],
+        "interruptions": [gap, gap | {"from": 9, "cause": "connection", "ongoing": False}],
     }
-    page = sources.page(source, row_of(source, NOW), details, NOW)
+    page = machine_page.facts(source, row_of(source, NOW), details, NOW)
     assert [topic["filter"] for topic in page["topics"]] == list("iabcdefg")
-    assert [entry.text.partition(":")[0] for entry in page["gaps"]] == [
+    assert [event.text.partition(":")[0] for event in machine_page.events(details)] == [
         "Possible gap for db",
         "Gap of 3 messages for db",
-        "Interruption",
+        "The source's connection was lost",
     ]
     assert dict(page["facts"])["certificate"].startswith("expired on")
 
@@ -101,11 +103,10 @@ def test_page_of_a_refused_device_without_an_account():
         "clients": [{"client_id": "c", "connected": False}],
     }
     row = row_of(source, NOW)
-    page = sources.page(source, row, {"destinations": ["db", "cloud"], "gaps": [], "interruptions": []}, NOW)
+    page = machine_page.facts(source, row, {"destinations": ["db", "cloud"], "gaps": [], "interruptions": []}, NOW)
     assert (row.level, row.error.endswith(": unknown user"), row.key) == ("warn", True, "")
     assert page["refusals"] == [("Unknown user", "user press, from 10.0.0.7: 3 times, last 20 s ago")]
-    assert page["clients"] == [("c", "client, offline")]
-    assert dict(page["facts"])["destinations"] == "db, cloud"
+    assert page["clients"] == [("c", "offline")]
     assert dict(page["facts"])["certificate"].startswith("expires on")
 
 

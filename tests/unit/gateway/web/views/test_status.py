@@ -60,7 +60,7 @@ def test_flash_wear_comes_from_observed_writes() -> None:
         given = report()
         given["status"]["store"]["bytes_written"] += 1024 * second
         history.take(given, float(second))
-    assert status.diagnostics(given, history)["per_day"] == "56.2 MiB"
+    assert status.diagnostics(given, history)["per_day"] == "84.4 MiB", "1 KiB a second"
 
 
 def test_sessions_are_listed_up_to_a_limit() -> None:
