@@ -12,9 +12,9 @@ from sparkplug import state
 from sparkplug._host.node_view import NodeView
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Action, Connect, Disconnect, Publish, Refused, Subscribe
+from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError, Value
-from sparkplug.payload import encode
+from sparkplug.model import Metric, PayloadError, Value
 from sparkplug.rebirth import Rebirths
 from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, TopicError, build, build_state, check_id, parse
 
@@ -128,7 +128,8 @@ class Host:
             return actions
         for id in self.rebirths.grant(now):
             self.nodes[id].asked = True
-            actions.append(self._command(id, None, [Metric(REBIRTH, None, now, DataType.Boolean, True)], now))
+            request = Metric(REBIRTH, None, now, DataType.Boolean, True)
+            actions.append(self._command(id, None, encode_command([request], now)))
         return actions
 
     # What the program does
@@ -139,12 +140,12 @@ class Host:
         Raises KeyError for a target without a birth, PayloadError for a value that does not fit the datatype.
         """
         source = self.nodes[id].node if device is None else self.nodes[id].devices[device]
-        metrics = []
+        metrics, born = [], [source.metrics[name] for name in values]
         for name, value in values.items():
             known = source.metrics[name]
             label = name if known.alias is None else None
             metrics.append(Metric(label, known.alias, now, known.datatype, value, is_null=value is None))
-        return [self._command(id, device, metrics, now)]
+        return [self._command(id, device, encode_command(metrics, now, born))]
 
     def rebirth(self, id: NodeId) -> None:
         """Request a rebirth, subject to the rate limit. Raises KeyError for an unknown node."""
@@ -166,9 +167,9 @@ class Host:
             view.answered = False
             self.rebirths.done(view.id)
 
-    def _command(self, id: NodeId, device: str | None, metrics: list[Metric], now: int) -> Publish:
+    def _command(self, id: NodeId, device: str | None, payload: bytes) -> Publish:
         type = MessageType.NCMD if device is None else MessageType.DCMD
-        return Publish(build(type, id, device), encode(Payload(now, metrics), with_datatypes=False), 0, False)
+        return Publish(build(type, id, device), payload, 0, False)
 
     def _state(self, online: bool) -> Publish:
         host_state = state.State(online, None if self._topic.legacy else self._timestamp)

@@ -71,7 +71,7 @@ def encode(payload: Payload, *, uint32_as_long: bool = False, with_datatypes: bo
     Args:
         payload: the payload to encode.
         uint32_as_long: for peers that expect a UInt32 in long_value, where the specification has it in int_value.
-        with_datatypes: False leaves them off the metrics, as DATA and commands should
+        with_datatypes: False leaves them off the metrics, as DATA should
             [tck-id-payloads-metric-datatype-not-req]; the members of templates keep theirs.
 
     Raises:

@@ -38,10 +38,11 @@ from sparkplug._republish.sources import (
     shape,
 )
 from sparkplug.actions import Action, Command, Connect, Publish
+from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError
+from sparkplug.model import Metric, PayloadError
 from sparkplug.node import EdgeNode, Phase
-from sparkplug.payload import decode, encode
+from sparkplug.payload import decode
 from sparkplug.scan import Scan
 from sparkplug.sequence import due
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
@@ -677,7 +678,7 @@ class Republisher:
         metric.value, metric.is_null = value, value is None  # type: ignore[assignment]
         if metric.alias is not None:
             metric.name = None
-        payload = encode(Payload(now, [to_source(metric, target.id)]), with_datatypes=False)
+        payload = encode_command([to_source(metric, target.id)], now, [known])
         type = MessageType.NCMD if target.device is None else MessageType.DCMD
         return ToSource(str(Topic(type, target.id, target.device)), payload)
 
@@ -689,7 +690,7 @@ class Republisher:
         if birth is not None and REBIRTH not in birth.metrics:
             return []
         metric = Metric(REBIRTH, datatype=DataType.Boolean, value=True, timestamp=now)
-        return [ToSource(str(Topic(MessageType.NCMD, node.id)), encode(Payload(now, [metric])))]
+        return [ToSource(str(Topic(MessageType.NCMD, node.id)), encode_command([metric], now))]
 
     def _target(self, node: Node, device: str | None) -> Target | None:
         return self._out.targets.get(own_device(node.id, device))

@@ -12,14 +12,15 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, LostError, Subscription
 from gateway.common.util.times import utc_ms
+from sparkplug._codec.decoder import parse as parse_payload
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.checker import Checker
 from sparkplug.check.observed import Published
 from sparkplug.check.verdicts import Finding, Outcome
+from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload
-from sparkplug.payload import encode
+from sparkplug.model import Metric, PayloadError
 from sparkplug.topic import COMMANDS, NAMESPACE, MessageType, NodeId, TopicError, build, parse
 
 _ROLES: Final = ("edge node", "device", "payload")
@@ -37,9 +38,21 @@ class _Watch:
     def deliver(self, delivery: Delivery) -> None:
         commands = [type for type in COMMANDS if f"/{type}/" in delivery.topic]
         self.messages += not commands
-        message = Publish(delivery.topic, delivery.payload, delivery.qos, delivery.retain)
+        payload = _without_datatypes(delivery.payload) if commands else delivery.payload
+        message = Publish(delivery.topic, payload, delivery.qos, delivery.retain)
         self.checker.see(Published(_OTHERS if commands else _NODE, utc_ms(), message))
         delivery.ack()
+
+
+def _without_datatypes(command: bytes) -> bytes:
+    """Hosts send datatypes for the libraries that need them, as this check does. That says nothing about the node."""
+    try:
+        message = parse_payload(command)
+    except PayloadError:
+        return command
+    for metric in message.metrics:
+        metric.ClearField("datatype")
+    return message.SerializeToString()
 
 
 @with_options(BrokerOptions)
@@ -86,7 +99,7 @@ async def _run(link: Client, group: str, node: str, request: str | None, duratio
     await link.subscribe([Subscription(filter, 2, retain_as_published=True) for filter in filters])
     if request is not None:
         metric = Metric(REBIRTH, None, utc_ms(), DataType.Boolean, True)
-        await link.send(request, encode(Payload(utc_ms(), [metric]), with_datatypes=False), 0, False)
+        await link.send(request, encode_command([metric], utc_ms()), 0, False)
     try:
         async with asyncio.timeout(duration_s):
             await link.lost.wait()

@@ -3,7 +3,6 @@ import pytest
 from sparkplug import state
 from sparkplug._metrics.metric_table import asks_rebirth
 from sparkplug.actions import Action, Data, Disconnect, Offline, Online, Publish, Refused, Subscribe
-from sparkplug.datatypes import DataType
 from sparkplug.host import Host
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode
@@ -189,7 +188,7 @@ def test_commands_of_other_hosts_are_ignored() -> None:
     assert get(host(), (topic("NCMD"), b""), (topic("DCMD", "d"), b"")) == []
 
 
-def test_command_uses_the_alias_and_omits_seq_and_datatype() -> None:
+def test_command_uses_the_alias_and_has_its_datatype_but_no_seq() -> None:
     one = host()
     get(one, nbirth(), dbirth(T0 + 1, 1, metrics=[metric("temp", None, 20)]))
     (node,) = one.command(ID, None, {"speed": -4}, T0 + 9)
@@ -197,9 +196,9 @@ def test_command_uses_the_alias_and_omits_seq_and_datatype() -> None:
     assert isinstance(node, Publish)
     assert isinstance(device, Publish)
     assert (node.topic, node.qos, node.retain) == (topic("NCMD"), 0, False)
-    assert decode(node.payload, types={1: DataType.Int32}) == Payload(T0 + 9, [Metric(None, 1, T0 + 9, 3, -4)])
+    assert decode(node.payload) == Payload(T0 + 9, [Metric(None, 1, T0 + 9, 3, -4)])
     assert device.topic == topic("DCMD", "d")
-    assert decode(device.payload) == Payload(T0 + 9, [Metric("temp", None, T0 + 9, 0, None, is_null=True)])
+    assert decode(device.payload) == Payload(T0 + 9, [Metric("temp", None, T0 + 9, 3, None, is_null=True)])
     with pytest.raises(PayloadError):
         one.command(ID, None, {"speed": "fast"}, T0)
     for id, wrong, name in [(NodeId("a", "b"), None, "speed"), (ID, "e", "speed"), (ID, None, "temp")]:

@@ -832,7 +832,7 @@ def test_device_command_is_forwarded_with_the_current_time_and_may_be_null():
     command = encode(Payload(T0, [metric("temp", value=None)]))
     (passed,) = with_device(commands=True).machine.message("spBv1.0/G/DCMD/E/g:e:d", command, T0 + 7)
     assert passed.topic == topic("DCMD", "d")
-    assert decode(passed.payload) == Payload(T0 + 7, [Metric(None, 2, T0 + 7, is_null=True)])
+    assert decode(passed.payload) == Payload(T0 + 7, [Metric(None, 2, T0 + 7, DataType.Int32, is_null=True)])
 
 
 def test_retained_command_is_not_forwarded():

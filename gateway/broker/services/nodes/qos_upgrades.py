@@ -16,9 +16,10 @@ from gateway.broker.services.nodes.compressed_payloads import inflated
 from gateway.broker.services.nodes.facts import ATTEMPTS_MAX, NodeFacts
 from gateway.broker.services.nodes.observer import Observer
 from gateway.common.status.sparkplug import NodeCommand, QosStatus
+from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError
-from sparkplug.payload import decode, encode
+from sparkplug.model import Metric, PayloadError
+from sparkplug.payload import decode
 
 SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
 CHECK_MS: Final = 3000  # between two looks at the upgraded nodes
@@ -192,7 +193,9 @@ def _without_prefix(node: Node, command: NodeCommand, utc_ms: int) -> bytes | No
     name = command["metric"].removeprefix("CMD/")
     if name == command["metric"] or _last_birth(node) is None or _born_metric(node, name) is not None:
         return None
-    return encode(Payload(utc_ms, [Metric(name, None, utc_ms, DataType[command["datatype"]], command["value"])]))
+    born = _born_metric(node, command["metric"])
+    metric = Metric(name, None, utc_ms, DataType[command["datatype"]], command["value"])
+    return encode_command([metric], utc_ms, [born] if born else [])
 
 
 def write_command(node: Node, name: object, datatype: object, value: object, utc_ms: int) -> bytes:
@@ -207,12 +210,13 @@ def write_command(node: Node, name: object, datatype: object, value: object, utc
         raise BridgeError(f"{datatype} is not a datatype: expected a name such as Int32")
     metric = Metric(name, None, utc_ms, DataType[datatype], value)
     try:
-        if _last_birth(node) is not None:
-            born = _born_metric(node, name)
-            if born is None:
-                raise BridgeError(f"{node.key} has no metric {name} in its birth")
-            if born.alias is not None:
-                metric.name, metric.alias = None, born.alias
-        return encode(Payload(utc_ms, [metric]))
+        if _last_birth(node) is None:
+            return encode_command([metric], utc_ms)
+        born = _born_metric(node, name)
+        if born is None:
+            raise BridgeError(f"{node.key} has no metric {name} in its birth")
+        if born.alias is not None:
+            metric.name, metric.alias = None, born.alias
+        return encode_command([metric], utc_ms, [born])
     except PayloadError as e:
         raise BridgeError(f"{node.key}: {e}") from e

@@ -24,9 +24,9 @@ from gateway.broker.services.nodes.compressed_payloads import MARK, inflated
 from gateway.broker.services.nodes.observer import Observer
 from gateway.common.base.identity import quoted
 from sparkplug._metrics.metric_table import REBIRTH
+from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError
-from sparkplug.payload import encode
+from sparkplug.model import Metric, PayloadError
 from sparkplug.rebirth import Rebirths
 from sparkplug.scan import Scan
 
@@ -200,8 +200,8 @@ class RebirthScheduler:
             if node.reported_early_data and can_rebirth(node):
                 self._early[key] = now + self.reorder_ms
             return False
-        metric = Metric(REBIRTH, None, self._port.state_port.utc_ms(now), DataType.Boolean, True)
-        payload = encode(Payload(self._port.state_port.utc_ms(now), [metric]), with_datatypes=False)
+        utc_ms = self._port.state_port.utc_ms(now)
+        payload = encode_command([Metric(REBIRTH, None, utc_ms, DataType.Boolean, True)], utc_ms)
         self._port.publish(_command_topic(node), payload, 0, False, now)
         node.note_rebirth_request()
         self._answering[key] = now
