@@ -175,7 +175,10 @@ def _rows(name: str, metric: Metric, definition: _Definition | None, outer: _Inh
         metric.is_historical or outer.historical,
     )
     if isinstance(metric.value, Template):
-        for member in metric.value.metrics:
+        members = metric.value.metrics
+        if not members and definition is not None and not _is_good(own.quality):
+            members = _without_values(definition)
+        for member in members:
             if not member.name:
                 raise PayloadError(f"a member of {name!r} has no name")
             yield from _rows(f"{name}/{member.name}", member, definition and definition.members.get(member.name), own)
@@ -192,6 +195,19 @@ def _rows(name: str, metric: Metric, definition: _Definition | None, outer: _Inh
         "unit": unit if isinstance(unit, str) else definition and definition.unit,
         "historical": own.historical,
     }
+
+
+def _is_good(quality: object) -> bool:
+    return quality == GOOD or str(quality).lower() == "good"
+
+
+def _without_values(instance: _Definition) -> list[Metric]:
+    """Return the members of an instance that has reported only its quality, which concerns them all."""
+    return [
+        Metric(name, datatype=member.datatype, value=Template() if member.datatype == DataType.Template else None)
+        for name, member in instance.members.items()
+        if name
+    ]
 
 
 def _value(value: object, datatype: int) -> Any:

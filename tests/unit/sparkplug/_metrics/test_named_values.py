@@ -120,3 +120,15 @@ def test_naming_drops_definitions_and_strangers_and_keeps_a_new_member():
     dictionary.write_names(message)
     assert [metric.name for metric in message.metrics] == ["p"]
     assert [(row["name"], row["value"]) for row in dictionary.values(message, False)[0]] == [("p/new", 4)]
+
+
+@pytest.mark.parametrize(("quality", "names"), [(0, ["p/a", "p/inner/b"]), (500, ["p/a", "p/inner/b"]), (192, [])])
+def test_quality_of_an_instance_without_members_concerns_them_all(quality, names):
+    inner = Pb.Metric(name="inner", datatype=19, template_value={"metrics": [Pb.Metric(name="b", datatype=10)]})
+    members = [Pb.Metric(name="a", datatype=3, int_value=1), inner]
+    birth = born(Pb.Metric(name="p", datatype=19, template_value={"metrics": members}))
+    properties = {"keys": ["Quality"], "values": [{"type": 3, "int_value": quality}]}
+    empty = Pb.Metric(name="p", properties=properties, template_value={"is_definition": False})
+    rows, fault = Dictionary(birth).values(Pb(timestamp=5, metrics=[empty]), False)
+    assert [(row["name"], row["value"], row["quality"]) for row in rows] == [(name, None, quality) for name in names]
+    assert not fault
