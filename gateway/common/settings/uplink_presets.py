@@ -54,6 +54,11 @@ PRESETS: Final[dict[str, Preset]] = {
         (
             Fact("size", "no limit unless max_packet_size or message_size_limit is set", _MOSQUITTO),
             Fact("inflight", "20 open QoS 2 messages", _MOSQUITTO, "max_inflight", 20),
+            Fact(
+                "queue",
+                "silently drops beyond 1000 messages for a late subscriber: raise max_queued_messages, or set it to 0",
+                _MOSQUITTO,
+            ),
             Fact("bridge", "understands try_private", _MOSQUITTO, "try_private", True),
         )
     ),

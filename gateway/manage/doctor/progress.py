@@ -86,7 +86,9 @@ def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
             NOTE,
             f"the broker {name} had forgotten this gateway at {utc_text(forgotten_at[-1])}",
             "it has probably restarted without its state, and a subscriber that returns late then misses messages",
-            "turn on persistence at that broker, such as persistence true in mosquitto",
+            "turn on persistence at that broker, and raise its queue limit too: the gateway then no longer waits, and "
+            "the broker silently drops what a late subscriber's queue cannot hold. In mosquitto, set persistence true "
+            "and max_queued_messages 0 (no limit; the default is 1000)",
             COLLECTOR,
             machine,
         )

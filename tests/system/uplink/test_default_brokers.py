@@ -161,7 +161,8 @@ def test_historian_that_returns_late_after_a_restart_gets_the_backlog(site, opti
     assert report["gaps"] == []
     assert [len(row.get("session_forgotten_at", ())) for row in report["destinations"]] == [1]
     assert "has forgotten its sessions once" in site.run("report", codes=range(5))
-    assert "uplink_session_forgotten" in site.run("doctor --json", codes=range(5))
+    findings = site.run("doctor --json", codes=range(5))
+    assert "uplink_session_forgotten" in findings and "max_queued_messages 0" in findings
 
 
 @pytest.mark.parametrize("kind", ["mosquitto"])
