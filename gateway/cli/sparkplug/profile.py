@@ -34,12 +34,14 @@ def list_profiles(cli: Invocation) -> None:
                 profile["name"],
                 profile.get("evidence", "-"),
                 profile["verdict"],
-                profile["confidence"],
+                "-" if profile["verdict"] == "unknown" else profile["confidence"],
                 *flags,
                 "custom" if profile["own"] else "built-in",
             ]
         )
-    stdout().print(table(("name", "evidence", "verdict", "confidence", "QoS 1", "stores", "source"), rows))
+    stdout().print(
+        table(("name", "evidence", "by default", "confidence", "QoS 1 option", "own buffer", "source"), rows)
+    )
 
 
 @command(app)

@@ -6,7 +6,7 @@ import re
 import tempfile
 import tomllib
 import zlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict
 
@@ -62,9 +62,10 @@ def list_(gateway: Gateway) -> list[ProfileRow]:
 def show(gateway: Gateway, name: str) -> ProfileFile:
     """Return a profile's values and the text of its file."""
     found = known(gateway)
-    if name not in found:
-        raise UsageError(f"{name} is not a profile: expected one of {', '.join(found)}")
-    profile = found[name]
+    names = _meant_by(name, found)
+    if len(names) != 1:
+        raise UsageError(f"{name} is not a profile: expected one of {', '.join(names or found)}")
+    profile = found[names[0]]
     assert profile.path is not None
     values = json.loads(json.dumps(dataclasses.asdict(profile), default=str))
     return {"profile": values, "text": typed_toml.repaired(profile.path.read_bytes())}
@@ -115,8 +116,12 @@ def record_probe(gateway: Gateway, node: str, text: str) -> StoredProfile:
 @operation("POST", "/sparkplug/profile", OPERATOR)
 def use(gateway: Gateway, node: str, profile: str) -> dict[str, str]:
     """Choose the profile of a node's product. With an empty `profile`, the node is matched by its birth again."""
-    if profile and profile not in known(gateway):
-        raise UsageError(f"{profile} is not a profile: forebay profile list shows them")
+    if profile:
+        names = _meant_by(profile, known(gateway))
+        if len(names) != 1:
+            advice = f"expected one of {', '.join(names)}" if names else "forebay profile list shows them"
+            raise UsageError(f"{profile} is not a profile: {advice}")
+        profile = names[0]
     gateway.ask(commands.sparkplug_note, node=node, profile=profile)
     return {"node": node, "profile": profile}
 
@@ -154,6 +159,13 @@ def known(gateway: Gateway) -> dict[str, Profile]:
     for fault in faults:
         gateway.warn(f"{fault}: ignored")
     return found
+
+
+def _meant_by(name: str, names: Collection[str]) -> list[str]:
+    """Return the profiles that a name can stand for. It may lack its maker's prefix."""
+    if name in names:
+        return [name]
+    return [known_name for known_name in names if known_name.endswith(f"-{name}")]
 
 
 def _path(gateway: Gateway, name: str) -> Path:

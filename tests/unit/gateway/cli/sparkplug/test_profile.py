@@ -96,3 +96,13 @@ def test_match_finds_profiles_by_device_facts(forebay: Forebay, tmp_path: Path) 
     code, _, err = forebay("profile", "match", "--topic", "plant", *data)
     assert code == 2
     assert "--topic plant: expected" in err
+
+
+def test_name_may_lack_its_makers_prefix_unless_that_is_ambiguous(forebay: Forebay, tmp_path: Path) -> None:
+    own(tmp_path, as_toml(OWN))
+    data = ("--data-dir", str(tmp_path / "data"))
+    assert json.loads(forebay("profile", "show", "press", *data, "--json").out)["name"] == "acme-press"
+    assert forebay("profile", "show", "mqtt-spb-wrapper", *data).code == 0
+    own(tmp_path, as_toml({**OWN, "name": "other-press"}), "other-press")
+    code, _, err = forebay("profile", "show", "press", *data)
+    assert code == 2 and err.endswith("expected one of acme-press, other-press\n")
