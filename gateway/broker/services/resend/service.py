@@ -49,6 +49,10 @@ NO_TIMES: Final = (
     "{name} gets no arrival times: unless the payloads have their own, it dates the copies by their delivery, "
     "so rows can be doubled or misdated"
 )
+MAY_STORE_TWICE: Final = (
+    "{name} also gets the messages of this period that it already has: unless it recognises them by their times, "
+    "rows are doubled, so resend only the missing period"
+)
 OTHER_KEYS: Final = (
     "in this period, {name} was not trusted, or one of its gateways ran a version before 0.6.0, so readings "
     "without a distinct time of their own can be doubled: resend on the central gateway, or only the missing period"
@@ -157,6 +161,8 @@ class Resends(Service):
         port, queues = self.context.turn.router.port(ResendPort), self._queues(destination)
         label = describe(destination).label
         risks = [NO_TIMES.format(name=label)] if port.gets_no_times(queues) else []
+        if not risks and self._may_store_twice(queues):
+            risks.append(MAY_STORE_TWICE.format(name=label))
         if port.lacked_keys(queues, first):
             risks.append(OTHER_KEYS.format(name=label))
         keeper, receiver = self.context.revisions, port.receiver_of(queues)
@@ -169,6 +175,11 @@ class Resends(Service):
         if (book is None or not original) and (changed_at := port.options_changed_at(queues)) > first:
             risks.append(OPTIONS_CHANGED.format(name=label, time=utc_text(changed_at)))
         return risks
+
+    def _may_store_twice(self, queues: list[str]) -> bool:
+        """Tell whether they are a collector's. Telegraf's databases keep one row for each series and time."""
+        users = {user for queue in queues for user in self.context.turn.router.port(ResendPort).users_of(queue)}
+        return any(rule.name in users and rule.product != "telegraf" for rule in self._settings.collector)
 
     def _period(self, since: str, until: str) -> tuple[int, int]:
         now = self.context.utc()

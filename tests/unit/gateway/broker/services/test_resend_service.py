@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock, call
 
@@ -16,6 +17,7 @@ from gateway.broker.services.resend import service
 from gateway.broker.services.resend.job import ROW_KEY
 from gateway.broker.services.resend.service import RESUME_MS, Resends
 from gateway.common.base.destinations import dead_queue_of, output_id, replay_id, uplink_id
+from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.table import Settings
 from gateway.common.util.log import Log
 
@@ -139,6 +141,18 @@ async def test_a_resend_that_cannot_continue_is_deleted_with_a_warning(row, keep
 )
 async def test_each_risk_of_doubled_rows_is_told_beforehand(core, risks):
     assert len(ask(started(**core), "resend_check", until="30m")) == risks
+
+
+@pytest.mark.parametrize(("product", "risks"), [("factry", 1), ("telegraf", 0)])
+async def test_collector_may_store_the_copies_twice(product, risks):
+    resends = started(users_of=["historian"])
+    resends.configure(
+        replace(
+            Settings(),
+            collector=(CollectorRule(name="historian", client_id="historian", topics=("#",), product=product),),
+        )
+    )
+    assert len(ask(resends, "resend_check")) == risks
 
 
 @pytest.mark.parametrize("first_offset", [0, 40])
