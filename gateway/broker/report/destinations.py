@@ -279,6 +279,11 @@ class Destinations:
                 destination.removed = ended.utc_ms
             self._end(destination, ended.utc_ms)
 
+    def end_earlier(self, destination: Destination, utc_ms: int) -> None:
+        if destination.end:
+            destination.end = min(destination.end, max(utc_ms, destination.start, 1))
+            self._save(destination)
+
     def check_ended(self, now: int) -> None:
         """Close the gaps of former collectors that have a session again, or are no longer declared."""
         for destination in self._ended.values():

@@ -79,6 +79,15 @@ class OutcomeReader:
             self._ledger.pending.add(key_of_doubles(sources.of_topic(topic)), first, last, values)
         self.collected_at = utc
 
+    def collect_without_drops(self, sid: int) -> int:
+        """Collect, but forget what a session has dropped since the last collection. Return the earliest arrival."""
+        outcomes = self._outcomes
+        firsts = [loss.first for loss in outcomes.losses if loss.sid == sid and loss.first > 0]
+        outcomes.losses = [loss for loss in outcomes.losses if loss.sid != sid]
+        outcomes.tallies.pop(sid, None)
+        self.collect()
+        return min(firsts, default=self.collected_at)
+
     def judge(self, sid: int, topic: bytes, offset: int, utc_ms: int, cause: str) -> int:
         """Return the kind of loss for a message that is dropped from a stream: a queue that a service or replay reads.
 

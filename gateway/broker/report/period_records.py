@@ -54,6 +54,7 @@ from gateway.common.status.report import (
     NO_RECORDS,
     NO_SESSION,
     POSSIBLE_DOUBLES,
+    REMOVED,
     RESTORE,
     TABLE_LOST,
     DoublesRow,
@@ -211,6 +212,9 @@ class PeriodRecords:
         """Take the messages that a resend has delivered out of a gap, and out of the totals."""
         if gap.cause == RESTORE and gap.id == ALL:
             return self._after_rescue(gap)
+        if gap.cause == REMOVED and (self.filled.until(gap) or 0) >= gap.last:  # it has no count to compare with
+            self.filled_gaps.append(gap._replace(messages=self.filled.messages(gap)))
+            return []
         filled = left = min(self.filled.messages(gap), gap.messages)
         if not filled:
             return [gap]

@@ -6,6 +6,7 @@ outcomes, ``ClockSteps`` corrects its times, and ``LedgerWriter`` stores it.
 """
 
 import base64
+import contextlib
 import functools
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Final, TypeVar, final
@@ -167,6 +168,19 @@ class Recorder:
     def collect(self) -> None:
         """Take what the core has noted."""
         self._reader.collect()
+
+    @contextlib.contextmanager
+    def removing_drained(self, client_id: str) -> Iterator[None]:
+        """Surround the removal of a queue that has only messages from after the request for it.
+
+        They are no loss. The destination ends at the first of them instead, so that it lacks them if it ever returns.
+        """
+        self.collect()
+        own = {sid: known for sid, known in self._destinations.by_sid.items() if known.name == client_id}
+        yield
+        for sid, destination in own.items():
+            first = self._reader.collect_without_drops(sid)
+            self._destinations.end_earlier(destination, first)
 
     def set_progress(self, client_id: str, has_handled: Callable[[str, int], bool]) -> None:
         """Let a service that reads its stream out of order tell, by topic and offset, which messages it has handled."""

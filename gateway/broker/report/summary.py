@@ -101,6 +101,13 @@ def to_fill(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
     ]
 
 
+def removal_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
+    """Return the periods between the removal of a destination and its return, with its name."""
+    records = PeriodRecords(stored, query)
+    gaps = [gap for gap in records.gaps() if gap.cause == REMOVED and gap.id in records.destinations]
+    return [(records.destinations[gap.id].name, gap) for gap in gaps]
+
+
 def restore_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
     """Return the gaps that restores have left, once for each destination and with its name."""
     records = PeriodRecords(stored, query)

@@ -1,6 +1,7 @@
 """The control commands for sessions and their queues. They raise CommandError."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from typing import Any
 
 from gateway.broker.core.queue_edit import NO_QUEUE, PRESENT
@@ -59,8 +60,10 @@ def by_role(context: Context, collectors: Sequence[CollectorRule]) -> SessionsBy
 
 def remove(context: Context, request: Request) -> bool:
     turn, client_id = context.turn, client_id_of(request)
-    if not turn.router.remove_session(client_id, turn.now()):
-        raise CommandError(f"no session for {client_id}")
+    recorder = context.recorder if request.get("drained") else None
+    with nullcontext() if recorder is None else recorder.removing_drained(client_id):
+        if not turn.router.remove_session(client_id, turn.now()):
+            raise CommandError(f"no session for {client_id}")
     turn.touch()
     return True
 

@@ -54,7 +54,7 @@ class Editing(Invocation):
             raise typer.Exit
         agreed = self._agreed(operation, arguments)
         result = self._run(operation, arguments | ({IF_DIGEST: agreed["digest"]} if agreed else {}))
-        self._untold = list(_outcome(self.change, was_shown=agreed is not None)) if self.change else []
+        self._untold = list(_outcome(self.change, agreed)) if self.change else []
         return result
 
     def say(self, line: str, /, **facts: object) -> None:
@@ -141,8 +141,10 @@ def _foreseen(change: Change | None) -> Iterator[str]:
         yield from (f"After an undo: {line}" for line in change["lasting"])
 
 
-def _outcome(change: Change, was_shown: bool) -> Iterator[str]:
-    if not was_shown:
+def _outcome(change: Change, preview: Change | None) -> Iterator[str]:
+    if preview is None:
         yield from (*change["lines"], *row_lines(change), *change["effects"], *change["not_returned"])
+    else:
+        yield from (line for line in change["not_returned"] if line not in preview["not_returned"])
     if change["number"] is not None:
         yield for_target(f"To take this back: forebay undo {change['number']}")

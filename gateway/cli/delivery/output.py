@@ -132,7 +132,8 @@ def remove(
 ) -> None:
     """Remove a destination and its queue. The rows in the database stay."""
     removed = cli.call(outputs.remove, name, discard)
-    lost = f", with {removed['discarded']} messages that were not stored" if removed["discarded"] else ""
+    which = "were not stored" if discard else "arrived during the removal"
+    lost = f", with {removed['discarded']} messages that {which}" if removed["discarded"] else ""
     cli.say(f"{shown(name)}: removed{lost}", **removed)
 
 

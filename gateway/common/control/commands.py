@@ -144,8 +144,11 @@ def session(*, client_id: str) -> SessionRow:
 
 
 @command
-def remove(*, client_id: str) -> bool:
-    """End a session, and delete its queue."""
+def remove(*, client_id: str, drained: bool = False) -> bool:
+    """End a session, and delete its queue.
+
+    ``drained``: its destination has got all that came before the removal was asked for, so the rest is no gap.
+    """
 
 
 @command

@@ -153,8 +153,11 @@ GAP_RESTORE: Final = _gap(
 GAP_NO_SUBSCRIBER: Final = _gap(
     name="gap_no_subscriber",
     step="start the programs that subscribe at that broker, and once they are connected, run "
-    "`forebay resend --since {start} {arg}`. Then, or if nobody needs the messages, close the gap: "
+    "`forebay resend {period} {arg}`. Then, or if nobody needs the messages, close the gap: "
     "`forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
+    general_step="start the programs that subscribe at that broker. Once they get messages, run `forebay resend "
+    "--since START --until END NAME` as `forebay status` then shows it. Then, or if nobody needs the messages, close "
+    "the gap: `forebay report --acknowledge YOUR_COMMENT --gap KIND`",
     begins="an uplink's backlog has found no subscriber at the remote broker, and there is a history",
     ends="when it is acknowledged, or seven days old",
     link=Link(
@@ -167,7 +170,7 @@ GAP_TABLE_LOST: Final = _gap(
     name="gap_table_lost",
     step="wait while `forebay output list` shows that the rows are being written again. What that leaves is not in "
     "the history, so no resend brings it back. Only if the repair has failed or auto_resend is off, use "
-    "`forebay resend --since {start} {arg}`. Then close the gap: "
+    "`forebay resend --since {start} --until {end} {arg}`. Then close the gap: "
     "`forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
     begins="an output's database has lost rows, and there is a history",
     ends="when the gateway has written them again, or it is acknowledged, or seven days old",

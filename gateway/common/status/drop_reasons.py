@@ -35,7 +35,7 @@ DROP_REASONS: Final = {
     EXPIRED: DropReason("message expiry reached", fix="mqtt.message_expiry_interval"),
     QOS0_OFFLINE: DropReason("QoS 0, and the client was offline", best_effort=True, alarm=False),
     TOO_LARGE: DropReason("larger than the client's maximum packet size"),
-    SESSION_END: DropReason("their queue was removed, as by a clean session", alarm=False),
+    SESSION_END: DropReason("their queue was removed, with its destination or by a clean session", alarm=False),
     DISK: DropReason("the disk failed", fix="store.max_bytes"),
     EVICTED: DropReason("deleted because the disk limit was reached", fix="store.max_bytes"),
     SHARED_QOS2: DropReason("QoS 2 in flight to a group member that has left"),

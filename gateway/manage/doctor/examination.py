@@ -54,7 +54,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
         history = store.get("history")
         log_is_kept = bool(store["kept_bytes"]) or _has_history_of(missing, history)
         kept_since = history["since"] if history else None
-        present = gaps.Present(stored.now, [*watched, *problems])
+        present = gaps.Present(stored.now, [*watched, *problems], answer["uplinks"])
         host_id = current_settings(gateway).primary_host_id
         problems += list(gaps.check(missing, destinations, log_is_kept, host_id, kept_since, present))
     if facts.get("takes_survey"):

@@ -4,19 +4,21 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from gateway.broker.machines.sources import ANY
-from gateway.broker.report.period_records import PADDING_MS
+from gateway.broker.machines.sources import ANY, of_topic
+from gateway.broker.report.period_records import PADDING_MS, shown_source
 from gateway.broker.report.state import Destination
-from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name
+from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name, uplink_id
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
 from gateway.common.status.drop_reasons import REFUSED
 from gateway.common.status.report import CRASH, MISDATED, NO_DESTINATION, NO_SUBSCRIBER, RESTORE, TABLE_LOST, GapRow
+from gateway.common.status.uplinks import UplinkStatus
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.manage.delivery.gap_ids import gap_kind
+from gateway.manage.delivery.gap_period import resend_period
 from gateway.manage.delivery.report_events import machines_of
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
@@ -31,10 +33,20 @@ STILL_LOSING: Final = (catalogue.MESSAGES_DROPPED, catalogue.STORE_FULL, catalog
 
 
 class Present(NamedTuple):
-    """What tells whether a loss has ended: the UTC time, and the gateway's other problems."""
+    """What tells whether a loss has ended: the UTC time, the gateway's other problems, and its uplinks."""
 
     now: int
     problems: Sequence[Found]
+    uplinks: Sequence[UplinkStatus] = ()
+
+    def lacks_subscribers(self, gaps: list[GapRow]) -> bool:
+        """What absent subscribers miss after the backlog enters their gap only when they return."""
+        heard = {
+            (uplink_id(row["name"]), shown_source(of_topic(filter)))
+            for row in self.uplinks
+            for filter in row.get("heard_filters", ())
+        }
+        return any(gap["cause"] == NO_SUBSCRIBER and (gap["destination"], gap["source"]) not in heard for gap in gaps)
 
     def has_outlasted(self, gaps: list[GapRow]) -> bool:
         """A queue loses its oldest messages, so an old gap of a destination in trouble may still grow."""
@@ -94,7 +106,8 @@ def check(
         else:
             problem = catalogue.GAP_RESENDABLE if client_id and log_is_kept else catalogue.GAP
         first, causes = min(gap["from"] for gap in own), sorted({gap["cause"] for gap in own})
-        has_ended = SINGLE_EVENTS.issuperset(causes) or (present is not None and present.has_outlasted(own))
+        is_over = client_id in removed or SINGLE_EVENTS.issuperset(causes)
+        has_ended = is_over or (present is not None and present.has_outlasted(own))
         is_refused = problem is catalogue.GAP_RESENDABLE and output_name(client_id) and REFUSED in causes
         caveat = REFUSED_AGAIN if is_refused else ""
         has_dead_letters = any(gap.get("dead_lettered") for gap in own)
@@ -113,6 +126,7 @@ def check(
             outlook=_outlook(has_ended, is_final=problem is catalogue.GAP and not log_is_kept) + caveat,
             start=utc_text(first),
             end=utc_text(max(gap["to"] for gap in own)),
+            period=resend_period(own, is_open_ended=present is None or present.lacks_subscribers(own)),
             causes=", ".join(causes),
             why=_why(own, causes),
             count=missing,
@@ -153,7 +167,12 @@ def _crashes(gaps: list[GapRow], labels: dict[str, str]) -> Found:
 def _machines(gaps: list[GapRow]) -> str:
     """Name the machines whose messages are missing, unless those may be of any."""
     names = machines_of(gaps)
-    return "" if names == [ANY] else f" from {first_few(names, NAMED_MAX)}"
+    if names == [ANY]:
+        return ""
+    # A client with random ids has its first topic as its name, which must not pass for the only topic that is missing.
+    filters = sorted({gap["source"] for gap in gaps if gap["source"].endswith("#")} - {ANY, *names})
+    topics = f", on all topics of {first_few(filters, NAMED_MAX)}" if filters else ""
+    return f" from {first_few(names, NAMED_MAX)}{topics}"
 
 
 def _why(gaps: list[GapRow], causes: list[str]) -> str:

@@ -4,14 +4,18 @@ from collections.abc import Iterator
 from typing import Annotated, Final
 
 from gateway.common.auth.tokens import ADMIN, OPERATOR
+from gateway.common.base.destinations import output_id
 from gateway.common.changes import wording
 from gateway.common.changes.differences import KEY, ROW, Difference
 from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME, Record
-from gateway.common.errors import ForbiddenError, RefusedError, UsageError
+from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.problems.problem import argument
 from gateway.common.settings.table import SettingsError
+from gateway.common.status.report import MISDATED
 from gateway.common.util.safe_csv import utc_text
+from gateway.manage.delivery.gap_period import resend_period
+from gateway.manage.delivery.stored_report import open_gaps, read_stored
 from gateway.manage.draft import Change, shown_change
 from gateway.manage.editing import recording
 from gateway.manage.editing.recording import read_records
@@ -80,7 +84,7 @@ def take_back(gateway: Gateway, record: Record, records: list[Record], discard: 
     draft.not_returned += record["lasting"]
     if wording.effects(record["differences"]):
         draft.not_returned.append("Values that were stored or missed in the meantime stay as they are.")
-    draft.not_returned += _resend_offers(record)
+    draft.not_returned += [f"{name} lacks the values since its removal." for name in _removed_outputs(record)]
     draft.notes += _mixed_series(record)
     names = list(_former_names(gateway, record, later))
     edit = reverting_edit(gateway, record, later)
@@ -101,6 +105,7 @@ def take_back(gateway: Gateway, record: Record, records: list[Record], discard: 
         return edit.save(dry_run=True, discard=discard)
     saved = _save(gateway, record, edit, discard)
     rename_logins()
+    _offer_resends(gateway, record)
     return saved
 
 
@@ -119,16 +124,27 @@ def _mixed_series(record: Record) -> Iterator[str]:
             )
 
 
-def _resend_offers(record: Record) -> Iterator[str]:
-    """Say how each output that returns gets the values that it has missed."""
+def _removed_outputs(record: Record) -> Iterator[str]:
     for difference in record["differences"]:
         path = difference["path"]
         if len(path) == ROW and path[0] == "output" and difference["after"] is None:
-            since = utc_text(record["time_ms"] - _RESEND_MARGIN_MS)
-            yield (
-                f"{path[1]} lacks the values since its removal. Resend them on its page, "
-                f"or with: forebay resend {argument(path[1])} --since {since}"
-            )
+            yield path[1]
+
+
+def _offer_resends(gateway: Gateway, record: Record) -> None:
+    """Tell how each output that has returned gets its missed values. Only now does the report have their period."""
+    names, change = list(_removed_outputs(record)), gateway.draft.change
+    if not names or change is None:
+        return
+    try:
+        gaps = open_gaps(gateway, read_stored(gateway))
+    except (NoBrokerError, RefusedError):
+        gaps = []
+    for name in names:
+        own = [gap for gap in gaps if gap["destination"] == output_id(name) and gap["cause"] != MISDATED]
+        period = resend_period(own) if own else f"--since {utc_text(record['time_ms'] - _RESEND_MARGIN_MS)}"
+        offer = f"Resend the values on the page of {name}, or with: forebay resend {period} {argument(name)}"
+        change["not_returned"] = [*change["not_returned"], offer]
 
 
 def _former_names(gateway: Gateway, record: Record, later: list[Record]) -> Iterator[tuple[str, str]]:

@@ -161,7 +161,7 @@ def resume(gateway: Gateway, name: str) -> ChangedRow:
 def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedOutput:
     """Remove an output and its queue. If it has a backlog or dead letters, `discard` must allow their deletion.
 
-    Messages that arrive during the removal are deleted in any case, and counted.
+    Messages that arrive during the removal are deleted in any case, and counted. They are no gap.
     """
     return save_without(gateway, Edit(gateway).remove(OUTPUTS, name), name, discard)
 
@@ -171,9 +171,9 @@ def save_without(gateway: Gateway, edit: Edit, name: str, discard: bool) -> Remo
     row = OUTPUTS.named(gateway.settings, name)
     gateway.draft.lasting.append(f"The deleted queue of {name} cannot return. A resend fills in what the history has.")
     queues = (row.client_id, dead_queue_of(row.client_id))
+    backlog = _left_after_wait(gateway, row) if not discard or _is_working(gateway, row) else None
     if not discard:
-        count = _left_after_wait(gateway, row) + _queued(gateway, dead_queue_of(row.client_id))
-        refuse_backlog(name, count, "wait until they are stored")
+        refuse_backlog(name, (backlog or 0) + _queued(gateway, queues[1]), "wait until they are stored")
     changed = _save(gateway, row, edit)
     if not changed["running"]:
         gateway.warn(f"its queue stays until the gateway runs: then use forebay sessions remove {row.client_id}")
@@ -181,7 +181,7 @@ def save_without(gateway: Gateway, edit: Edit, name: str, discard: bool) -> Remo
     discarded = sum(_queued(gateway, queue) for queue in queues)
     for queue in queues:
         with contextlib.suppress(RefusedError):  # it has none
-            gateway.ask(commands.remove, client_id=queue)
+            gateway.ask(commands.remove, client_id=queue, drained=backlog == 0)
     return {**changed, "discarded": discarded}
 
 
@@ -230,13 +230,17 @@ def _usable(given: dict[str, Any]) -> OutputRow:
     return row
 
 
+def _is_working(gateway: Gateway, row: OutputRow) -> bool:
+    status = show.function(gateway, row.name)["status"]
+    return status is not None and status["state"] in (STARTING, CONNECTED)
+
+
 def _left_after_wait(gateway: Gateway, row: OutputRow) -> int:
     """Give a working output a moment to store what is queued now, and count the rest.
 
     Later messages do not count, since the queue of a busy plant is never empty.
     """
-    status = show.function(gateway, row.name)["status"]
-    if status is None or status["state"] not in (STARTING, CONNECTED):
+    if not _is_working(gateway, row):
         return _queued(gateway, row.client_id)
     deadline = time.monotonic() + STORE_S
     session = gateway.ask(commands.session, client_id=row.client_id)

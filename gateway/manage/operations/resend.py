@@ -12,7 +12,6 @@ from gateway.broker.machines.known_sources import stored_sources
 from gateway.broker.machines.sources import ANY, collects, concerns, node_of
 from gateway.broker.report import summary
 from gateway.broker.report.closures import Entry, entry_of
-from gateway.broker.report.period_records import PADDING_MS
 from gateway.broker.report.query import Stored
 from gateway.broker.report.records import Gap
 from gateway.broker.report.state import stored_destinations
@@ -305,9 +304,8 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     state["unlogged"] = sum(row["sent"] for row in own)
     covered = [(name, gap) for name, gap in fillable if gap.cause == NO_DESTINATION or _is_covered(gap, state)]
     _fill(gateway, state, covered)
-    if REMOVED not in outside:  # such a gap has no count that copies could fill
-        resent = summary.to_acknowledge(before, query, lambda gap: _is_resent_removal(gap, state))
-        close_gaps(gateway, resent, note="resent from the history")
+    if REMOVED not in outside:
+        _fill_removals(gateway, state, summary.removal_gaps(before, query))
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
@@ -326,12 +324,15 @@ def _causes_outside_log(gateway: Gateway, state: Resend, stored: Stored) -> tupl
     return OUTSIDE_LOG
 
 
-def _is_resent_removal(gap: GapRow, state: Resend) -> bool:
-    if gap["cause"] != REMOVED or gap["destination"] not in state["queues"] or "only_topics" in state:
-        return False
-    first, last = gap["from"] + PADDING_MS, gap["to"] - PADDING_MS
-    lacking = any(hole["from"] <= last and hole["to"] >= first for hole in state["not_stored"])
-    return state["from"] <= first and last <= state["to"] and not (lacking or state["error"] or _leaves_out(state))
+def _fill_removals(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
+    """Such a gap has no count. It is filled by a resend of all topics that lacks nothing of its period."""
+    if "only_topics" in state or state["error"] or _leaves_out(state):
+        return
+    for queue, gap in gaps:
+        lacking = any(hole["from"] <= gap.last and hole["to"] >= gap.first for hole in state["not_stored"])
+        if queue in state["queues"] and state["from"] <= gap.first and gap.last <= state["to"] and not lacking:
+            close_gaps(gateway, [entry_of(gap, state["messages"])], filled=True)
+            state["fills"] += 1
 
 
 def _may_have_topics_of(gap: GapRow, state: Resend) -> bool:

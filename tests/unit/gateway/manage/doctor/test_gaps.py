@@ -4,7 +4,7 @@ import pytest
 
 from gateway.broker.report.state import Destination, OpenGap
 from gateway.common.base.destinations import HOST_STREAM_ID
-from gateway.manage.doctor.gaps import check
+from gateway.manage.doctor.gaps import Present, check
 
 GAP = {
     "destination": "output:db",
@@ -94,3 +94,30 @@ def test_no_resend_is_advised_to_a_removed_destination(queue, loss):
 def test_resend_is_advised_to_a_collector_that_only_lacks_its_session():
     away = Destination(1, "telegraf", 1, end=9, declared=True, collector=True, missing={"#": OpenGap("no_session", 9)})
     assert "forebay resend" in next(check([GAP | {"destination": "telegraf"}], [away], True)).step
+
+
+UNTIL = "--until 1970-01-01T00:11:00.000Z"
+UNHEARD = GAP | {"destination": "$uplink/hq", "source": "line4/#", "cause": "no_subscriber", "messages": None}
+
+
+@pytest.mark.parametrize(("heard", "has_end"), [(["line4/#"], True), (["line5/#"], False), ([], False)])
+def test_resend_for_absent_subscribers_has_an_end_once_they_are_back(heard, has_end):
+    present = Present(700_000, [], [{"name": "hq", "heard_filters": heard}])
+    (found,) = check([UNHEARD], [], True, present=present)
+    assert "resend --since 1970-01-01T00:10:00.000Z" in found.step
+    assert (UNTIL in found.step) == has_end
+
+
+def test_resend_for_a_lost_table_has_an_end():
+    assert UNTIL in next(check([GAP | {"cause": "table_lost", "messages": None}], [], True)).step
+
+
+def test_machine_that_is_named_after_a_topic_does_not_hide_the_other_topics():
+    (found,) = check([UNHEARD | {"machines": ["line4/m0/v"]}], [], True)
+    assert found.text.endswith("The messages are from line4/m0/v, on all topics of line4/#")
+
+
+def test_loss_of_a_removed_destination_has_ended():
+    removed = Destination(1, "output:db", 1, end=700_000, declared=True)
+    (found,) = check([GAP | {"cause": "session_end"}], [removed], True)
+    assert "This loss has ended" in found.text

@@ -20,7 +20,7 @@ def test_removal_counts_and_deletes_the_queue_and_the_dead_letters(tmp_path):
         outputs.remove.function(gateway, "hq")
     counted = list(gateway.asked["session"])
     assert outputs.remove.function(gateway, "hq", discard=True)["discarded"] == 6
-    assert gateway.asked["remove"] == counted
+    assert gateway.asked["remove"] == [asked | {"drained": False} for asked in counted]
 
 
 @pytest.mark.parametrize(("state", "stored_per_look"), [("connected", 2), ("starting", 2), ("connected", 0)])
