@@ -4,19 +4,21 @@ from collections.abc import Iterable, Sequence
 
 from gateway.cli.common.command import Invocation
 from gateway.cli.common.target import for_target
-from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.lines import Line
 from gateway.common.status.health import VERDICTS, Reason
 from gateway.common.status.sources import SourceSummary
+from gateway.manage.errors import failure_of
 
 
 def listed_sources(cli: Invocation) -> list[SourceSummary] | None:
-    """Return None for a gateway of an earlier release."""
+    """Return None for a gateway of an earlier release, or if a damaged file hides them. The health must still show."""
     from gateway.manage.machines import sources  # a healthy status needs none of its imports
 
     try:
         return cli.call(sources.overview)["sources"]
-    except (RefusedError, UsageError):
+    except Exception as error:
+        if failure_of(error) is None:
+            raise
         return None
 
 

@@ -70,8 +70,23 @@ def test_a_greylisted_recipient_gets_the_alarm_after_a_restart_and_delays_nobody
 
 
 @only_new
-def test_a_storm_beyond_the_limit_is_one_message(gateway_folder, calls):
-    count = channels.ENTRIES_MAX + 50
+def test_a_silent_group_is_one_line_under_peoples_names(gateway_folder, calls):
+    rows = (f'name = "m{n}"\ntopic = "works/{n}"\nlabel = "Press {n}"\ngroup = "Line 2"\n' for n in range(250))
+    sources = "".join(f'[[source]]\n{row}silence = "1m"\n' for row in rows)
+    life.write_settings(gateway_folder, f'alarms.slack_url = "http://127.0.0.1/hook"\n{sources}')
+    with VirtualGateway(gateway_folder) as gateway:
+        gateway.collector(life.ARCHIVE, *life.TOPICS)
+        wait(gateway, 6)
+        assert len(gateway.ask("alarms")["active"]) == 250
+    (call,) = calls
+    assert b"UTC, alarm: Line 2 is silent: all 250 machines (Press 0, Press 1, " in call.args[2]
+    assert call.args[2].count(b"UTC, alarm:") == 1
+
+
+@only_new
+def test_a_storm_beyond_the_limit_is_one_message(gateway_folder, calls, monkeypatch):
+    monkeypatch.setattr(channels, "CASES_MAX", 200)
+    count = channels.CASES_MAX + 50
     sources = "".join(f'[[source]]\nname = "m{n}"\ntopic = "works/{n}"\nsilence = "1m"\n' for n in range(count))
     life.write_settings(gateway_folder, f'alarms.slack_url = "http://127.0.0.1/hook"\n{sources}')
     with VirtualGateway(gateway_folder) as gateway:
@@ -79,7 +94,7 @@ def test_a_storm_beyond_the_limit_is_one_message(gateway_folder, calls):
         wait(gateway, 6)
         assert gateway.ask("alarms")["channels"] == {"slack": {"pending": 0, "dropped": 0, "error": None}}
     (call,) = calls
-    assert b"(and %d more)" % (count - 1) in call.args[2] and b"m0" in call.args[2]
+    assert b"200 machines are silent (m0, " in call.args[2] and b"(and 50 more)" in call.args[2]
     assert call.args[2].count(b"Still active: the source m") == channels.STILL_ACTIVE_MAX
 
 

@@ -8,6 +8,7 @@ from unittest import mock
 import pytest
 import typer
 
+from gateway.common.settings.table import Settings
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
@@ -158,3 +159,11 @@ def test_each_duration_reaches_its_own_check(monkeypatch):
     Scripted({"broker.facts": {}}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
     _, wanted = checks.call_args.args
     assert (wanted.outage_s, wanted.unacked_s, wanted.keep_alive_s) == (7200, 45, 180)
+
+
+def test_a_damaged_access_file_hides_only_the_names_of_the_machines(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+    with Broker(tmp_path / "data"):
+        Settings(data_dir=tmp_path / "data").access_file.write_text("[[[")
+        assert forebay("source", "list", *data).code != 0
+        assert "For an outage of" in forebay("doctor", *data).out
