@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import final
 
 from gateway.common.base.topics import matches
-from gateway.common.status.sources import ADDED, SourceSummary, title_of
+from gateway.common.status.sources import ADDED, NODE, SourceSummary, title_of
 from gateway.common.util.filter_index import FilterIndex
 from gateway.manage.doctor.finding import Finding, Flow
 
@@ -19,7 +19,7 @@ class MachineNames:
         self._by_topic = FilterIndex[tuple[str, str]]()  # the filter and the name
         for source in sources:
             client_ids = source.get("own_clients", [client["client_id"] for client in source["clients"]])
-            if source["kind"] in ADDED or source.get("label"):
+            if source["kind"] in (*ADDED, NODE) or source.get("label"):
                 self._by_client |= dict.fromkeys(client_ids, title_of(source))
                 for filter in source["topics"]:
                     self._by_topic.add(filter, (filter, title_of(source)))
