@@ -17,6 +17,7 @@ REUSED_S: Final = 60.0
 @final
 class DayRecords:
     def __init__(self) -> None:
+        self.last_read: Interruptions | None = None  # however old it is
         self._known: Interruptions | None = None
         self._reused_until = 0.0
         self._reading: asyncio.Task[None] | None = None
@@ -39,6 +40,7 @@ class DayRecords:
                 found = await asyncio.to_thread(read_day, gateway)
         finally:
             self._known, self._reused_until = found, time.monotonic() + REUSED_S
+            self.last_read = found or self.last_read
 
 
 def read_day(gateway: Gateway) -> Interruptions:

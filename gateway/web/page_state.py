@@ -14,7 +14,7 @@ from gateway.common.auth.tokens import READ_ONLY, Tokens
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, SUBSCRIBER, UPLINK
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
-from gateway.common.problems.lines import Line
+from gateway.common.problems.lines import MACHINES, Line
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Report, Status
 from gateway.common.status.health import Health, Reason
@@ -316,6 +316,11 @@ class PageState:
             return None
         return await self._day.interruptions(self._gateway(await self.saved.last_valid()), waits)
 
+    async def recorded_from(self, waits: bool) -> int | None:
+        """Return when a new gateway first recorded. That never changes, so one reading of the day is enough."""
+        day = self._day.last_read or await self.interruptions(waits)
+        return None if day is None else day.recorded_from
+
     async def resend_offer(self, shown: destinations.Shown, status: Status) -> Offer | None:
         """Return what the history has and a declared destination was never sent. It is reused for a while."""
         history, queues = status["store"].get("history"), shown.row.queues
@@ -368,7 +373,8 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     elif guide and guide["is_open"] and not lines:
         headline = problems.before_first_delivery(guide["has_values"], guide["has_destination"])
     else:
-        headline = problems.headline(state.reasons_of(judged), receivers, senders)
+        of_machines = [line.reason for line in lines if line.about == MACHINES]  # these can be newer than the health
+        headline = problems.headline([*state.reasons_of(judged), *of_machines], receivers, senders)
     return "overview", {
         "headline": headline,
         "problems": [problems.problem_of(line, wanted.is_admin, now) for line in lines[: problems.LINES_MAX]],
@@ -438,8 +444,8 @@ async def _source(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         return "source", values
     if (hours := working_hours_of(await state.saved.last_valid(), source)) != ALWAYS:
         row = row._replace(facts=(*row.facts, ("working hours", hours)))
-    day = await state.interruptions(wanted.waits)
-    period, served = bands.last_day(now, day and day.recorded_from), (await state.plant.destinations(status)).shown
+    period = bands.last_day(now, await state.recorded_from(wanted.waits))
+    served = (await state.plant.destinations(status)).shown
     more = machine_page.facts(source, row, details, now) | machine_page.last_day(source, details, served, period)
     return "source", values | {SECOND_PART: more | {"is_admin": wanted.is_admin}}
 
@@ -500,7 +506,8 @@ async def _flows(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     if judged is not None and judged.doctor is not None:
         findings = ranked([*judged.doctor.findings, *await state.doubts()])
         report = dataclasses.replace(judged.doctor, findings=findings)
-        return "flows", flows.flows(report, wanted.subject, wanted.is_admin)
+        known = (await state.plant.overview(wanted.is_admin))["sources"]
+        return "flows", flows.flows(report, wanted.subject, wanted.is_admin, known)
     if wanted.waits:
         raise RefusedError(state.poll.error or state.health_error)
     return "checking", {}
@@ -510,7 +517,10 @@ async def _sparkplug(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     rows = await state.ask(commands.sparkplug_nodes.call(find=wanted.subject, most=nodes.NODES_MAX))
     online, host_id = await state.ask(commands.sparkplug_online.call()), state.settings.bridge_host_id
     decoded = (await state.ask(commands.status.call())).get("decoded") if state.settings.decoded_enabled else None
-    return "sparkplug", nodes.tree(rows, online, wanted.subject, state.known(), host_id) | {"decoded": decoded}
+    return "sparkplug", nodes.tree(rows, online, wanted.subject, state.known(), host_id) | {
+        "decoded": decoded,
+        "labels": names.labels(),
+    }
 
 
 async def _node(state: PageState, wanted: Wanted) -> tuple[str, Values]:

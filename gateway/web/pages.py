@@ -274,7 +274,9 @@ class PageHandlers:
         key = request.query_params.get("id", "")
         asked = "Rebirth requested." if "asked" in request.query_params else ""
         below = self._state.pages.fragment("rebirth", {"id": key, "token": self._state.access.form_token(visitor)})
-        return await self._view(visitor, key, "/sparkplug", "node", key, notice=asked, below=below)
+        return await self._view(
+            visitor, names.labels().get(key, key), "/sparkplug", "node", key, notice=asked, below=below
+        )
 
     async def rebirth(self, request: Request, visitor: Visitor, form: Form) -> Response:
         key = form.get("id", "")

@@ -26,6 +26,7 @@ from gateway.web.render import Values
 from gateway.web.results import Result
 from gateway.web.runner import Outcome
 from gateway.web.tag_form import BULK_FIELD, NEW_ROWS_MAX, TagForm
+from gateway.web.views import names
 
 PATH: Final = "/sources/tags"
 TAGS_BYTES_MAX: Final = tags.set_.upload_bytes_max
@@ -78,7 +79,8 @@ class TagsPage:
             return self._pages.message(visitor, "Tags", "/sources", str(error), error.status)
         values = _values(page, place, form, attempt) | {"can_edit": job.caller.has(tags.set_.role)}
         is_refresh = "refresh" in request.query_params  # tags.js takes only the last values from it
-        title = f"Tags of {page['source']}"
+        values["labels"] = labels = names.labels()
+        title = f"Tags of {labels.get(page['source'], page['source'])}"
         frame = self._pages.frame(visitor, title, "/sources", takes_result=not is_refresh, help_for=PATH, **values)
         return HTMLResponse(self._state.pages.page("tags", frame), attempt.status)
 

@@ -128,6 +128,9 @@ def test_axe_finds_no_violation_and_markup_stays_text(browser, morning, width, s
             ("/source?name=m026", "has sent nothing"),
             (f"/values?filter=plant/{name}/%23", "Oil temperature"),
             ("/report", MARKUP_GROUP),
+            (f"/sources/tags?name={name}", f"Tags of {MARKUP_LABEL}"),
+            (f"/sources/rename?name={name}", f"{MARKUP_LABEL} ({name})"),
+            ("/flows?find=img", f"{MARKUP_LABEL} has no"),
             (f"/trend?source={name}&tag=Force&since=1h", f"Force of {MARKUP_LABEL}"),
             (f'/sources/group?selection={{"names":["{name}"],"groups":[]}}', MARKUP_LABEL),
         ):

@@ -25,6 +25,7 @@ from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
 from gateway.web.render import Values
 from gateway.web.results import Result
+from gateway.web.views import names
 from gateway.web.views.times import zone_at
 
 CONFIRMED: Final = "confirmed"  # the button that answers a question; its value is the digest of the preview
@@ -77,7 +78,7 @@ class FormPages:
             here = form.path if form.path in dict(tab_of(form.path).within) else form.back
             frame = self._pages.frame(
                 visitor,
-                form.title.format(name=job.name),
+                form.title.format(name=_title_of(form, job)),
                 here,
                 takes_result=request.method == "GET",  # an earlier preview may be answered just after a save
                 help_for=form.path,
@@ -180,7 +181,7 @@ async def _submit(form: Form, job: Job, view: View, texts: Texts) -> View:
         content = await form.result(job, result)
     except HttpError as error:  # the change was made, so the form must not be offered again
         content = Content([Note(wording.shown(str(error), form.fields), bad=True)])
-    return View(content, done=form.done.format(name=job.name), changed=form.operation.audited)
+    return View(content, done=form.done.format(name=_title_of(form, job)), changed=form.operation.audited)
 
 
 async def _consequential(form: Form, job: Job, arguments: Values) -> Change | None:
@@ -189,6 +190,12 @@ async def _consequential(form: Form, job: Job, arguments: Values) -> Change | No
         return None
     await job.run(form.operation, **arguments, **{DRY_RUN: True})
     return job.change if job.change and job.change["effects"] else None
+
+
+def _title_of(form: Form, job: Job) -> str:
+    """Call a machine by its label. Its name follows, since the form's fields and its changes have that."""
+    label = names.labels().get(job.name) if tab_of(form.back).path == "/sources" else None
+    return f"{label} ({job.name})" if label and label != job.name else job.name
 
 
 def _conflict(view: View, field: Field, shown: Texts) -> View:

@@ -86,7 +86,7 @@
     const item = add(byId("lines"), "li");
     item.style.borderColor = trendChart.COLOURS[index];
     const series = line.result.series || line.source;
-    const title = titleOf(line) ?? series;
+    const title = line.title ?? series;
     const name = add(item, "div", { textContent: `${line.tag} of ${title}` });
     if (title !== series) add(add(name, "small"), "code", { textContent: series });
     add(name, "small", { textContent: summary(line.result) });
@@ -110,6 +110,7 @@
     byId("until").value = localText(until);
     byId("source").value ||= shownSource(lines[0].source);
     offerTags(lines.at(-1).result);
+    for (const line of lines) line.title = titleOf(line);
     lines.forEach(list);
     redraw = trendChart.draw(byId("chart"), lines, since, until, (from, to) => go(lines, Math.floor(from), Math.ceil(to)));
     const causes = new Set(lines.flatMap((line) => line.result.holes.map(([, , cause]) => cause)));

@@ -158,7 +158,9 @@ window.trendChart = (() => {
 
   const labelOf = (line, lines) => {
     const hasNamesake = lines.some((other) => other !== line && other.tag === line.tag);
-    return hasNamesake && line.result.series ? `${line.tag} of ${line.result.series}` : line.tag;
+    const isOwnTitle = line.title && !lines.some((other) => other !== line && other.tag === line.tag && other.title === line.title);
+    const whose = isOwnTitle ? line.title : line.result.series;
+    return hasNamesake && whose ? `${line.tag} of ${whose}` : line.tag;
   };
 
   // Each tag has a box that hides its line. Returns the function that shows the values of a time.

@@ -7,8 +7,10 @@ from gateway.common.base.destinations import uplink_name
 from gateway.common.problems import catalogue
 from gateway.common.problems import findings as words
 from gateway.common.problems.problem import EXPLAIN, Link
+from gateway.common.status.sources import SourceSummary
 from gateway.common.util.units import span
 from gateway.manage.doctor.finding import NO, ONLY_WHILE, YES, Finding, Flow, Report
+from gateway.manage.doctor.machine_names import MachineNames
 from gateway.web.render import Values
 from gateway.web.views.advice import href_of, step_of
 from gateway.web.views.names import named
@@ -50,8 +52,9 @@ DESTINATIONS_MAX: Final = 100
 _UPLINK_LIMITS: Final = {catalogue.RETENTION_BYTES: "size", catalogue.RETENTION_AGE: "age"}
 
 
-def flows(report: Report, text: str = "", is_admin: bool = False) -> Values:
-    """Return only the findings and flows that contain ``text``."""
+def flows(report: Report, text: str = "", is_admin: bool = False, sources: Iterable[SourceSummary] = ()) -> Values:
+    """Return only the findings and flows that contain ``text``. ``sources`` give the clients people's names."""
+    names = MachineNames(sources, report.flows)
 
     def has(*texts: str) -> bool:
         return text.casefold() in " ".join(texts).casefold()
@@ -62,6 +65,7 @@ def flows(report: Report, text: str = "", is_admin: bool = False) -> Values:
             SEVERITIES[finding.severity].text,
             finding.what,
             finding.publisher,
+            names.of_client(finding.publisher),
             finding.collector,
             named(finding.collector),
             finding.topic,
@@ -70,13 +74,18 @@ def flows(report: Report, text: str = "", is_admin: bool = False) -> Values:
     by_destination: dict[str, list[Flow]] = {}
     for flow in sorted(report.flows, key=lambda flow: list(OUTCOMES).index(flow.buffered)):
         if not text or has(
-            flow.publisher, flow.collector, named(flow.collector), *flow.topics, OUTCOMES[flow.buffered].text
+            flow.publisher,
+            names.of_client(flow.publisher),
+            flow.collector,
+            named(flow.collector),
+            *flow.topics,
+            OUTCOMES[flow.buffered].text,
         ):
             by_destination.setdefault(flow.collector, []).append(flow)
-    changes = [_kind(alike, is_admin) for alike in kinds.values()]
+    changes = [_kind(alike, is_admin, names) for alike in kinds.values()]
     return {
         **_headline(report),
-        "destinations": [_destination(own) for own in list(by_destination.values())[:DESTINATIONS_MAX]],
+        "destinations": [_destination(own, names) for own in list(by_destination.values())[:DESTINATIONS_MAX]],
         "more_destinations": max(0, len(by_destination) - DESTINATIONS_MAX),
         "changes": [change for change in changes if change["level"]],
         "notes": [change for change in changes if not change["level"]],
@@ -96,7 +105,7 @@ def _headline(report: Report) -> Values:
     return {"headline": f"The queues cover an outage of {outage}", "level": GOOD}
 
 
-def _destination(own: list[Flow]) -> Values:
+def _destination(own: list[Flow], names: MachineNames) -> Values:
     """``own`` has the worst flow first."""
     outcome, level = OUTCOMES[own[0].buffered]
     at_risk = {flow.publisher for flow in own if flow.buffered != YES}
@@ -107,16 +116,16 @@ def _destination(own: list[Flow]) -> Values:
         "level": level,
         "at_risk": len(at_risk),
         "because": _because(own[0]) if at_risk else "",
-        "sources": [_source(flow) for flow in own[:ALIKE_MAX]],
+        "sources": [_source(flow, names) for flow in own[:ALIKE_MAX]],
         "more": max(0, len(own) - ALIKE_MAX),
     }
 
 
-def _source(flow: Flow) -> Values:
+def _source(flow: Flow, names: MachineNames) -> Values:
     outcome, level = OUTCOMES[flow.buffered]
     more = flow.topic_count - 1
     return {
-        "name": named(flow.publisher) or "(no name)",
+        "name": named(names.of_client(flow.publisher)) or "(no name)",
         "topics": flow.topics[0] + (f" and {more} more" if more else ""),
         "outcome": outcome,
         "level": level,
@@ -134,7 +143,7 @@ def _because(flow: Flow) -> str:
     )
 
 
-def _kind(alike: list[Finding], is_admin: bool) -> Values:
+def _kind(alike: list[Finding], is_admin: bool, names: MachineNames) -> Values:
     """Explain the first finding of a kind, and list the others."""
     first = alike[0]
     severity, level = SEVERITIES[first.severity]
@@ -143,20 +152,20 @@ def _kind(alike: list[Finding], is_admin: bool) -> Values:
         "key": f"{first.severity}/{first.code}",
         "severity": severity,
         "level": level,
-        "what": first.what,
+        "what": names.what(first),
         "why": _sentence(first.why),
         "lost": _either(LOSSES[when] for when in first.loses if when in LOSSES),
-        "machine": first.machine,
+        "machine": names.machine(first),
         "step": step,
         "link": _allowed(link, is_admin),
-        "others": [_other(other, is_admin) for other in alike[1:ALIKE_MAX]],
+        "others": [_other(other, is_admin, names) for other in alike[1:ALIKE_MAX]],
         "other_count": len(alike) - 1,
     }
 
 
-def _other(finding: Finding, is_admin: bool) -> tuple[str, str, str, Link | None]:
+def _other(finding: Finding, is_admin: bool, names: MachineNames) -> tuple[str, str, str, Link | None]:
     step, link = _step(finding)
-    return finding.what, finding.machine, step, _allowed(link, is_admin)
+    return names.what(finding), names.machine(finding), step, _allowed(link, is_admin)
 
 
 def _allowed(link: Link | None, is_admin: bool) -> Link | None:

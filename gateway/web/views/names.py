@@ -1,4 +1,4 @@
-"""The queues of the gateway, under the names that their owner gave them."""
+"""The queues and the machines of the gateway, under the names that their owner gave them."""
 
 from contextvars import ContextVar
 from typing import Final
@@ -23,3 +23,9 @@ def named(client_id: str) -> str:
         return name
     settings = _settings.get()
     return describe(client_id).label if settings is None else label_of(client_id, settings)
+
+
+def labels() -> dict[str, str]:
+    """Return the labels of the machines that have one, by each of their names."""
+    settings = _settings.get()
+    return {} if settings is None else settings.machines.labels()

@@ -32,7 +32,7 @@ _HARMLESS: Final = frozenset(
     {
         *(name for name, problem in catalogue.PROBLEMS.items() if problem.only_delays),
         *("source_silent", "input_silent", "input_offline", "input_halted", "login_refused"),
-        *("input_tags_failing", "input_shortfall", "gateway_was_down"),
+        *("input_tags_failing", "input_shortfall"),
         *("certificate_expiring", "client_certificate_expiring", "input_certificate_expiring", "restart_pending"),
         *("webhook_fails", "notification_fails", "syslog_fails", "history_short"),
     }
