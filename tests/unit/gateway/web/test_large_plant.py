@@ -1,12 +1,13 @@
 """What the pages read and render for a plant of 500 machines."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import create_autospec
 
 from starlette.requests import Request
 
 from gateway.manage.machines.source_directory import NO_FACTS
 from gateway.web import day_records, machine_data
+from gateway.web.pages import PageHandlers
 from gateway.web.views.bands import Interruptions
 from tests.support.named_plant import machines, source_tables
 from tests.support.process import asgi
@@ -28,25 +29,28 @@ async def test_the_tiles_are_rendered_again_only_when_they_change_and_folded_gro
 async def test_the_bands_are_read_once_a_minute_and_a_large_page_does_not_wait_for_them(monkeypatch):
     clock = SimpleNamespace(now=1000)
     monkeypatch.setattr(day_records, "time", SimpleNamespace(monotonic=lambda: clock.now))
-    monkeypatch.setattr(day_records, "read_day", read := Mock(return_value=Interruptions([])))
+    monkeypatch.setattr(
+        day_records, "read_day", read := create_autospec(day_records.read_day, return_value=Interruptions([]))
+    )
     records = day_records.DayRecords()
-    assert await records.interruptions(Mock(), waits=False) is None
+    assert await records.interruptions(None, waits=False) is None
     for clock.now in range(1000, 1150, 10):
-        assert await records.interruptions(Mock(), waits=True) is read.return_value
+        assert await records.interruptions(None, waits=True) is read.return_value
         await records._reading
     assert read.call_count == 3
     clock.now += 3600
-    assert await records.interruptions(Mock(), waits=False) is None, "old records are not shown"
+    assert await records.interruptions(None, waits=False) is None, "old records are not shown"
     await records._reading
 
 
 async def test_trends_are_reused_only_for_the_same_user_and_only_some_are_kept():
-    pages = Mock(run=AsyncMock(return_value=[]))
-    data = machine_data.MachineData(Mock(), pages)
+    pages = create_autospec(PageHandlers, instance=True)
+    pages.run.return_value = []
+    data = machine_data.MachineData(None, pages)
 
     async def read(user, tag):
         request = Request(asgi.scope("/source/trends.json?" + f"series=s&tag={tag}&" * 20))
-        await data.trends(request, Mock(user=user), {})
+        await data.trends(request, SimpleNamespace(user=user), {})
 
     for user in ("ann", "ann", "bob"):
         await read(user, "a")

@@ -11,6 +11,7 @@ from starlette.responses import StreamingResponse
 
 from gateway.web import live as module
 from gateway.web.live import event, live
+from gateway.web.page_state import Made
 from tests.support.process import asgi
 from tests.unit.gateway.web.reports import by_role, session
 from tests.unit.gateway.web.rig import FAR, Rig
@@ -88,7 +89,7 @@ async def test_unknown_view_and_too_many_event_streams_are_refused(tmp_path: Pat
 
 
 async def test_stream_sends_only_changes_and_ends_when_the_role_changes():
-    parts = [Mock(view=view, more=more) for view, more in ("am", "an", "bn")]
+    parts = [Made(0, view, more, None) for view, more in ("am", "an", "bn")]
     state = Mock(view=AsyncMock(side_effect=parts), health=AsyncMock(), status_line=AsyncMock(side_effect="xyy"))
     state.poll.next, state.poll.viewers = AsyncMock(), 0
     state.access.form_token.return_value = "t"

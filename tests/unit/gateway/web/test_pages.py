@@ -9,6 +9,7 @@ from starlette.requests import Request
 
 from gateway.broker.net.control import CommandError
 from gateway.web import pages
+from gateway.web.page_state import PageState
 from gateway.web.pages import FORM_BYTES_MAX, own_path
 from tests.support.process import asgi
 from tests.unit.gateway.web.reports import session
@@ -180,7 +181,13 @@ async def test_export_takes_the_selection_of_the_page_and_the_format_of_its_path
 
 @pytest.mark.parametrize(("method", "user"), [("GET", "ann"), ("POST", "")])
 async def test_only_a_login_confirms_a_listener_and_only_a_form_empties_the_cache(monkeypatch, method, user):
-    state = Mock(poll=AsyncMock(), saved=AsyncMock(), judged=AsyncMock(), is_small=AsyncMock(), status_line=AsyncMock())
+    state = Mock(
+        poll=AsyncMock(),
+        saved=AsyncMock(),
+        judged=AsyncMock(),
+        is_small=AsyncMock(),
+        status_line=AsyncMock(spec=PageState.status_line),
+    )
     state.access.visitor.return_value = Mock(user=user, fresh=False)
     state.access.only_views.return_value = False
     monkeypatch.setattr(pages, "names", Mock())
