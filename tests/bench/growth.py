@@ -117,19 +117,21 @@ async def days(site, count):
 class Size(NamedTuple):
     grow: Callable
     small: int
+    large: int
     exceptions: tuple[str, ...] = ()  # the work that is about all of them
+    ratio_max: float = RATIO_MAX
 
 
 SIZES = [
-    Size(clients, 500),
-    Size(offline_sessions, 500),
-    Size(subscriptions, 2000),
-    Size(topics, 10_000),
-    Size(retained_messages, 10_000),
-    Size(queued_messages, 100_000),
-    Size(machines, 200),
-    Size(tags, 2000),
-    Size(days, 30),
+    Size(clients, 500, 5000),
+    Size(offline_sessions, 500, 5000),
+    Size(subscriptions, 2000, 20_000),
+    Size(topics, 10_000, 100_000),
+    Size(retained_messages, 10_000, 100_000),
+    Size(queued_messages, 0, 1_000_000, ratio_max=1.5),
+    Size(machines, 200, 2000),
+    Size(tags, 2000, 20_000),
+    Size(days, 30, 300),
 ]
 
 # The work for the press
@@ -157,8 +159,8 @@ async def idle(site):
     await asyncio.sleep(2)
 
 
-def command(line):
-    return lambda site: asyncio.to_thread(site.run, line, None)
+def command(line, code=0):
+    return lambda site: asyncio.to_thread(site.run, line, code)
 
 
 async def page(site):
@@ -170,8 +172,8 @@ WORK = {
     "messages": messages,
     "logins": logins,
     "idle": idle,
-    "status": command("status"),
-    "doctor": command("doctor"),
+    "status": command("status", None),
+    "doctor": command("doctor", None),
     "source show": command("source show press"),
     "preview": command("source tags press --set Force,scale=2 --dry-run"),
     "page": page,
@@ -206,18 +208,28 @@ def measured(grow, count):
 
 
 def goals_of(size):
-    (small, _), (large, stalls_ms) = measured(size.grow, size.small), measured(size.grow, 10 * size.small)
-    what = f"{10 * size.small:,} {size.grow.__name__.replace('_', ' ')}"
+    (small, _), (large, stalls_ms) = measured(size.grow, size.small), measured(size.grow, size.large)
+    what = f"{size.large:,} {size.grow.__name__.replace('_', ' ')}"
     goals = [
         Goal(
             f"{what}: {name}, {large[name]:.2f} s over {small[name]:.2f} s",
             max(large[name], NOISE_S) / max(small[name], NOISE_S),
-            most=None if name in size.exceptions else RATIO_MAX,
+            most=None if name in size.exceptions else size.ratio_max,
         )
         for name in WORK
     ]
     worst = max(stalls_ms, key=stalls_ms.get)
     return [*goals, Goal(f"{what}: longest wait, CPU ms, during {worst}", stalls_ms[worst], most=STALL_MS_MAX)]
+
+
+async def edit_of_many(site):
+    await machines(site, 2000, 20)
+
+    def edit(count):
+        return command(f"source tags {' '.join(f'm{number}' for number in range(count))} --set ai2,scale=2 --dry-run")
+
+    one, many = await cpu_s_of(site, edit(1)), await cpu_s_of(site, edit(200))
+    return [Goal(f"A tag edit on 200 of 2,000 machines, {many:.2f} s over {one:.2f} s for one", many / one, most=2)]
 
 
 def main(arguments=None):
@@ -226,7 +238,11 @@ def main(arguments=None):
     options = parser.parse_args(arguments)
     allow_many_sockets()
     chosen = [size for size in SIZES if not options.only or size.grow.__name__ in options.only]
-    return max([judge(goals_of(size)) for size in chosen])
+    statuses = [judge(goals_of(size)) for size in chosen]
+    if not options.only or "machines" in options.only:
+        with tempfile.TemporaryDirectory(prefix="forebay-bench-") as folder, Site(Path(folder)) as site:
+            statuses.append(judge(asyncio.run(edit_of_many(site))))
+    return max(statuses)
 
 
 if __name__ == "__main__":
