@@ -5,6 +5,8 @@ The router calls ``committed`` and ``arrived`` with the store's results. Only on
 this. A connection may have closed while it waited.
 """
 
+from typing import Final
+
 from mypy_extensions import i64
 
 from gateway.broker.core.inbound.publisher_acks import release_acks
@@ -33,6 +35,8 @@ from gateway.broker.core.outbound.shared_subscriptions import send_from_group, s
 from gateway.broker.core.pressure import memory_limit, read_errors
 from gateway.broker.core.session import lifecycle, subscribe
 from gateway.common.base.store_batch import ReadRow
+
+AFTER_READ_MAX: Final = 32  # queues at a time
 
 
 def committed(core: Core, number: int, disk_bytes: int, now: i64) -> None:
@@ -142,5 +146,18 @@ def arrived(core: Core, token: int, rows: list[ReadRow], now: i64) -> None:
         return
     for backlog in on_done(core, reading, now):
         send_to_owner(core, backlog, now)
-        if on_done is readahead.loaded:
-            memory_limit.after_read(core, backlog, now)
+    continue_after_read(core, now)
+
+
+def continue_after_read(core: Core, now: i64) -> None:
+    """Let the next few queues send what was read for them. Thousands can share a read, so the rest waits for a tick."""
+    waiting = core.periodic.after_read
+    for _ in range(min(len(waiting), AFTER_READ_MAX)):
+        backlog = waiting.popleft()
+        if backlog.fetched_rows:  # or it was unloaded meanwhile
+            readahead.fill_window(core, backlog, now)
+        send_to_owner(core, backlog, now)
+        memory_limit.after_read(core, backlog, now)
+    if waiting:
+        core.periodic.converting_at = now + 1
+        core.wake(now + 1)

@@ -27,6 +27,7 @@ from gateway.broker.core.session import wills
 from gateway.broker.core.session.lifecycle import disconnect, session_due
 from gateway.broker.core.session.subscribe import resume_delivery
 from gateway.broker.core.sparkplug.births import prune
+from gateway.broker.core.store_events import continue_after_read
 from gateway.common.status.drop_reasons import EXPIRED
 from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT
 
@@ -61,6 +62,9 @@ def tick(core: Core, now: i64) -> i64:
         due = min(due, core.health.postponed_until)
     if core.periodic.resume_at:
         due = drain_stats.run(core, due, now)
+    if core.periodic.after_read:
+        continue_after_read(core, now)
+        due = min(due, now + 1)
     if core.delayed.order:
         due = delayed.run(core, due, now)
     if core.read_errors.retries:

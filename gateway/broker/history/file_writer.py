@@ -212,7 +212,8 @@ def _by_chunk(block: Block, own_times: OwnTimes | None) -> Iterator[list[_Topic]
 def _far_times(records: list[Record], own_times: OwnTimes | None) -> list[Span]:
     if own_times is None:
         return [index.ANY_TIME]
-    if own_times.options_of(records[0].topic.decode(errors="replace")) == DEFAULTS:
+    has_timely = any(record.is_timely for record in records)
+    if has_timely and own_times.options_of(records[0].topic.decode(errors="replace")) == DEFAULTS:
         records = [record for record in records if not record.is_timely]  # timely ones have no far times
     return own_times.far_from_arrival(read_message(Reader(record.message)) for record in records)
 

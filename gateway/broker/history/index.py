@@ -92,7 +92,9 @@ def joined(spans: Iterable[Span]) -> list[Span]:
 
 
 def spans_of(times: Sequence[int]) -> list[Span]:
-    if times and max(times) - min(times) <= _JOIN_MS:
+    if not times:
+        return []
+    if max(times) - min(times) <= _JOIN_MS:
         return [(min(times), max(times))]
     return joined((time, time) for time in times)
 

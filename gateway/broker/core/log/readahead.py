@@ -84,7 +84,7 @@ def refill(core: Core, backlog: Backlog, always: bool = False) -> bool:
 
 def fetch(core: Core, backlog: Backlog, after: int) -> None:
     """Request the rows after this stored id, so that the disk read overlaps with delivery."""
-    upcoming = next_segments(core, backlog, after)
+    upcoming = next_segments(core, backlog, after, READ_BYTES // 4 if core.memory.tight else READ_BYTES)
     retry = core.read_errors.retries.get(backlog)
     if not upcoming or (retry is not None and retry.due):
         return
@@ -136,7 +136,7 @@ def seek_segment(core: Core, backlog: Backlog) -> Segment | None:
     if segment is not None and segment.id <= backlog.last_read_row_id + 1 <= segment.last_row_id:
         if segment.id in backlog.pending_by_segment and core.log.segments.get(segment.id) is segment:
             return segment
-    upcoming = next_segments(core, backlog, backlog.last_read_row_id)
+    upcoming = next_segments(core, backlog, backlog.last_read_row_id, 0)
     if not upcoming:
         return None
     backlog.segment = upcoming[0]
@@ -144,12 +144,15 @@ def seek_segment(core: Core, backlog: Backlog) -> Segment | None:
     return backlog.segment
 
 
-def next_segments(core: Core, backlog: Backlog, after: int) -> list[Segment]:
-    """Return the queue's next committed segments after this stored id."""
+def next_segments(core: Core, backlog: Backlog, after: int, limit: i64) -> list[Segment]:
+    """Return the queue's next committed segments after this stored id, up to the one that makes ``limit`` bytes."""
     upcoming: list[Segment] = []
     size: i64 = 0
-    limit: i64 = READ_BYTES // 4 if core.memory.tight else READ_BYTES
+    last_read = backlog.segment
+    passed: int = last_read.id if last_read is not None and last_read.id <= after else 0
     for segment_id in backlog.pending_by_segment:
+        if segment_id < passed:
+            continue
         segment = core.log.segments.get(segment_id)
         if segment is None or segment.last_row_id <= after:
             continue  # None: dropped before its commit, except for inflight messages
@@ -190,7 +193,7 @@ def target_for_queue(backlog: Backlog, entry: Entry) -> StoredTarget | None:
 
 
 def loaded(core: Core, read: SegmentRead, now: int) -> list[Backlog]:
-    """Handle a completed read-ahead; return the queues that waited for the read."""
+    """Handle a completed read-ahead; the queues that waited for it continue in ``core.periodic.after_read``."""
     core.pending_reads.pop(read.ids[0], None)
     first = read.backlog
     assert first is not None
@@ -199,8 +202,8 @@ def loaded(core: Core, read: SegmentRead, now: int) -> list[Backlog]:
     for backlog in ready:
         backlog.read_token = 0
         accept_rows(core, backlog, found, now)
-        fill_window(core, backlog, now)
-    return ready
+        core.periodic.after_read.append(backlog)
+    return []
 
 
 def accept_rows(core: Core, backlog: Backlog, found: list[tuple[Segment, dict[int, LogRow]]], now: i64) -> None:

@@ -44,6 +44,7 @@ from gateway.broker.core.model.store_health import StoreHealth
 from gateway.broker.core.model.write_coalescer import FlushCache
 from gateway.common.base.acl import Permissions
 from gateway.common.base.counters import Ledger
+from gateway.common.base.fifo import Fifo
 from gateway.common.base.limits import Limits
 from gateway.common.base.loop_prevention import Origin
 from gateway.common.base.store_batch import ReadRow, Snapshot
@@ -163,7 +164,8 @@ class PeriodicWork:
         self.resume_at: dict[
             Session, int
         ] = {}  # when a session that waits for its drain rate, a conversion or a birth sends again
-        self.converting_at: int = 0  # when one of them goes on converting messages to values; 0 = none does
+        self.converting_at: int = 0  # when a conversion or one of ``after_read`` goes on; 0 = none does
+        self.after_read: Fifo[Backlog] = Fifo()  # have got their rows from a read that many queues have shared
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
         self.lagging: dict[Session, int] = {}  # lagged at the last memory audit, with their acknowledgement counts
         self.reading_prior_messages: dict[Backlog, bool] = {}  # queues that read messages from before their session

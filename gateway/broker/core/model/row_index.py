@@ -6,30 +6,43 @@ the same rows. So the index is kept in arrays, which take about a quarter of the
 
 from array import array
 from bisect import bisect_left
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from gateway.broker.core.model.record_format import Corrupt, Reader, skip_message, skip_target
 
 ALL_QUEUES: Final = -1
+_NO_RECORDS: Final[list[int]] = []
 
 
-class Place(NamedTuple):
+@final
+class Place:
     """A queue's record. The positions count bytes from the beginning of the row."""
 
-    offset: int
-    message_position: int
-    target_position: int
+    def __init__(self, offset: i64, message_position: i64, target_position: i64) -> None:
+        self.offset = offset
+        self.message_position = message_position
+        self.target_position = target_position
 
 
-class _Targets(NamedTuple):
+def _offset_of(place: Place) -> int:
+    return place.offset
+
+
+@final
+class _Targets:
     """One stored target, which may stand for a run of queues."""
 
-    first_sid: int
-    last_sid: int
-    set_index: int
-    position: int
+    def __init__(self, first_sid: i64, last_sid: i64, set_index: i64, position: i64) -> None:
+        self.first_sid = first_sid
+        self.last_sid = last_sid
+        self.set_index = set_index
+        self.position = position
+
+
+def _sid_of(targets: _Targets) -> int:
+    return targets.first_sid
 
 
 @final
@@ -55,14 +68,13 @@ class RowIndex:
                 _find_records(reader, first_offset, count, records)
         except Corrupt:
             self.is_damaged = True
-        singles.sort()
+        singles.sort(key=_sid_of)
         self._sids = array("q", [targets.first_sid for targets in singles])
         self._set_of_sid = array("i", [targets.set_index for targets in singles])
         self._target_of_sid = array("i", [targets.position for targets in singles])
-        self._sets = array("i", records)  # ascending
         starts, numbers = [0], list[int]()
-        for own in records.values():
-            numbers.extend(own)
+        for set_index in range(max(records, default=-1) + 1):
+            numbers.extend(records.get(set_index, _NO_RECORDS))
             starts.append(len(numbers))
         self._starts = array("i", starts)  # of each set's part of ``_numbers``
         self._numbers = array("q", numbers)
@@ -79,11 +91,12 @@ class RowIndex:
                 targets_by_set.setdefault(run.set_index, run.position)
         places: list[Place] = []
         for set_index, target_position in targets_by_set.items():
-            slot = bisect_left(self._sets, set_index)
-            own = range(self._starts[slot], self._starts[slot + 1], 2)
-            places += [Place(self._numbers[at], self._numbers[at + 1], target_position) for at in own]
+            at, end = self._starts[set_index], self._starts[set_index + 1]
+            while at < end:
+                places.append(Place(self._numbers[at], self._numbers[at + 1], target_position))
+                at += 2
         if len(targets_by_set) > 1:
-            places.sort()
+            places.sort(key=_offset_of)
         return places
 
 

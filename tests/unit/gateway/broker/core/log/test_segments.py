@@ -5,6 +5,8 @@ import pytest
 from gateway.broker.core.log import segments
 from gateway.broker.core.log.segments import MERGE_ROWS, can_merge
 from gateway.broker.core.model.message import Segment
+from gateway.broker.core.router import READS_MAX
+from gateway.broker.core.store_events import AFTER_READ_MAX
 from tests.property.audit import audit, audit_idle
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
@@ -211,6 +213,21 @@ def test_devices_with_their_own_backlogs_read_each_row_once_and_leave_no_cache()
     assert [taken(b, name) for name in names] == [list(range(30))] * 20
     assert len(read) == len(set(read))
     assert (core_of(b).row_cache.rows, core_of(b).row_cache.bytes) == ({}, 0)
+
+
+def test_queues_that_share_a_read_continue_a_few_at_a_time() -> None:
+    b = broker(sys_interval_ms=0)
+    names = leave_own_orders(b, devices=100, rounds=2, size=10)
+    core = core_of(b)
+    core.reads_by_token.update(dict.fromkeys(range(-READS_MAX, 0)))  # the disk is busy while they return
+    clients = [TimedClient(b, name) for name in names]
+    for token in range(-READS_MAX, 0):
+        del core.reads_by_token[token]
+    b.pump()
+    assert len(core.periodic.after_read) == 100 - AFTER_READ_MAX
+    b.advance(10)
+    assert not core.periodic.after_read
+    assert [[int(payload) for payload in client.take()] for client in clients] == [[0, 1]] * 100
 
 
 def test_cache_of_divided_rows_is_bounded() -> None:
