@@ -25,6 +25,8 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
     pages = visit(browser, width, None, bypass_csp=True)
     page, axe = next(pages), chromium.axe()
 
+    series = " tele/tasmota_5C0001/SENSOR" if width > 640 else ""  # a phone has no room for it
+
     def press(button, expected, role="button"):
         page.get_by_role(role, name=button).first.click()
         see(page, expected)
@@ -51,7 +53,7 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
         page.get_by_label("Scale of Power", exact=True).fill("0.001")
         page.get_by_label("Unit of Power", exact=True).fill("kW")
         press("Save the changes", "Nothing is saved yet")
-        assert changed_rows() == ["Power 1500 continues Power 1.5 kW rescaled tele/tasmota_5C0001/SENSOR"]
+        assert changed_rows() == ["Power 1500 continues Power 1.5 kW rescaled" + series]
         if not isinstance(axe, str):
             accessible(page, axe, page.url)
         press("Yes, apply it", "The tags are saved")
@@ -67,7 +69,7 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
         press("Yes, apply it", "Total has counted to 5000")
         press("Continue the count of Total", "Counters to continue", "link")
         press("Continue the series", "Nothing is saved yet")
-        assert changed_rows() == ["Total 1 continues Total 5001 rescaled tele/tasmota_5C0001/SENSOR"]
+        assert changed_rows() == ["Total 1 continues Total 5001 rescaled" + series]
         press("Yes, apply it", "continues the series")
         follow(page, "Change its topics")
         see(page, "Its tags now apply to")

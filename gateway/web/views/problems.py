@@ -117,8 +117,7 @@ def problem_of(line: Line, is_admin: bool, now: int) -> Values:
         **_times(line, now),
         "pause": _pause_link(line) if is_admin and line.about == MACHINES else "",
     }
-    if catalogue.PROBLEMS[line.reason["problem"]].only_delays or shown["text"] == fault:
-        shown["text"] = ""  # the line and the headline have said it
+    shown["text"] = "" if shown["text"] == fault else shown["text"].replace(f" {catalogue.NOTHING_LOST}", "")
     if is_shared:
         listing = Listing(group=line.group) if line.group else Listing(state="problem")
         shown |= {

@@ -36,7 +36,7 @@ def shows(admin, path, text):
     wait_for(lambda: text in admin.get(path).text, f"{path} does not show: {text}")
 
 
-@pytest.mark.parametrize(("user", "path"), [("plc", "/sources"), ("historian", "/destinations")])
+@pytest.mark.parametrize(("user", "path"), [("plc", "/source?name=plc"), ("historian", "/destinations")])
 def test_a_wrong_password_is_named_until_the_user_logs_in(site, user, path):
     broker, admin = site
     for name in ("stranger", user):

@@ -85,7 +85,7 @@ class Plant(OutputGateway):
         self.until(lambda: not any(map(self.active, names)), "the recoveries arrive")
         self.shows("status", lambda: self.printed("status"), "health ok")
         self.shows("doctor", lambda: self.printed("doctor"), "Health: ok", "0 errors")
-        self.shows("the overview", lambda: self.text_of("/"), "ok: no alarm")
+        self.shows("the overview", lambda: self.text_of("/"), "ok: no problems")
         for name in names:
             self.shows("its page", lambda name=name: self.page.get(f"/destination?name={name}").text, "verdict good")
 
