@@ -36,6 +36,7 @@ class Client(asyncio.Protocol):
             if self._buffer[0] >> 4 == mqtt.PUBLISH:
                 self._take_publish()
             else:
+                assert self._buffer[0] >> 4 != mqtt.CONNACK or self._buffer[3] == 0, "the connection was refused"
                 self._answers += 1
             del self._buffer[:size]
         self._changed.set()

@@ -39,12 +39,12 @@ def source_rows(count, tags):
 
 
 class Site(ConfiguredGateway):
-    """It has the press, whose values go to the collector ``historian``."""
+    """It has the press, and its web UI is on."""
 
     def start(self, rows=""):
         self.page = Page(free_port())
         self.broker.settings["http.listen"] = f"127.0.0.1:{self.page.port}"
-        self.config.write_text(self.config.read_text() + life.collector_settings("historian", "press/#") + PRESS + rows)
+        self.config.write_text(self.config.read_text() + PRESS + rows)
         self.start_with_child_processes()
         self.page.wait()
 
