@@ -115,6 +115,15 @@ class Destinations:
             self.check(sid, now, True)
         return self.by_sid.get(sid)
 
+    def check_again(self, sid: int, now: int) -> None:
+        """Look for a rename or another user. A change of subscriptions or rights leads to ``check`` by itself."""
+        session, destination = self._port.session(sid), self.by_sid.get(sid)
+        if session is not None and destination is not None and len(session.subscriptions) > TAKEN_MAX:
+            is_same = (destination.name, destination.user) == (session.client_id, session.user)
+            if is_same and not destination.missing:
+                return  # it has too many subscriptions to be compared each second
+        self.check(sid, now)
+
     def check(self, sid: int, now: int, has_traffic: bool = False) -> None:
         """Compare a destination with its session, and open or close its gaps."""
         found = self._port.subscriber(sid)

@@ -448,8 +448,8 @@ class Recorder:
         self._reader.collected_at = self._ledger.utc()
         self._reader.settle_unconfirmed()
         self._unchecked = self._unchecked or list(self._destinations.by_sid)
-        for sid in self._unchecked[-CHECKS_PER_TICK:]:  # a rename or another user changes no subscription
-            self._destinations.check(sid, self._reader.collected_at)
+        for sid in self._unchecked[-CHECKS_PER_TICK:]:
+            self._destinations.check_again(sid, self._reader.collected_at)
             self._destinations.follow_engine(
                 sid, functools.partial(self._queues.lags_engine, sid), self._reader.collected_at
             )

@@ -14,12 +14,14 @@ from gateway.common.base.topics import split_share
 from gateway.common.settings.table import Settings
 
 ANSWERS_MAX: Final = 20_000
+MANY_SUBSCRIPTIONS: Final = 100
 
 
 @final
 class Takers:
     def __init__(self) -> None:
         self._by_sid: dict[int, frozenset[Taken]] = {}
+        self._visited: dict[int, tuple[object, ...]] = {}  # by sid: what a session with many subscriptions last had
         self._counts: Counter[Taken] = Counter()  # how many sessions have each subscription
         self._taken: frozenset[Taken] | None = None  # those from which ``_coverage`` was built; None = build it again
         self._coverage: Coverage | None = None
@@ -30,23 +32,40 @@ class Takers:
         self._destinations: dict[str, frozenset[str]] = {}  # the answers of ``destinations_of``
 
     def reconfigured(self) -> None:
-        self._taken = None
+        self._taken, self._visited = None, {}
         self._declared, self._coverages, self._destinations = {}, {}, {}
 
     def update(self, settings: Settings, sessions: Iterable[Session], gone: Iterable[int]) -> None:
         """Visit these ``sessions``, and forget those with the ids in ``gone``. The others count as before."""
+        has_changed = self._taken is None
         for sid in gone:
-            self._counts.subtract(self._by_sid.pop(sid, ()))
-        for session in sessions:
+            self._visited.pop(sid, None)
+            if before := self._by_sid.pop(sid, None):
+                self._counts.subtract(before)
+                has_changed = True
+        for session in filter(self._may_have_changed, sessions):
             taken = frozenset(as_declared(session.client_id, _taken_by(session), settings) if session.durable else ())
             if taken != (before := self._by_sid.get(session.sid, frozenset())):
                 self._by_sid[session.sid] = taken
                 self._counts.subtract(before)
                 self._counts.update(taken)
+                has_changed = True
+        if not has_changed:
+            return
         self._counts = +self._counts
         if self._counts.keys() != self._taken:
             self._taken = frozenset(self._counts)
             self._coverage, self._answers = Coverage(self._taken, settings), {}
+
+    def _may_have_changed(self, session: Session) -> bool:
+        """A SCADA system can have a subscription for each tag. Comparing them costs far less than reading them."""
+        if len(session.subscriptions) < MANY_SUBSCRIPTIONS:
+            self._visited.pop(session.sid, None)
+            return True
+        declared = session.policy.declared, session.policy.declared_filters()
+        state = (session.client_id, session.durable, session.permissions, declared, [*session.subscriptions.values()])
+        before, self._visited[session.sid] = self._visited.get(session.sid), state
+        return state != before
 
     def update_declared(self, settings: Settings, sessions: list[Session]) -> None:
         """Take the sessions of all declared destinations, after ``update`` has visited them."""

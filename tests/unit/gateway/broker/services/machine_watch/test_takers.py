@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.services.machine_watch import takers as takers_module
 from gateway.broker.services.machine_watch.takers import Takers
 from gateway.common.settings.table import Settings
 from tests.support.core.core_rig import broker, connect, session_of
@@ -50,3 +51,18 @@ def test_destinations_of_a_source_follow_the_subscriptions():
     takers.update(settings, [], [])
     takers.update_declared(settings, b.router.all_sessions())
     assert (takers.unanswered(["line/a"]), takers.destinations_of("line/a")) == (["line/a"], {"h-1"})
+
+
+def test_many_subscriptions_are_read_again_only_after_a_change(monkeypatch):
+    b, takers, visits = broker(), Takers(), []
+    scada = connect(b, "scada")
+    scada.subscribe(*(f"tags/{number}" for number in range(200)), qos=1)
+    real = takers_module._taken_by
+    monkeypatch.setattr(takers_module, "_taken_by", lambda session: visits.append(session) or real(session))
+    for _ in range(3):
+        takers.update(Settings(), [session_of(b, "scada")], [])
+    assert (len(visits), takers.takes("tags/7"), takers.takes("line/a")) == (1, True, False)
+    scada.unsubscribe("tags/7")
+    scada.subscribe("line/#", qos=1)
+    takers.update(Settings(), [session_of(b, "scada")], [])
+    assert (takers.takes("tags/7"), takers.takes("line/a")) == (False, True)
