@@ -3,12 +3,11 @@
 from collections.abc import Iterable
 from typing import Final
 
-from sparkplug._codec.decoder import METRIC_FIELDS
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
 
-_LONG_VALUE: Final = METRIC_FIELDS["long_value"]
+_LONG_VALUE: Final = 11  # the field's number; the schema would load protobuf into every broker
 
 
 def encode_command(metrics: list[Metric], now: int, born: Iterable[Metric] = ()) -> bytes:

@@ -221,7 +221,8 @@ def test_resend_warns_of_missing_times_changed_options_and_a_later_declaration(s
     site.broker.start()
     done = site.run_resend("old", "--since", "1h")
     assert (done.code, "gets no arrival times" in done.err, "options" in done.err) == (0, False, True), done
-    assert "doubled" not in site.run_resend("old", "--since", after).err
+    (warning,) = [line for line in site.run_resend("old", "--since", after).err.splitlines() if "doubled" in line]
+    assert "that it already has" in warning
     found = site.resend("new", "2d")
     assert found["not_stored"] == [] and before <= found["kept_since"] <= int(after)
     site.broker.sigterm()

@@ -177,9 +177,9 @@ class Resends(Service):
         return risks
 
     def _may_store_twice(self, queues: list[str]) -> bool:
-        """Tell whether they are a collector's. Telegraf's databases keep one row for each series and time."""
+        """Tell whether they are a collector's. A database of points keeps one row for each series and time."""
         users = {user for queue in queues for user in self.context.turn.router.port(ResendPort).users_of(queue)}
-        return any(rule.name in users and rule.product != "telegraf" for rule in self._settings.collector)
+        return any(rule.name in users and not rule.traits.takes_points for rule in self._settings.collector)
 
     def _period(self, since: str, until: str) -> tuple[int, int]:
         now = self.context.utc()
