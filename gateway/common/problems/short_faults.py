@@ -62,7 +62,7 @@ OF_DESTINATIONS: Final[Mapping[str, str]] = {
     "output_paused": "is paused",
     "collector_offline": "is offline",
     "collector_undrained": "does not fetch its queue",
-    "collector_stalled": "acknowledges nothing",
+    "collector_stalled": "has acknowledged nothing",
     "collector_behind": "falls further and further behind",
     "collector_window_full": "falls further and further behind",
     "collector_missing": "has never connected",
