@@ -177,11 +177,13 @@ def test_backlog_for_nobody_is_a_gap_whose_steps_bring_it_back(site):
 
     (step,) = wait_for(steps, site.gateway.log, PATIENCE_S)
     resend, acknowledge = re.findall(r"forebay (.*?)(?:\. Then|$)", step.replace("`", ""))
+    assert "--until" not in resend, "the gap still grows"
     with site.subscriber() as historian:
         site.run(resend, codes=(0, 1))
         missing = set(backlog)
         while missing:
             missing -= set(take(historian, 1))
+    assert "--until" in steps()[0]
     site.run(acknowledge)
     assert not any(gap["open"] for gap in json.loads(site.run("report --json", codes=range(5)))["gaps"])
 
