@@ -10,6 +10,7 @@ from gateway.broker.machines.sources import node_of
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.settings.table import Settings
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import operation
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
@@ -29,7 +30,7 @@ def last_hour(gateway: Gateway, series: list[str], tags: list[str]) -> object:
     """It is no route of the API. As an operation, it has the role, the ACL and the limits of the history's trend."""
     from gateway.manage.trend import last_hour  # it loads the Sparkplug decoder
 
-    return last_hour.last_hour(gateway, list(zip(series, tags, strict=False)))
+    return last_hour.last_hour(gateway, topic_selection(gateway, "#"), list(zip(series, tags, strict=False)))
 
 
 @final

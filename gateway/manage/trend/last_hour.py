@@ -1,6 +1,6 @@
 """The last hour of a few tags, for the small charts of a machine's page. The history is read once for all of them."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, TypedDict
 
 from gateway.broker.history.own_times import OwnTimes
@@ -9,7 +9,6 @@ from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.trend.samples import Sample, TagReader, origin_of
 from gateway.values.model import GOOD
 
@@ -24,11 +23,11 @@ class TagTrend(TypedDict):
     points: list[tuple[int, float]]  # the good values, by time
 
 
-def last_hour(gateway: Gateway, tags: Sequence[tuple[str, str]]) -> list[TagTrend]:
-    """``tags`` are series and names. The caller's ACL applies."""
+def last_hour(gateway: Gateway, is_readable: Callable[[str], bool], tags: Sequence[tuple[str, str]]) -> list[TagTrend]:
+    """``tags`` are series and names. ``is_readable`` tells whether the caller may read a topic."""
     history_flush.flush(gateway.ask, _FLUSH_S)
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
-    rules_of, is_readable = revisions.as_stored(), topic_selection(gateway, "#")
+    rules_of = revisions.as_stored()
     wanted_series = {series for series, _ in tags}
 
     def is_wanted(topic: str) -> bool:
