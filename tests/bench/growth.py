@@ -8,6 +8,7 @@ most double. The manual's limits name the exceptions.
 import argparse
 import asyncio
 import json
+import multiprocessing
 import resource
 import statistics
 import sys
@@ -110,7 +111,10 @@ async def tags(site, count):
 
 async def days(site, count):
     with mock.patch.object(life, "DAYS", count):
-        life.make_aged(site.folder)
+        ageing = multiprocessing.get_context("fork").Process(target=life.make_aged, args=[site.folder])
+        ageing.start()  # its virtual clock needs an event loop of its own
+        ageing.join()
+    assert ageing.exitcode == 0
     site.start()
 
 
