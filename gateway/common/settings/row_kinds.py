@@ -11,6 +11,7 @@ import dataclasses
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
+from types import MappingProxyType
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from gateway.common.settings.effects import Effect
@@ -142,6 +143,8 @@ class Rows(Generic[R]):
     keys: Mapping[str, Key]
     unique = ""
     removal: Effect | None = None  # of a row, on the data
+    is_slow = False  # if so, only the tables that differ from those of the last call are parsed
+    _last_parsed: Mapping[str, R] = MappingProxyType({})  # by the repr of its table, which tells 1 from true and 1.0
 
     def row(self, given: Mapping[str, object], at: str) -> R:
         """Parse one table with ``parse_table``, and check its keys against each other. Raises RowError."""
@@ -157,19 +160,23 @@ class Rows(Generic[R]):
         if not isinstance(value, list):
             raise ValueError
         rows: list[R] = []
+        parsed: dict[str, R] = {}
         taken: set[object] = set()
         checks_pairs = type(self).check_pair is not Rows.check_pair  # a plant can have thousands of sources
         for number, given in enumerate(value, 1):
             at = f"[{number}]"
             if not isinstance(given, dict):
                 raise RowError(at, given, self.allowed)
-            row = self.row(given, at)
+            text = repr(given) if self.is_slow else ""
+            row = parsed[text] = self._last_parsed.get(text) or self.row(given, at)
             if self.unique and getattr(row, self.unique) in taken:
                 raise RowError(f"{at}.{self.unique}", getattr(row, self.unique), f"a unique {self.unique}")
             taken.add(getattr(row, self.unique, None))
             for other in rows if checks_pairs else ():
                 self.check_pair(other, row, at)
             rows.append(row)
+        if self.is_slow and rows:  # each load also parses the empty default
+            self._last_parsed = parsed
         return rows
 
     def from_text(self, text: str) -> object:

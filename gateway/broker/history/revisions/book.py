@@ -9,6 +9,9 @@ from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import UNSET, Timeline, unpack_timeline
 from gateway.common.base.source_tags import CACHED_CHARS_MAX, CACHED_TOPICS_MAX, breadth_of, is_of_source
 from gateway.common.base.value_options import DEFAULTS, combined
+from gateway.common.util.filter_index import FilterIndex
+
+_Index = FilterIndex[tuple[int, str]]  # each filter with its rank, the narrowest first
 
 
 class Filters(NamedTuple):
@@ -30,6 +33,7 @@ class Book:
         self.removed_at = 0  # UTC ms since which the settings lack the destination
         self.corrected: tuple[int, int] | None = None  # UTC ms between which all corrections by resends lie
         self._filters: dict[str, Filters] = {}  # by topic
+        self._indexes: tuple[_Index, _Index] | None = None  # of ``options`` and ``tags``
 
     def timelines(self) -> Iterator[Timeline]:
         yield self.own
@@ -39,7 +43,8 @@ class Book:
     def filters_of(self, topic: str) -> Filters:
         found = self._filters.get(topic)
         if found is None:
-            found = Filters(_filters_with(topic, self.options), _filters_with(topic, self.tags))
+            of_options, of_tags = self._indexes = self._indexes or (_index_of(self.options), _index_of(self.tags))
+            found = Filters(_filters_with(topic, of_options), _filters_with(topic, of_tags))
             if len(self._filters) >= CACHED_TOPICS_MAX:
                 self._filters = {}
             if len(topic) <= CACHED_CHARS_MAX:
@@ -75,9 +80,9 @@ class Book:
 
     def tidy(self) -> None:
         """Remove the timelines that have nothing to say."""
-        self._filters = {}
         self.options = {filter: timeline for filter, timeline in self.options.items() if timeline.digests()}
         self.tags = {filter: timeline for filter, timeline in self.tags.items() if timeline.digests()}
+        self._filters, self._indexes = {}, None
 
     def copy(self) -> "Book":
         return unpack_book(self.packed())
@@ -106,5 +111,12 @@ def unpack_book(packed: bytes) -> Book:
     return book
 
 
-def _filters_with(topic: str, timelines: dict[str, Timeline]) -> list[str]:
-    return sorted((filter for filter in list(timelines) if is_of_source(filter, topic)), key=breadth_of)
+def _index_of(timelines: dict[str, Timeline]) -> _Index:
+    index = _Index()
+    for rank, filter in enumerate(sorted(timelines, key=breadth_of)):
+        index.add(filter, (rank, filter))
+    return index
+
+
+def _filters_with(topic: str, index: _Index) -> list[str]:
+    return [filter for _, filter in sorted(index.overlapping(topic)) if is_of_source(filter, topic)]

@@ -486,12 +486,9 @@ class Inputs(Rows[InputRow]):
     keys = FIELDS
     unique = "name"
     removal = STOPS_READING
-
-    def __init__(self) -> None:
-        self._last_parsed: dict[str, InputRow] = {}  # by the repr of its table, which tells 1 from true and 1.0
+    is_slow = True  # because of the tags
 
     def parse(self, value: object) -> list[InputRow]:
-        """Only the tables that differ from those of the last call are parsed, since tags take long."""
         if not isinstance(value, list):
             raise ValueError
         if len(value) > INPUTS_MAX:
@@ -499,14 +496,9 @@ class Inputs(Rows[InputRow]):
             raise RowError(f"[{INPUTS_MAX + 1}]", "...", expected)
         rows = list(super().parse(value))
         _check_tag_topics(rows)
-        if rows:  # each load also parses the empty default
-            self._last_parsed = dict(zip(map(repr, value), rows, strict=True))
         return rows
 
     def row(self, given: Mapping[str, object], at: str) -> InputRow:
-        return self._last_parsed.get(repr(given)) or self._new_row(given, at)
-
-    def _new_row(self, given: Mapping[str, object], at: str) -> InputRow:
         row = parse_table(InputRow, FIELDS, given, at)
         for key in given:
             key_group = FIELDS[key].only_for

@@ -286,6 +286,7 @@ class SourceRules(Rows[SourceRule]):
     allowed = "tables with name, either topic or node, and optionally silence, working_hours and values"
     keys = FIELDS
     unique = "name"
+    is_slow = True  # because of the tags
 
     def row(self, given: Mapping[str, object], at: str) -> SourceRule:
         has_topics = bool(given.get("topic") or given.get("node"))

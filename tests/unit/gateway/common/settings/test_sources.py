@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.sources import SettingsError, SettingsOrigins, read
 
 
@@ -37,3 +38,12 @@ def test_invalid_file_gives_a_one_line_error(tmp_path: Path, data: bytes, said: 
 def test_missing_file_gives_an_error(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="cannot be read: No such file"):
         read(tmp_path / "none.toml")
+
+
+def test_only_changed_sources_are_parsed_again():
+    tables = [{"name": name, "topic": f"{name}/#", "tags": "name,address\nHeat,ai1"} for name in ("oven", "press")]
+    rules = SourceRules()
+    oven, press = rules.parse(tables)
+    same, changed = rules.parse([dict(tables[0]), tables[1] | {"tags": "name,address\nForce,ai1"}])
+    assert same is oven
+    assert (press.tags[0].name, changed.tags[0].name) == ("Heat", "Force")
