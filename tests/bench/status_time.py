@@ -1,4 +1,6 @@
-"""Compare the CPU time of ``forebay status`` in two builds. Each asks its own gateway, and they take turns."""
+"""Compare the CPU time of ``forebay status`` and ``--help`` in two builds. Each has its own gateway, and they take
+turns.
+"""
 
 import argparse
 import resource
@@ -14,12 +16,15 @@ from tests.bench import builds
 from tests.bench.goals import Goal, judge
 from tests.support.process.harness import Broker
 
+COMMANDS: Final = ("--help", "status")
 ROUNDS: Final = 15
-RATIO_MAX: Final = 0.6  # over 0.6.0
+RATIO_MAX: Final = 0.5  # over 0.8.0
 
 
-def cpu_s_of_status(broker: Broker) -> float:
-    line = [sys.executable, "-P", "-m", "gateway", "status", "--data-dir", str(broker.data_dir)]
+def cpu_s_of(command: str, broker: Broker) -> float:
+    line = [sys.executable, "-P", "-m", "gateway", command]
+    if command == "status":
+        line += ["--data-dir", str(broker.data_dir)]
     env = broker.environment()
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     subprocess.run(line, env=env, check=True, capture_output=True)
@@ -31,24 +36,24 @@ def started(stack: ExitStack, build: Path) -> Broker:
     broker = Broker(Path(stack.enter_context(tempfile.TemporaryDirectory()), "data"))
     broker.root, broker.cli = build, True
     stack.enter_context(broker)
-    cpu_s_of_status(broker)  # this caches the bytecode
+    for command in COMMANDS:
+        cpu_s_of(command, broker)  # this caches the bytecode
     return broker
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="status_time", description=__doc__)
-    parser.add_argument("baseline", nargs="?", default="ad2419c3", help="a git revision or folder (%(default)s)")
+    parser.add_argument("baseline", nargs="?", default="d874a8c1", help="a git revision or folder (%(default)s)")
     baseline = parser.parse_args().baseline
     with ExitStack() as stack:
         other, own = started(stack, builds.find(baseline)), started(stack, builds.find(builds.INSTALLED))
-        rounds = [(cpu_s_of_status(own), cpu_s_of_status(other)) for _ in range(ROUNDS)]
-    ratio = statistics.median(own_s / other_s for own_s, other_s in rounds)
-    return judge(
-        [
-            Goal("CPU seconds of forebay status", statistics.median(own_s for own_s, _ in rounds)),
-            Goal(f"  over {baseline}", ratio, most=RATIO_MAX),
-        ]
-    )
+        goals = []
+        for command in COMMANDS:
+            rounds = [(cpu_s_of(command, own), cpu_s_of(command, other)) for _ in range(ROUNDS)]
+            ratio = statistics.median(own_s / other_s for own_s, other_s in rounds)
+            goals.append(Goal(f"CPU seconds of forebay {command}", statistics.median(own_s for own_s, _ in rounds)))
+            goals.append(Goal(f"  over {baseline}", ratio, most=RATIO_MAX))
+    return judge(goals)
 
 
 if __name__ == "__main__":
