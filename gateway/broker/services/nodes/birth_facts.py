@@ -56,6 +56,14 @@ def likely_qos_metrics(metrics: list[Metric]) -> list[str]:
     return list(dict.fromkeys(named + others))[:LIKELY_MAX]
 
 
+def _qos_setting_among(metrics: list[Metric]) -> NodeCommand | None:
+    """Prefer the shortest path. A further folder may stand for another part of the node, as in Modem/Config/QoS."""
+    settings = [metric for metric in reversed(metrics) if is_qos_setting(metric)]
+    if not settings:
+        return None
+    return qos_command(min(settings, key=lambda metric: (metric.name or "").count("/")))
+
+
 def read_birth(facts: NodeFacts, payload: bytes) -> None:
     """Update the facts. A birth can be large, so it is decoded only if it may have a property or a QoS setting."""
     try:
@@ -65,10 +73,8 @@ def read_birth(facts: NodeFacts, payload: bytes) -> None:
         return
     names = [payload[found.end() : found.end() + found[1][0]] for found in _CONTROL.finditer(payload)]
     facts.controls = [name.decode(errors="replace") for name in names[:CONTROLS_MAX]]
-    facts.qos_setting = None
+    facts.qos_setting = _qos_setting_among(metrics)
     for metric in metrics:
         name = metric.name or ""
         if name in _PROPERTIES and isinstance(metric.value, str):
             setattr(facts, _PROPERTIES[name], metric.value)
-        elif is_qos_setting(metric):
-            facts.qos_setting = qos_command(metric)

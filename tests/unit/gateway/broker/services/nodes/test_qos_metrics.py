@@ -2,9 +2,11 @@
 
 import pytest
 
-from gateway.broker.services.nodes.birth_facts import LIKELY_MAX, is_qos_setting, likely_qos_metrics
+from gateway.broker.services.nodes.birth_facts import LIKELY_MAX, is_qos_setting, likely_qos_metrics, read_birth
+from gateway.broker.services.nodes.facts import NodeFacts
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric
+from sparkplug.model import Metric, Payload
+from sparkplug.payload import encode
 
 
 def integer(name, value=0):
@@ -31,3 +33,10 @@ def test_list_is_limited_and_begins_with_the_names_that_say_qos():
     ]
     likely = likely_qos_metrics(metrics)
     assert (likely[0], len(likely)) == ("qos", LIKELY_MAX)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_nodes_own_setting_is_preferred_to_that_of_a_part(order):
+    facts = NodeFacts("plant/press")
+    read_birth(facts, encode(Payload(1, [integer("Node Control/QoS"), integer("Modem/Config/QoS")][::order])))
+    assert facts.qos_setting == {"metric": "Node Control/QoS", "datatype": "Int32", "value": 1}
