@@ -15,11 +15,16 @@
 
   const titleOf = (line) => (plant.named(line.source) ?? plant.ownerOf(line.result?.series || line.source))?.title;
   // The field shows a machine under its own name, and the gateway is asked by the name that it lists.
+  // Machines that share a label, such as Press 1 of two lines, are shown under their listed names.
+  const onlyMachineCalled = (title) => {
+    const found = plant.machines.filter((machine) => machine.title === title);
+    return found.length === 1 ? found[0] : undefined;
+  };
   const typedSource = () => {
     const typed = byId("source").value.trim();
-    return plant.machines.find((machine) => machine.title === typed)?.name ?? typed;
+    return onlyMachineCalled(typed)?.name ?? typed;
   };
-  const shownSource = (name) => plant.named(name)?.title ?? name;
+  const shownSource = (name) => onlyMachineCalled(plant.named(name)?.title)?.title ?? name;
 
   const queryOf = ({ source, series, tag }) => new URLSearchParams({ source, series, tag, since, until });
 
@@ -182,7 +187,7 @@
     .read()
     .then((found) => {
       plant = found;
-      byId("machines").replaceChildren(...plant.machines.map((machine) => new Option("", machine.title)));
+      byId("machines").replaceChildren(...plant.machines.map((machine) => new Option("", shownSource(machine.name))));
     })
     // Without the names, the chart has the topics.
     .catch(() => {})
