@@ -37,7 +37,7 @@ def last_hour(gateway: Gateway, is_readable: Callable[[str], bool], tags: Sequen
     until = utc_ms()
     readers = {name: TagReader(name, rules_of) for _, name in tags}
     steps: dict[tuple[str, str], dict[int, list[tuple[int, float]]]] = {tag: {} for tag in tags}
-    selection = Selection(until - HOUR_MS, until, is_wanted, by_own_time=True)
+    selection = Selection(until - HOUR_MS, until, is_wanted, by_own_time=True, is_quick=True)
     for stored in Reading(gateway.data_dir, selection, OwnTimes(rules_of=rules_of)):
         for name, reader in readers.items():
             for sample in reader.samples_in(stored):
