@@ -95,14 +95,6 @@ class Line:
         text = self.reason["text"].removesuffix(more_text(self.reason.get("more", 0)))
         return f"for example, {text}" if self.count > 1 and text else text
 
-    @property
-    def begins_with_name(self) -> bool:
-        """If so, its first letter keeps its case."""
-        if self.subject:
-            return self.about == MACHINES
-        problem = PROBLEMS.get(self.reason["problem"])
-        return problem is not None and problem.message.startswith(("{subject}", "{name"))
-
 
 class _Case(NamedTuple):
     machine: Machine

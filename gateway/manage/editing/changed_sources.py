@@ -25,7 +25,8 @@ class _Conflict(NamedTuple):
 
 def changed_sources(old: Sequence[SourceRule], new: Sequence[SourceRule]) -> ChangedSources:
     old_by_name = {rule.name: rule for rule in old}
-    after = [rule for rule in new if (same := old_by_name.get(rule.name)) is not rule and same != rule]
+    reparsed = [rule for rule in new if old_by_name.get(rule.name) is not rule]  # comparing all would take long
+    after = [rule for rule in reparsed if old_by_name.get(rule.name) != rule]
     unchanged = {rule.name for rule in new}.difference(rule.name for rule in after)
     before = [rule for rule in old if rule.name not in unchanged]
     earlier, later = _rules_by_filter(before), _rules_by_filter(after)
