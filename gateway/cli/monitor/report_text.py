@@ -233,13 +233,15 @@ class _Tables:
         return [source, *others]
 
     def _few(self, titles: list[str]) -> str:
-        """Name a few of these machines. A whole group has one name."""
+        """Name a few of these machines. A whole group has one name, unless other machines have its labels too."""
+        uses = Counter(map(title_of, self._machines()))
         members: dict[str, set[str]] = {}
         for machine in self._machines():
             members.setdefault(machine.get("group", ""), set()).add(title_of(machine))
         left, groups = set(titles), []
         for group in sorted(members, key=natural_order):
-            if group and len(members[group]) > 1 and members[group] <= left:
+            is_distinct = all(uses[title] == 1 for title in members[group])
+            if group and is_distinct and len(members[group]) > 1 and members[group] <= left:
                 groups.append(f"{group} (all {len(members[group])} machines)")
                 left -= members[group]
         return first_few([*groups, *sorted(left, key=natural_order)], NAMES_MAX)

@@ -123,6 +123,15 @@ def test_many_sources_are_counted_and_a_whole_group_has_one_name():
     ]
 
 
+def test_a_group_is_not_named_for_another_with_the_same_labels(capsys):
+    machines = [{"name": f"{line}{n}", "label": f"Press {n}", "group": line} for line in "AB" for n in range(12)]
+    row = {"declared": None, "estimated": False, "last_seen": None, "collected": True, "messages": 0}
+    found = {"verdict": COMPLETE, "running": True, "from": 0, "to": 0, "merged_before": None, "totals_exact": True}
+    found["sources"] = [row | {"source": f"B{n}", "title": f"Press {n}"} for n in range(12)]
+    report_text.print_report(found | {"destinations": [], "gaps": [], "interruptions": []}, "", False, lambda: machines)
+    assert "Press 0, Press 1, Press 2 and 9 more" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(("counts", "missing"), [((2, 3), "5"), ((2, None), "at least 2"), ((None, None), "unknown")])
 def test_summary_does_not_miss_the_messages_of_an_ignored_session(counts, missing):
     gaps = [GAP | {"destination": "spy"}] + [GAP | {"messages": count} for count in counts]
