@@ -11,7 +11,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.common.base.topics import matches
+from gateway.common.base.topics import Subscription, Trie, matches
 
 SPARKPLUG: Final = "spBv1.0/"
 CACHED_TOPICS_MAX: Final = 10_000
@@ -263,6 +263,20 @@ def series_filter(filter: str, series: str) -> str:
 def is_of_source(filter: str, topic: str) -> bool:
     """Tell whether a source's filter has a topic. A Sparkplug topic belongs only to its node."""
     return matches(filter, topic) and filter.startswith(SPARKPLUG) == topic.startswith(SPARKPLUG)
+
+
+@final
+class SourceFilters:
+    """Finds the sources of a topic without testing each, since a plant can have thousands."""
+
+    def __init__(self, filters: list[str]) -> None:
+        self._trie = Trie()
+        for position, filter in enumerate(filters):
+            self._trie.add(Subscription(position, filter, 0))
+
+    def positions_for(self, topic: str) -> list[int]:
+        """Return the positions of the filters that have this topic, in their order."""
+        return sorted([found.sid for found in self._trie.match(topic) if is_of_source(found.filter, topic)])
 
 
 def breadth_of(filter: str) -> tuple[int, int]:

@@ -6,10 +6,10 @@ from typing import Final, NamedTuple, final
 from gateway.common.base.source_tags import (
     CACHED_CHARS_MAX,
     CACHED_TOPICS_MAX,
+    SourceFilters,
     TagSet,
     TopicTags,
     breadth_of,
-    is_of_source,
 )
 
 COLUMNS_CHARS_MAX: Final = 2048
@@ -86,6 +86,8 @@ class SourceOptions:
     def __init__(self, declared: list[tuple[str, Options]], tag_sets: list[TagSet] | None = None) -> None:
         self.declared = sorted(declared, key=lambda pair: breadth_of(pair[0]))
         self.tag_sets = sorted(tag_sets or [], key=lambda tag_set: breadth_of(tag_set.filter))
+        self._with_options = SourceFilters([filter for filter, _ in self.declared])
+        self._with_tags = SourceFilters([tag_set.filter for tag_set in self.tag_sets])
         self._by_topic: dict[str, Options] = {}
         self._tags_by_topic: dict[str, TopicTags | None] = {}
 
@@ -103,9 +105,8 @@ class SourceOptions:
         found = self._by_topic.get(topic)
         if found is None:
             found = DEFAULTS
-            for filter, options in self.declared:
-                if is_of_source(filter, topic):
-                    found = combined(found, options)
+            for position in self._with_options.positions_for(topic):
+                found = combined(found, self.declared[position][1])
             if len(self._by_topic) >= CACHED_TOPICS_MAX:
                 self._by_topic.clear()
             if len(topic) <= CACHED_CHARS_MAX:
@@ -118,11 +119,8 @@ class SourceOptions:
             return None
         if topic in self._tags_by_topic:
             return self._tags_by_topic[topic]
-        found: TopicTags | None = None
-        for tag_set in self.tag_sets:
-            if is_of_source(tag_set.filter, topic):
-                found = tag_set.for_topic(topic)
-                break
+        positions = self._with_tags.positions_for(topic)
+        found = self.tag_sets[positions[0]].for_topic(topic) if positions else None
         if len(self._tags_by_topic) >= CACHED_TOPICS_MAX:
             self._tags_by_topic.clear()
         if len(topic) <= CACHED_CHARS_MAX:

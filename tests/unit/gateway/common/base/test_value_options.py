@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.common.base import source_tags
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions, combined, listed_qualities
 
 
@@ -46,3 +47,13 @@ def test_a_changed_option_of_a_source_is_a_change():
         == SourceOptions([("a", DEFAULTS)])
         != SourceOptions([("a", Options(split_text=True))])
     )
+
+
+def test_only_the_sources_around_a_topic_are_tested(monkeypatch):
+    filters = ["plant/m7/data", "+/m7/#", "#", "spBv1.0/g/+/m7/#", *(f"plant/m{number}/#" for number in range(500))]
+    tested, real = [], source_tags.is_of_source
+    monkeypatch.setattr(source_tags, "is_of_source", lambda filter, topic: tested.append(filter) or real(filter, topic))
+    sources = source_tags.SourceFilters(filters)
+    assert sources.positions_for("plant/m7/data") == [0, 1, 2, 11]
+    assert len(tested) <= 4
+    assert sources.positions_for("spBv1.0/g/NDATA/m7") == [3]
