@@ -8,7 +8,7 @@ Records are decoded on demand, so ``damaged`` is final only after ``intact`` or 
 must not change the lists that they get.
 """
 
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -22,8 +22,10 @@ from gateway.broker.core.model.record_format import (
     read_target,
     unpack_targets,
 )
-from gateway.broker.core.model.row_index import RowIndex
+from gateway.broker.core.model.row_index import Place, RowIndex
 from gateway.common.base.store_batch import PARTIAL
+
+LARGE_BYTES: Final = 1024
 
 
 @final
@@ -49,6 +51,7 @@ class LogRow:
         self._offset: i64 = 0
         self._reader: Reader | None = None
         self._index: RowIndex | None = None
+        self._large: dict[int, Message] = {}  # by their positions
         self._was_searched: bool = False
         if data is None:
             return
@@ -116,11 +119,20 @@ class LogRow:
                     reader.at = target_position = place.target_position
                     reader.number()
                     targets = [read_target(reader, sid)]
-                reader.at = place.message_position
-                entries.append(Entry(self._read_message(reader, place.offset), targets))
+                entries.append(Entry(self._message_at(reader, place), targets))
         except Corrupt:
             self.damaged = True
         return entries
+
+    def _message_at(self, reader: Reader, place: Place) -> Message:
+        """A large message is decoded once, since it may be for thousands of queues."""
+        message = self._large.get(place.message_position)
+        if message is None:
+            reader.at = place.message_position
+            message = self._read_message(reader, place.offset)
+            if message.size >= LARGE_BYTES:
+                self._large[place.message_position] = message
+        return message
 
     def _reader_at(self, position: i64) -> Reader:
         reader = Reader(self._data)

@@ -59,3 +59,11 @@ def test_a_truncated_row_gives_the_records_before_the_cut():
         row, whole = LogRow(Segment(1), stored[:end]), LogRow(Segment(1), stored[:end])
         assert described(row.entries_of(1), 1) == described(whole.intact(), 1)
         assert row.damaged == whole.damaged
+
+
+def test_queues_share_a_large_broadcast_beside_a_command_for_one_of_them():
+    keys = [pack_target(1, 1, False, None, 199), pack_target(7, 1, False, None)]
+    messages = [pack_message(Message(b"t", payload, 1, False)) for payload in (bytes(200_000), b"go")]
+    row = LogRow(Segment(1), row_data(keys, [0, 1], messages))
+    recipes = [row.entries_of(sid)[0].message for sid in range(1, 201)]
+    assert all(recipe is recipes[0] for recipe in recipes)
