@@ -2,6 +2,7 @@
 
 import base64
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 from gateway.broker.machines.identity import Machines, machines_in
 from gateway.broker.machines.known_sources import SOURCE_PREFIX, stored_sources
@@ -12,6 +13,7 @@ from gateway.broker.report.archive import PREFIX
 from gateway.broker.report.state import NEVER
 from gateway.broker.report.traffic_summary import Seen, seen_in
 from gateway.broker.store.db.connection import DATABASE, StoreError
+from gateway.common.base.wording import first_few
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -29,6 +31,8 @@ from gateway.manage.machines.source_directory import (
     read_accounts,
     without_accounts,
 )
+
+NAMED_MAX: Final = 5
 
 
 def read_facts(gateway: Gateway) -> SourceFacts:
@@ -133,10 +137,15 @@ def renamed_to(gateway: Gateway, name: str) -> SourceSummary | None:
 
 def require_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary:
     """Raises UsageError."""
+    sources = list(sources)
     if (source := find_source(sources, name)) is None:
         raise UsageError(
             message("not_found", "{name}: no such source", advice="; forebay source list shows them", name=name)
         )
+    if name not in (source["name"], source["login"], source["input"], source["declaration"]):
+        labelled = [other["name"] for other in sources if other.get("label") == name]
+        if len(labelled) > 1:  # such as "Press 1" in two lines
+            raise UsageError(f"{name} is the label of several machines: name one of {first_few(labelled, NAMED_MAX)}")
     return source
 
 

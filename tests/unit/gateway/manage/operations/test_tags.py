@@ -343,3 +343,10 @@ def test_edit_of_many_machines_searches_and_rewrites_once(tmp_path, monkeypatch,
     save(gateway, " ".join(heads), {"search": "*", "cells": {"unit": "bar"}})
     assert calls == ["from_log", "_changed"]
     assert [stored(gateway, "source", at) for at in range(30)] == [["ai1,ai1,bar", f"{n},{n},bar"] for n in heads]
+
+
+def test_label_of_two_machines_edits_neither(tmp_path):
+    rows = (f'[[source]]\nname = "{name}"\nlabel = "Press"\ntopic = "meters/{name}/#"\n' for name in ("1", "2"))
+    gateway = meter(tmp_path, text="".join(rows))
+    with pytest.raises(UsageError, match="Press is the label of several machines: name one of 1, 2"):
+        save(gateway, "Press", {"tag": "ai1", "cells": {"unit": "bar"}})
