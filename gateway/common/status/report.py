@@ -30,6 +30,7 @@ DOUBLES_MEANING: Final = (
 # causes of gaps besides the drop reasons, and of interruptions; these names are stored
 SEQ_GAP: Final = "seq_gap"
 REJECTED: Final = "rejected"
+UNREAD: Final = "unread"
 CRASH: Final = "crash"
 RESTORE: Final = "restore"
 NO_RECORDS: Final = "no_records"
@@ -60,6 +61,7 @@ INPUT_GAPS: Final = (INPUT_GAP, SERVER_RESTART)  # which an input records
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
     REJECTED: "the gateway refused a message for its topic name or size",
+    UNREAD: "a sender at QoS 0 closed its connection before the busy gateway had read all its messages",
     CRASH: (
         "a crash may have cost the last second of QoS 0 messages, or the last minute of a source without a destination"
     ),

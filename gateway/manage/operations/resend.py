@@ -34,6 +34,7 @@ from gateway.common.status.report import (
     REJECTED,
     REMOVED,
     RESTORE,
+    UNREAD,
     UNSUBSCRIBED,
     GapRow,
     InterruptionRow,
@@ -54,7 +55,19 @@ _GAPS_MAX: Final = 100
 _NAME_CHARS: Final = 64
 _SETUP_MS: Final = 1000  # the history may take in a new destination so much later than the report
 # The causes of gaps whose messages the log need not have had.
-OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, REMOVED, UNSUBSCRIBED, CRASH, RESTORE, REJECTED)
+OUTSIDE_LOG: Final = (
+    QOS0_OFFLINE,
+    CONGESTED,
+    DISK,
+    ACL,
+    NO_SESSION,
+    REMOVED,
+    UNSUBSCRIBED,
+    CRASH,
+    RESTORE,
+    REJECTED,
+    UNREAD,
+)
 
 
 @operation("GET", "/resend/risks", OPERATOR)

@@ -15,6 +15,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.broker.core.inbound.publisher_acks import PINGRESP_FRAME
+from gateway.broker.core.log import drops
 from gateway.broker.core.log.write_stall import uncommitted_bytes
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import AWAITS_TURN, WAIT_FOR_COMMIT
@@ -74,6 +75,13 @@ def _answer_stuck_ping(core: Core, connection: Connection, now: i64) -> None:
     if now - connection.ping_answered_at >= connection.keep_alive_ms // 2:  # which is 1.5 times the client's own
         connection.ping_answered_at = now
         core.send(connection, PINGRESP_FRAME)
+
+
+def connection_lost(core: Core, connection: Connection) -> None:
+    """Note a possible gap if a PINGRESP may have reset a closed client, which discards what it has yet to send."""
+    was_answered = connection.is_behind and connection.ping_answered_at > connection.behind_since
+    if was_answered and not core.stopping and any(route.tally.at_qos0 for route in connection.routes.values()):
+        drops.note_unread(core, connection)
 
 
 def _sends_its_buffer(connection: Connection, now: i64) -> bool:

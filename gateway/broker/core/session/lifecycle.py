@@ -15,7 +15,7 @@ These rules must hold:
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound import backpressure
+from gateway.broker.core.inbound import backpressure, floods
 from gateway.broker.core.inbound.delayed import OFFERS_DELAYED
 from gateway.broker.core.log import drops, history_scope, outcomes, quota_shares
 from gateway.broker.core.log.deferred_write import commit_for_session
@@ -533,6 +533,8 @@ def detach(
 ) -> None:
     """Detach the session from its connection. A ``clean`` end discards the will; ``why`` is for the log."""
     backpressure.connection_ended(core, connection, session, now)
+    if not clean:
+        floods.connection_lost(core, connection)
     connection.session = None
     if core.flush is not None:
         core.flush.forget(connection)

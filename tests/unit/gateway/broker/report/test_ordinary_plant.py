@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.core.inbound import floods
 from gateway.common.base.limits import Collector
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig
@@ -31,6 +32,26 @@ def test_a_publish_that_is_refused_for_its_topic_leaves_a_gap(topic):
     connect(site.b, "tank").link.send(mqtt.publish(topic, b"1", version=5))
     site.wait(3_600_000)
     assert (site.report()["verdict"], causes(site)) == ("unknown", ["rejected"])
+
+
+@pytest.mark.parametrize(
+    ("qos", "is_pinged", "says_goodbye", "gaps"),
+    [(0, True, False, ["unread"]), (0, True, True, []), (0, False, False, []), (1, True, False, [])],
+)
+def test_a_flood_that_ends_after_a_pingresp_may_have_lost_its_rest(qos, is_pinged, says_goodbye, gaps):
+    site = ReportRig()
+    site.collector()
+    logger = connect(site.b, "logger", clean=True, expiry=0)
+    logger.publish("line/t", b"1", qos)
+    floods.note_waiting(logger.link.client, site.b.now)
+    site.wait(500)
+    if is_pinged:
+        logger.link.send(b"\xc0\x00")
+    if says_goodbye:
+        logger.link.send(mqtt.disconnect(5))
+    logger.drop()
+    site.wait(70_000)
+    assert causes(site) == gaps
 
 
 @pytest.mark.parametrize(("topic", "gaps"), [("line/t", ["no_session"]), ("other", [])])
