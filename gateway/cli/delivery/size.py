@@ -477,6 +477,8 @@ def _lines(
     speed_origin = "measured on a PC" if board.speed == 1 else "from an imitation of the board, not from a real one"
     kind = "Sparkplug messages" if load.sparkplug else "messages"
     yes = "yes, but read the warnings" if warnings else "yes"
+    if sized.drain_s is None:
+        yes = "only while nothing fails: after an outage, the queue would never drain"
     plcs_ram = f"allow {shown_size(load.plcs_ram)} for {load.plcs}"
     room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
 

@@ -33,7 +33,8 @@ def _of_broker(load: Overload) -> Found:
         process="the broker",
         load=f"it takes {load['messages_per_s']} messages/s from {load['senders']} clients, which send more, "
         f"and most from {load['busiest']} ({load['busiest_per_s']} messages/s)",
-        outcome=_LATE + ". A device loses values once its own buffer is full",
+        outcome=_LATE + ". Those without a time of their own are dated late, and a device loses values once its own "
+        "buffer is full",
         fix="let the devices send less often, or more values in each message",
     )
 
