@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from gateway.broker.services.series import service
+from gateway.broker.services.series import last_rows, service
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
 from tests.support.sparkplug import spb_bytes as spb
@@ -285,3 +285,22 @@ def test_named_field_that_stops_needs_attention(plant):
     assert (reason["level"], reason["fields"]) == ("attention", {"names": "Pressure"})
     plant.run("source replace press --field ai1=analog1")
     assert not reasons(plant, "named_field_stopped")
+
+
+@pytest.mark.parametrize(("messages_max", "searches"), [(50_000, 2), (20, 31)])
+def test_rescaling_many_machines_searches_the_history_for_several_at_once(plant, monkeypatch, messages_max, searches):
+    names = [f"m{number}" for number in range(30)]
+    rows = (f'[[source]]\nname = "{name}"\ntopic = "plant/{name}/#"\nsilence = "never"\n' for name in names)
+    declare_as_earlier_release(plant, "".join(rows))
+    hub = plant.gateway.wire("hub")
+    for name in names:
+        hub.publish_done(f"plant/{name}/data", b'{"ai1":412}')
+    hub.disconnect()
+    time.sleep(6)
+    counted, real = [], last_rows.LastRows.search
+    monkeypatch.setattr(last_rows.LastRows, "search", lambda *given: counted.append(1) or real(*given))
+    monkeypatch.setattr(last_rows, "MESSAGES_MAX", messages_max)
+    plant.run(f"source tags {' '.join(names)} --set ai1,scale=0.01 --yes")
+    time.sleep(30)
+    assert [values(plant, f"plant/{name}/data", "ai1") for name in names] == [[412, 4.12]] * 30
+    assert len(counted) == searches

@@ -61,6 +61,7 @@ class LastRows:
         self.fed_at: dict[Series, int] = {}  # the arrival of each series' last value, apart from its end
         self.born_at: dict[str, int] = {}  # by the topic of their data: the offset of the last birth or death
         self.hole_until = 0  # UTC ms; the search may have missed earlier messages
+        self.is_cut_short = False  # the search has reached a limit
         self.rules_of = rules_of
         self._unsearched_until: dict[str, int] = {}  # the same, for the topics that were given up
         self._sent_count = 0
@@ -88,6 +89,7 @@ class LastRows:
             self.hole_until = max([self.hole_until, *holes])
             until, window_ms = since - 1, window_ms * _WINDOW_FACTOR
         self.hole_until = max(self.hole_until, until)
+        self.is_cut_short = left <= 0 or max(len(self.found), self._sent_count) >= SERIES_MAX
 
     def is_surely_last(self, topic: str, last: LastValue) -> bool:
         """Tell whether the search has seen every later message of a value's topic."""

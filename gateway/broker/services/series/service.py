@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 CONFIRMED_POLL_S: Final = 60.0
 CURRENT_MS: Final = 3_600_000  # an older value that is not retained may be that of a machine which is off
 ANSWER_BYTES_MAX: Final = 4 << 20  # of the payloads of ``current_messages``
+MACHINES_AT_ONCE: Final = 25  # whose last rows one search of the history looks for
 FLUSH_MS: Final = 30_000
 _POLL_S: Final = 0.1
 
@@ -145,6 +146,7 @@ class SeriesEnds(Service):
 
     async def _work(self) -> None:
         """After a fault, the next change of the settings or the next start tries again."""
+        machines_max = MACHINES_AT_ONCE
         try:
             while self._has_work():
                 self._changed.clear()
@@ -153,7 +155,9 @@ class SeriesEnds(Service):
                 elif self.context.expects_rollback():  # an earlier release would send such ends to everybody
                     await self._wait_for_change(CONFIRMED_POLL_S)
                 elif filters := self._changed_filters():
-                    await self._follow_changed_tags(self._changed_together(filters))
+                    chosen = self._of_first_machines(filters, machines_max)
+                    if not await self._follow_changed_tags(chosen, must_be_whole=machines_max > 1):
+                        machines_max = 1
                 else:
                     await self._end_retired(self._state.retirements[0])
         except Exception as error:
@@ -187,13 +191,15 @@ class SeriesEnds(Service):
             del self._state.input_tags[topic]
         self._save([topic])
 
-    def _changed_together(self, filters: list[str]) -> list[str]:
-        """Return the first filter, with the others of its machine: one series can have several of them."""
+    def _of_first_machines(self, filters: list[str], count: int) -> list[str]:
+        """Return all filters of the first few machines. One series can have several filters."""
         assert self.context.revisions is not None
         names = self.context.revisions.revisions.today.names
-        return [filter for filter in filters if names.get(filter, filter) == names.get(filters[0], filters[0])]
+        machines = list(dict.fromkeys(names.get(filter, filter) for filter in filters))[:count]
+        return [filter for filter in filters if names.get(filter, filter) in machines]
 
-    async def _follow_changed_tags(self, filters: list[str]) -> None:
+    async def _follow_changed_tags(self, filters: list[str], must_be_whole: bool) -> bool:
+        """Return False, and do nothing, if the search ``must_be_whole`` but may have missed a machine's rows."""
         from gateway.broker.services.series.end_messages import ends_after_change
 
         timelines, settled, today = self._timelines(), self._state.settled, self._settings.source_options
@@ -208,12 +214,22 @@ class SeriesEnds(Service):
         successors = [own.filter for own in today.tag_sets if own.series and any(map(own.for_series, topics))]
         if further := [filter for filter in successors if filter not in filters]:
             rows = await self._last_rows(filters + further, partial(_is_within, filters + further))
+        if must_be_whole and (rows.is_cut_short or not self._has_each_machine(rows, filters)):
+            return False
         if self._changed.is_set():
-            return
+            return True
         self._publish(ends_after_change(rows, time_among(first_changes), today), self._receivers())
         self._begin_series(rows, time_among({filter: last.utc for filter, last in last_changes.items()}), today)
         self._state.settled = {known: settled[known] for known in self._timelines() if known in settled} | last_changes
         self._save([])
+        return True
+
+    def _has_each_machine(self, rows: "LastRows", filters: list[str]) -> bool:
+        """A search reaches back from the newest message, and so may miss a machine that has long been off."""
+        assert self.context.revisions is not None
+        names, sent = self.context.revisions.revisions.today.names, index_of(rows.sent)
+        found = {names.get(filter, filter) for filter in filters if sent.overlaps(filter)}
+        return found == {names.get(filter, filter) for filter in filters}
 
     def _begin_series(self, rows: "LastRows", time_of_change: Callable[[str], int], today: SourceOptions) -> None:
         from gateway.broker.services.series.first_rows import first_rows, messages_for
