@@ -35,6 +35,7 @@ SECTIONS: Final = {
     "/sources/pause-selected": "change/machines.html#pause-until-a-date",
     "/sources/resume-selected": "change/machines.html#pause-until-a-date",
     "/sources/group": "every-day/health.html#find-a-machine",
+    "/sources/expect": "change/machines.html#put-machines-into-a-group",
     "/sources/copy": "change/machines.html#copy-a-machine",
     "/sources/ignore": "change/machines.html#a-machine-whose-values-nobody-needs",
     "/traffic": "every-day/health.html#look-at-one-machine-or-one-destination",

@@ -179,6 +179,17 @@ def group(
     cli.say(shown(f"{first_few(grouped['names'], 5)}: {outcome}"), **grouped)
 
 
+@edit_command(app)
+def expect(
+    cli: Editing,
+    silence: Annotated[str, typer.Argument(help="The longest silence, such as 5m or 1h; or never.")],
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="The machines.", show_default=False)],
+) -> None:
+    """Raise an alarm when one of these machines is silent for too long."""
+    expected = cli.call(groups.expect, names, silence)
+    cli.say(shown(f"{first_few(expected['names'], 5)}: the longest silence is {silence}"), **expected)
+
+
 app.command()(replace)
 app.command("tags")(source_tags)
 app.command()(topics)

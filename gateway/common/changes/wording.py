@@ -37,6 +37,7 @@ def _told(differences: Sequence[Difference]) -> Iterator[Difference]:
     edits = [one["path"] for one in differences if len(one["path"]) >= KEY and one["path"][0] == "source"]
     edited = {path[ROW - 1] for path in edits if path[KEY - 1] not in LINKS}
     with_new_topics = {path[ROW - 1] for path in edits if path[KEY - 1] in ("topic", "node")}
+    had_topics = {one["path"][ROW - 1] for one in differences if _is_of_topics(one) and one["before"]}
     for difference in differences:
         path, values = difference["path"], (difference["before"], difference["after"])
         if len(path) == KEY and path[0] == "source":
@@ -45,7 +46,14 @@ def _told(differences: Sequence[Difference]) -> Iterator[Difference]:
                 continue
             if key == "silence" and name in with_new_topics and values in ((None, "never"), ("never", None)):
                 continue  # a source without topics has no silence alarm either
+            if key == "silence" and name in with_new_topics - had_topics and difference["before"] is None:
+                difference = difference | {"before": "never"}
         yield from by_key(difference) or (difference, *_first_tags(difference))
+
+
+def _is_of_topics(difference: Difference) -> bool:
+    path = difference["path"]
+    return len(path) == KEY and path[0] == "source" and path[-1] in ("topic", "node")
 
 
 def _first_tags(difference: Difference) -> list[Difference]:
@@ -103,6 +111,8 @@ def _as_action(difference: Difference) -> str:
         return f"linked to the {path[-1]} {after}" if after else f"no longer linked to the {path[-1]} {before}"
     if len(path) == KEY and path[-1] == "also":
         return _of_parts(after or [])
+    if len(path) == KEY and path[-1] == "series" and not (before and after):
+        return f"stored under {after}" if after else f"stored under its own topic again, in place of {before}"
     is_store_cell = len(path) == CELL and path[-1] == "store"
     is_only_left_out = len(path) == TAG and tags_at(path) and _only_leaves_out(after or before)
     if is_store_cell or is_only_left_out:
@@ -115,7 +125,10 @@ def _of_parts(parts: list[dict[str, Any]]) -> str:
     for part in parts:
         kind = "former device on" if part.get("former") else "also on"
         by_kind.setdefault(kind, []).append(str(part.get("topic") or part.get("node")))
-    return "; ".join(f"{kind} {first_few(own, _NAMES_MAX)}" for kind, own in by_kind.items()) or "no further topics"
+    return (
+        "; ".join(f"{kind} {first_few(own, _NAMES_MAX)}" for kind, own in by_kind.items())
+        or "only its main topic is left"
+    )
 
 
 def _only_leaves_out(tag: Cells) -> bool:

@@ -348,7 +348,8 @@ SOURCE_SILENT: Final = Problem(
     message="the source {subject} has sent nothing for more than {silence}, since {since}",
     step="check the device and its connection; if it is gone: `forebay source retire {arg}`",
     ends="at its next message, with its working hours, or with a pause",
-    begins="an [expected source](monitoring.md#expected-sources) has sent nothing for longer than its `silence`",
+    begins="an [expected source](monitoring.md#expected-sources) has sent nothing for longer than its `silence`, or "
+    "all machines of a [group](monitoring.md#groups) have lost their connections",
     recovery="the source {subject} is no longer silent, or no longer expected",
     link=Link(
         "Show the source",

@@ -49,6 +49,7 @@ class SourceFacts(TypedDict):
     nodes: dict[str, bool]  # whether each Sparkplug node is online
     alarms: list[AlarmRow]  # the problems of the health; an earlier release sends only its active alarms
     inputs: NotRequired[dict[str, str]]  # the state of each input's connection
+    cut_off: NotRequired[list[str]]  # the ids of the publishers that have lost their connection, and not returned
 
 
 class PauseRow(TypedDict):

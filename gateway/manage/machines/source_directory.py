@@ -9,7 +9,7 @@ from itertools import chain, islice
 from typing import Final, NamedTuple, final
 
 from gateway.broker.machines.identity import Machine, machines_in
-from gateway.broker.machines.known_sources import KnownSource, is_not_added, machine_in, stored_sources
+from gateway.broker.machines.known_sources import KnownClient, KnownSource, is_not_added, machine_in, stored_sources
 from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of, of_node
 from gateway.broker.machines.subjects import client_names, subjects_of
@@ -50,6 +50,7 @@ LISTED_MS: Final = 86_400_000  # a source that was not added is listed so long a
 REFUSED_MS: Final = 900_000  # longer than clients wait between two attempts
 SENDING: Final = "sending"
 ONLINE: Final = "online"
+NOT_CONNECTED: Final = "not connected"
 REPLACED: Final = "replaced"  # of a Sparkplug node whose series another node continues
 NO_FACTS: Final[SourceFacts] = {
     "known": [],
@@ -159,6 +160,8 @@ class _Directory:
         self._others: dict[str, SourceSummary] = {}  # the nodes and groups of topics, by filter
         self._replaced_nodes: set[str] = set()  # by filter
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
+        self._latest_clients: dict[str, KnownClient] = {}  # the one heard last, by the name of its source
+        self._cut_off = set(facts.get("cut_off", ()))
         for login in accounts.devices:
             self._add_login(login, login, DEVICE)["has_account"] = True
         for login in accounts.without_role:
@@ -250,14 +253,27 @@ class _Directory:
                 self._by_login[key]["own_clients"] = own
             for machine in machines:
                 has_problem = any(topic.is_lost for topic in machine.topics.values())
+                if machine.client is not None and machine.is_login and key in self._by_login:
+                    self._note_client(self._by_login[key], machine.client)
                 if machine_in(key):
                     if has_problem:
                         self._other(machine_in(key))
                 elif machine.client is not None and not machine.is_login and machine.topics:
                     if has_problem or now - machine.client.heard < LISTED_MS:
                         source = self._listed_as(machine)
+                        self._note_client(source, machine.client)
                         for client_id in (machine.client.client_id, machine.client.name):
                             self._by_client[machine.client.login, client_id] = source
+
+    def _note_client(self, source: SourceSummary, client: KnownClient) -> None:
+        latest = self._latest_clients.get(source["name"])
+        if latest is None or client.heard > latest.heard:
+            self._latest_clients[source["name"]] = client
+
+    def _has_lost_its_connection(self, source: SourceSummary) -> bool:
+        """A client that has disconnected properly may only be waiting for its next message."""
+        latest = self._latest_clients.get(source["name"])
+        return latest is not None and latest.client_id in self._cut_off and not _is_connected(source)
 
     def _listed_as(self, machine: Machine) -> SourceSummary:
         """A client that is a declared source gives it all its topics."""
@@ -382,12 +398,14 @@ class _Directory:
             if not any(nodes) and self._replaced_nodes.issuperset(source["topics"]):
                 return REPLACED
             return ONLINE if any(nodes) else OFFLINE
+        if self._has_lost_its_connection(source):
+            return NOT_CONNECTED
         if (source["last_seen"] or 0) >= active_since:
             return SENDING
         if _is_connected(source):
             return "connected"
         if source["kind"] in (DEVICE, CLIENT, INPUT):
-            return "not connected"
+            return NOT_CONNECTED
         return "quiet" if source["last_seen"] else "no message yet"
 
 

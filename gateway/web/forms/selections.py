@@ -1,13 +1,14 @@
-"""The forms for the machines that are selected on Sources: move them to a group, pause them, or end their pause."""
+"""The forms for the machines that are selected on Sources: their group, their longest silence and their pause."""
 
 from typing import Final
 
 from gateway.common.base.wording import first_few
+from gateway.common.settings.groups.source import FIELDS
 from gateway.common.status.sources import SourceOverview
 from gateway.common.util.times import utc_ms
 from gateway.manage.operations import groups, pauses, sources
 from gateway.web.callers import HttpError
-from gateway.web.forms.fields import HIDDEN, SUGGESTED, Field
+from gateway.web.forms.fields import HIDDEN, SUGGESTED, TEXT, Field
 from gateway.web.forms.form import SELECTION, Content, Form, Job, Note
 from gateway.web.forms.pauses import PAUSE_LEAD, STOP_POLLING, UNTIL
 from gateway.web.render import Values
@@ -33,6 +34,7 @@ async def _selected(job: Job) -> Content:
     present = {machine.source["group"] for machine in machines}
     job.selected = [machine.name for machine in machines]
     values = {SELECTION: selection_text(job.selected), "group": present.pop() if len(present) == 1 else ""}
+    values["silence"] = str(FIELDS["silence"].default)
     return Content([note], values=values, options={"group": tuple((one.name, one.name) for one in plant if one.name)})
 
 
@@ -45,7 +47,7 @@ FORMS: Final = (
         path="/sources/group",
         title="Move to a group",
         lead="A group is a part of the plant, such as a line or a hall. One fault of a whole group is told once. "
-        "The stored values do not change.",
+        "You get an alarm if all its machines lose their connections. The stored values do not change.",
         back="/sources",
         operation=groups.set_,
         load=_selected,
@@ -56,6 +58,27 @@ FORMS: Final = (
         arguments=lambda job: {"names": job.selected, "group": job.given["group"] or ""},
         button="Move",
         done="The group is changed.",
+    ),
+    Form(
+        path="/sources/expect",
+        title="Alarm when silent",
+        lead="Each of these machines raises an alarm when it sends nothing for too long.",
+        back="/sources",
+        operation=groups.expect,
+        load=_selected,
+        fields=(
+            _SELECTION,
+            Field(
+                "silence",
+                "Longest silence",
+                TEXT,
+                "Such as 5m or 1h: more than their longest normal pause. Or never.",
+                required=True,
+            ),
+        ),
+        arguments=lambda job: {"names": job.selected, "silence": job.given["silence"]},
+        button="Save",
+        done="The longest silence is saved.",
     ),
     Form(
         path="/sources/pause-selected",

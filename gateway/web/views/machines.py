@@ -9,7 +9,7 @@ from gateway.common.problems.states import OFFLINE, PAUSED, REFUSED, SILENT
 from gateway.common.status.inputs import CONNECTED
 from gateway.common.status.sources import SourceSummary, title_of
 from gateway.common.util.units import count
-from gateway.manage.machines.source_directory import ONLINE, QUIET_MS, SENDING
+from gateway.manage.machines.source_directory import NOT_CONNECTED, ONLINE, QUIET_MS, SENDING
 from gateway.web.views.advice import LEVELS
 from gateway.web.views.rows import BAD, GOOD, IDLE, OFF, WARN
 
@@ -23,6 +23,13 @@ _WITHOUT_A_PROBLEM: Final = {
     SENDING: GOOD,
     ONLINE: GOOD,
     CONNECTED: GOOD,
+}
+_AFTER_A_NUMBER: Final = {
+    ONLINE: SENDING,  # a Sparkplug node sends for as long as it is online
+    "wrong values": "with wrong values",
+    "wrong clock": "with a wrong clock",
+    "values missing": "with values missing",
+    "tags failing": "with failing tags",
 }
 
 
@@ -74,12 +81,12 @@ def groups_of(machines: Iterable[Machine]) -> list[Group]:
 
 
 def word_of(machine: Machine) -> str:
-    """Return the state under which a machine is counted. A Sparkplug node sends for as long as it is online."""
-    return SENDING if machine.state == ONLINE else machine.state
+    """Return the state under which a machine is counted."""
+    return _AFTER_A_NUMBER.get(machine.state, machine.state)
 
 
 def condition_of(machines: Sequence[Machine]) -> Condition:
-    """Name only the worst machines, of which there must be at least one."""
+    """Name the worst machines, and those that are not connected. There must be at least one machine."""
     mark = min((machine.mark for machine in machines), key=MARKS.index)
     words = Counter(word_of(machine) for machine in machines if machine.mark == mark)
     is_uniform = words.total() == len(machines)
@@ -89,4 +96,7 @@ def condition_of(machines: Sequence[Machine]) -> Condition:
         word = {GOOD: "connected", IDLE: "quiet"}.get(mark, "with problems")
     if len(machines) == 1:
         return Condition(word, mark, True)
-    return Condition(f"{'all' if is_uniform else count(words.total())} {word}", mark, is_uniform)
+    text = f"{'all' if is_uniform else count(words.total())} {word}"
+    if away := sum(machine.state == NOT_CONNECTED and machine.mark != mark for machine in machines):
+        text += f", {count(away)} {NOT_CONNECTED}"
+    return Condition(text, mark, is_uniform)

@@ -56,6 +56,7 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "uncollected": (topic for topic in topics if topic in moved or not added.takers.takes(topic)),
         "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
+        "cut_off": iter(context.recorder.clients_cut_off() if context.recorder else ()),
         "inputs": {row["name"]: row["state"] for row in context.broker_status()["inputs"]},
     }
 

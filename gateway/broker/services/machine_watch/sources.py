@@ -11,6 +11,7 @@ from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.state import RESTART_MS
 from gateway.broker.report.traffic_summary import members, rule_index, rules_of
 from gateway.broker.services.machine_watch.added_sources import AddedSources
+from gateway.broker.services.machine_watch.lost_groups import LostGroups
 from gateway.broker.services.machine_watch.pauses import Pauses
 from gateway.broker.services.machine_watch.takers import Takers
 from gateway.common.problems import catalogue
@@ -63,6 +64,7 @@ class SourceWatch:
         self._declared = settings.machines
         self._uncollected: dict[str, int] = {}  # by filter: since when
         self.takers = Takers()
+        self._groups = LostGroups(recorder)
         self._index = rule_index(())
         self._rules_of: dict[str, list[str]] = {}  # by recent source: the names of the declared ones that it belongs to
         self._looked_up: dict[str, list[str]] = {}  # the same for new sources, until the next check
@@ -74,6 +76,7 @@ class SourceWatch:
         self._rules, self._rules_of, self._looked_up = settings.expected_sources, {}, {}
         self._index, self._declared = rule_index(self._rules), settings.machines
         self.takers.reconfigured()
+        self._groups.configure(settings.source)
         if not settings.input:  # their service may not be loaded
             self._recorder.set_inputs({}, [])
         filters = {rule.filter for rule in self._rules}
@@ -189,6 +192,8 @@ class SourceWatch:
             _uncollected(one) for one in lacking if one.filter not in declared or not one.name.startswith(USER_PREFIX)
         ]
         found += of_devices
+        if added is not None:
+            found += self._groups.check(added.records, pauses, now + offset_ms)
         found += self._downtime(now, pauses)
         is_plain_broker = added is not None and added.is_plain_broker
         if recent and not is_plain_broker and not self._has_collected_source(recent):

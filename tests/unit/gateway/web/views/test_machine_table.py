@@ -6,6 +6,7 @@ import pytest
 
 from gateway.web.views import bands, machine_table, tiles
 from gateway.web.views.machine_table import ROWS_MAX, Listing, selected
+from gateway.web.views.machines import condition_of
 from tests.unit.gateway.web.views.plants import NOW, groups, machines, source
 
 SOURCES = [
@@ -103,3 +104,10 @@ def test_of_too_many_groups_those_with_problems_are_shown():
 def test_tiles_get_smaller_so_that_the_plant_stays_on_the_first_screen(sizes, wanted):
     sources = [source(f"m{group}.{number}", f"G{group}") for group, size in enumerate(sizes) for number in range(size)]
     assert tiles.plant(groups(*sources))["size"] == wanted
+
+
+def test_a_group_accounts_for_its_machines_that_are_not_connected():
+    lost = [source(name, state="not connected") for name in "bc"]
+    assert condition_of(machines(source("a", state="silent"), *lost)).text == "1 silent, 2 not connected"
+    wrong = source("a", state="silent") | {"state": "wrong values"}
+    assert condition_of(machines(wrong, source("b"))).text == "1 with wrong values"
