@@ -9,7 +9,7 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.lines import MACHINES, Line
 from gateway.common.problems.short_faults import OF_MACHINES
 from gateway.common.status.health import FAILING, Reason
-from gateway.common.util.times import parse_time
+from gateway.common.util.times import parse_time, utc_ms
 from gateway.common.util.units import count
 from gateway.web.render import Values
 from gateway.web.views import advice, times
@@ -50,7 +50,8 @@ class Headline(NamedTuple):
 def headline(reasons: Sequence[Reason], destinations: Sequence[Row], machines: Sequence[Machine]) -> Headline:
     """``reasons`` are all those of the health."""
     harmful = [reason for reason in reasons if reason["problem"] not in _HARMLESS]
-    details = " ".join(filter(None, (_loss(reasons), _waiting(destinations, harmful), _stopped(machines))))
+    waiting = _waiting(destinations, harmful)
+    details = " ".join(filter(None, (_loss(harmful, bool(waiting)), waiting, _stopped(machines))))
     if any(reason["level"] == FAILING for reason in harmful):
         if advice.is_past_loss(harmful):
             return Headline(advice.PAST_LOSS, BAD, details)
@@ -77,14 +78,20 @@ def before_first_delivery(has_values: bool, has_destination: bool) -> Headline:
     return Headline("No data is being delivered yet" if has_values else "No data is coming in yet", "", details)
 
 
-def _loss(reasons: Sequence[Reason]) -> str:
-    gaps = [reason["fields"] for reason in reasons if reason["code"] == _GAP]
+def _loss(harmful: Sequence[Reason], is_waiting: bool) -> str:
+    """A loss counts as ended only after some minutes. Until then, say whether anything shows that it goes on."""
+    gaps = [reason["fields"] for reason in harmful if reason["code"] == _GAP]
     if not gaps:
         return ""
     cause = f"Cause: {gaps[0]['why']}. " if len(gaps) == 1 and gaps[0].get("why") else ""
     if all(fields.get("has_ended") for fields in gaps):
         return f"{cause}Resend or acknowledge the gap in the report."
-    return f"{cause}The loss may not have ended yet. The report shows the gap."
+    if is_waiting or len(harmful) > len(gaps):
+        return f"{cause}The loss may go on until the other problems are solved. The report shows the gap."
+    now = utc_ms()
+    if ends := [parse_time(fields["end"], now) for fields in gaps if fields.get("end")]:
+        cause += f"The last missing data is from {times.short_time(max(ends), now)}. "
+    return f"{cause}There is no sign of further loss. The report shows the gap."
 
 
 def _waiting(destinations: Sequence[Row], harmful: Sequence[Reason]) -> str:

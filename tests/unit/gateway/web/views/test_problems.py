@@ -44,6 +44,14 @@ def test_the_headline_says_what_happens_to_the_data(reasons, text):
     assert problems.headline(reasons, [FAILING], []).text == text
 
 
+def test_a_recent_loss_says_whether_anything_shows_that_it_goes_on():
+    gap = reason("gap", has_ended=False, end="2026-01-31T09:20:00.000Z")
+    details = problems.headline([gap], [WORKING], []).details
+    assert "The last missing data is from" in details and "no sign of further loss" in details
+    assert "may go on" in problems.headline([gap, reason("store_full")], [WORKING], []).details
+    assert "may go on" in problems.headline([gap, reason("output_failing")], [FAILING], []).details
+
+
 def test_safe_is_never_said_with_a_problem_that_can_lose_or_spoil_data_or_without_a_destination():
     spoiling = {"values_misread", "payload_lost", "misdated", "dead_letters", "topic_uncollected", "survey_fails"}
     for name, problem in catalogue.PROBLEMS.items():
