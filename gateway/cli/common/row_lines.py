@@ -9,14 +9,20 @@ from gateway.common.util.safe_csv import utc_text
 from gateway.manage.draft import Change
 
 ROWS_SHOWN: Final = 20  # of one machine
+ALIKE_MAX: Final = 3  # machines with the same change that are each shown
 _FILTERS_SHOWN: Final = 5
 
 
 def row_lines(change: Change) -> Iterator[str]:
-    """The rows that stay are only counted."""
+    """The rows that stay are only counted. Of many machines that change alike, only the first has its rows."""
+    alike: dict[tuple[str, bool], list[str]] = {}
+    for machine in change.get("rows", ()):
+        alike.setdefault((machine["summary"], machine["is_former"]), []).append(machine["machine"])
     for machine in change.get("rows", ()):
         changed = [row for row in machine["rows"] if row["is_changed"]]
-        if not changed:
+        first, *further = alike[machine["summary"], machine["is_former"]]
+        is_one_of_many = len(further) >= ALIKE_MAX
+        if not changed or (is_one_of_many and machine["machine"] != first):
             continue
         whose = f"the former device of {machine['machine']}" if machine["is_former"] else machine["machine"]
         yield f"Last values of {whose} ({first_few(machine['filters'], _FILTERS_SHOWN)}):"
@@ -24,6 +30,8 @@ def row_lines(change: Change) -> Iterator[str]:
         yield from (f"  {_line(row, has_topics)}" for row in changed[:ROWS_SHOWN])
         if others := len(machine["rows"]) + machine["more"] - len(changed[:ROWS_SHOWN]):
             yield f"  and {others} more" if changed[ROWS_SHOWN:] or machine["more"] else f"  {others} more unchanged"
+        if is_one_of_many:
+            yield f"The rows of {', '.join(further[: ALIKE_MAX - 1])} and others change likewise."
     yield from change.get("notes", ())
 
 

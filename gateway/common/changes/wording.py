@@ -26,10 +26,21 @@ def summary(differences: Sequence[Difference]) -> list[str]:
         path = difference["path"]
         is_whole_tag = len(path) == TAG and path[0] == "input" and tags_at(path)  # a device's row is an edit of a value
         groups.setdefault((*path[:KEY], difference["after"] is None) if is_whole_tag else number, []).append(difference)
+    if len(groups) > LINES_MAX and len(merged := _once_for_alike(list(groups.values()))) <= LINES_MAX:
+        return merged
     shown, rest = list(groups.values())[:LINES_MAX], list(groups.values())[LINES_MAX:]
     lines = [_of_tags(group) if len(group) > 1 else line(group[0]) for group in shown]
     lines = list(dict.fromkeys(lines))  # a source and its declaration are renamed together
     return [*lines, f"and {sum(map(len, rest))} more"] if rest else lines
+
+
+def _once_for_alike(groups: list[list[Difference]]) -> list[str]:
+    """Give the things with the same change one line, such as "m1, m2 and 98 more: tag Power set"."""
+    things: dict[str, dict[str, None]] = {}
+    for group in groups:
+        thing, _, what = (_of_tags(group) if len(group) > 1 else line(group[0])).partition(": ")
+        things.setdefault(what, {})[thing] = None
+    return [": ".join(filter(None, (first_few(list(names), _NAMES_MAX), what))) for what, names in things.items()]
 
 
 def _told(differences: Sequence[Difference]) -> Iterator[Difference]:

@@ -307,9 +307,10 @@ def _add_section(found: RowPreview, section: _Section, rows: list[RowChange], ch
         "more": max(0, len(rows) - ROWS_MAX),
     }
     found.machines.append(listed)
-    if not altered or len(found.machines) > MACHINES_MAX + 1:
+    told = len(found.effects.get(section.source, ()))  # one source may stand for many machines
+    if not altered or told > MACHINES_MAX:
         return
-    if len(found.machines) > MACHINES_MAX:
+    if told == MACHINES_MAX:
         sentence = "The rows of further machines change too."
     elif section.is_other:
         sentence = f"This also changes {section.machine}, whose topics lie within {first_few(listed['filters'], 3)}."

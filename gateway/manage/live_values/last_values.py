@@ -73,6 +73,8 @@ class LastValues:
             known = self._sources[value["source"]].get(value["name"])
             if known is None and topic is not None:  # the present birth does not define it
                 continue
+            if (value["source"], value["name"]) in self._current and value["source"] != self._source_at(name, _NOW):
+                continue  # it is from a former device, and the present one has a value for that series
             if known is not None and not known["stored"]:
                 by_second = self._earlier_points.setdefault((value["source"], value["name"]), {})
                 by_second.update((arrived // 1000, point) for point in value["points"])
@@ -98,13 +100,16 @@ class LastValues:
             return Rules(self._today.for_topic(topic), self._today.tags_for(topic))
         return self._earlier_rules(topic, place)
 
+    def _source_at(self, topic: str, place: Place) -> str:
+        tags = self._rules_of(topic, place).tags
+        return _source_of(topic if tags is None else tags.topic)
+
     def _read(self, name: str, payload: bytes, now: int, stored: bool, place: Place = _NOW) -> list[LiveValue]:
         name = name.removeprefix(CERTIFICATES)
         if is_from_host(name) or not payload:
             return []
         topic = node_topic(name)
-        tags = self._rules_of(name, place).tags
-        source = _source_of(name if tags is None else tags.topic)
+        source = self._source_at(name, place)
         if topic is not None and topic.type in _DEATHS:
             self._mark_stale(source)
             return []

@@ -7,10 +7,13 @@ from typing import TYPE_CHECKING, Final, final
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.sources import common
 from gateway.broker.net import history_flush
+from gateway.common.base.acl import covers
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.table import Settings
+from gateway.common.status.sources import SourceSummary
 from gateway.common.status.values import LiveValue, LiveValues
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import utc_ms
@@ -32,7 +35,7 @@ _RETAINED_WAITS_MAX: Final = 100  # further ones, while they keep coming
 
 @final
 class Watch:
-    """Without a ``client``, it has only the stored messages."""
+    """Without a ``client``, it has only the stored messages. ``series`` are filters for the stored topics to show."""
 
     def __init__(
         self,
@@ -44,7 +47,9 @@ class Watch:
         labels: SourceLabels | None = None,
         only_sent: bool = False,
         machines: int = 1,
+        series: list[str] | None = None,
     ) -> None:
+        self._series = None if series is None else index_of(series)
         self._labels, self._only_sent, self._machines = labels, only_sent, machines
         self._gateway, self._client, self._filter, self._values = gateway, client, filter, values
         self._is_of_source = is_of_source
@@ -70,6 +75,8 @@ class Watch:
         else:
             self._ask_large_inputs()
         values = [value for value in self._values.changes() if not self._has_ended(value)]
+        if self._series is not None:
+            values = [value for value in values if self._series.overlaps(value["source"])]
         labels = self._labels.of(value["source"] for value in values) if self._labels else {}
         return {"values": values, "labels": labels, "more": self._values.has_more, "now": utc_ms()}
 
@@ -128,15 +135,29 @@ class Watch:
                 yield message
 
 
+def present_series(settings: Settings, source: SourceSummary) -> list[str] | None:
+    """Return where a machine's values are stored today, or None if that is under its own topics.
+
+    Its topics may also carry what a former device sends now, or what its present device has sent for another machine.
+    """
+    rule = next((rule for rule in settings.source if rule.name == source["declaration"]), None)
+    if rule is None or rule.node or not any(part.series for part in rule.parts):
+        return None
+    further = [topic for topic in source["topics"] if not any(covers(part.filter, topic) for part in rule.parts)]
+    return [*(part.stored_filter for part in rule.parts if not part.is_set_apart), *further]
+
+
 @contextlib.contextmanager
-def watching(gateway: Gateway, filter: str, is_of_source: Callable[[str], bool], search: str) -> Iterator[Watch]:
+def watching(
+    gateway: Gateway, filter: str, is_of_source: Callable[[str], bool], search: str, series: list[str] | None = None
+) -> Iterator[Watch]:
     """Follow the values as destinations get them."""
     from gateway.manage.live_values.last_values import LastValues
 
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     values = LastValues(gateway.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
     with client_of(gateway, filter, retain_as_published=False) as client:  # so that the flag marks a stored message
-        yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway))
+        yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway), series=series)
 
 
 def last_known(

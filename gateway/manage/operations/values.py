@@ -9,7 +9,7 @@ from gateway.common.status.values import LiveValues
 from gateway.common.util.filter_index import index_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
-from gateway.manage.live_values.value_watch import Watch, watching
+from gateway.manage.live_values.value_watch import Watch, present_series, watching
 from gateway.manage.machines.source_lookup import read_overview, require_source
 from gateway.manage.operation import Range, operation
 from gateway.manage.operations.topics import require_filter
@@ -27,13 +27,17 @@ def watch(
     with this text in TOPIC/NAME.
     """
     names = [source] if source else sources or []
+    series = None
     if names:
         everyone = read_overview(gateway)["sources"]
         if not (topics := [topic for name in names for topic in require_source(everyone, name)["topics"]]):
             raise RefusedError(f"{names[0]} has sent no message yet")
         filter = common(topics)
+        if source:
+            series = present_series(gateway.settings, require_source(everyone, source))
     require_filter(filter)
-    return {"id": _watches.open(watching(gateway, filter, index_of(topics).overlaps if names else bool, search))}
+    is_of_source = index_of(topics).overlaps if names else bool
+    return {"id": _watches.open(watching(gateway, filter, is_of_source, search, series))}
 
 
 @operation("GET", "/values/watch", OPERATOR, slow=True, for_viewers=True)

@@ -1,6 +1,6 @@
 """End the interruption of a replaced machine with the first message of its new device. Times are UTC ms."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import node_of
@@ -19,13 +19,29 @@ def replaced_filters(rules: Iterable[SourceRule]) -> FilterIndex[SourceRule]:
     return index
 
 
-def end_interruptions(recorder: Recorder, replaced: FilterIndex[SourceRule], records: Callable[[], Records]) -> None:
+def added_filters(before: Iterable[SourceRule], after: Iterable[SourceRule]) -> set[str]:
+    """Return the filters that a change gives to machines with a former device."""
+    had = {(rule.name, part.filter) for rule in before for part in rule.present_parts}
+    replaced = (rule for rule in after if any(part.is_former for part in rule.also))
+    return {part.filter for rule in replaced for part in rule.present_parts if (rule.name, part.filter) not in had}
+
+
+def end_interruptions(
+    recorder: Recorder, replaced: FilterIndex[SourceRule], records: Callable[[], Records], joined: Mapping[str, int]
+) -> None:
+    """``joined`` says when filters were given to their machines. A device that is older than the interruption has sent
+    for another machine until then.
+    """
+
     def taken_over_at(topics: list[str], since: int) -> int:
         """Return when a successor has made up for the topics that were cut off at that time, or 0."""
         rules = {rule.name: rule for topic in topics for rule in replaced.overlapping(topic)}
         present = (part.filter for rule in rules.values() for part in rule.present_parts)
-        sent = [one.times for filter in present for one in records().sent_within(filter)]
-        return min((max(times.first, since) for times in sent if times.last >= since), default=0)
+        ends: list[int] = []
+        for filter in present:
+            firsts = [one.times.first for one in records().sent_within(filter) if one.times.last >= since]
+            ends += [first if first > since else max(since, joined.get(filter, 0)) for first in firsts]
+        return min(ends, default=0)
 
     for client_id, (topics, since) in recorder.topics_cut_off().items():
         if at := taken_over_at(topics, since):
