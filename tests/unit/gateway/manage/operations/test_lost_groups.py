@@ -73,3 +73,20 @@ def test_several_machines_get_a_longest_silence(plant):
     connect(plant, LINE)  # a reload disconnects the rig's clients
     time.sleep(70)
     assert states(plant) == ["sending"] * 3
+
+
+def test_machines_that_drop_their_connection_after_each_message_raise_no_alarm(plant):
+    cut(plant, LINE, 100)
+    for _ in range(3):
+        plant.wires = connect(plant, LINE)
+        cut(plant, LINE, 100)
+    assert states(plant) == ["not connected"] * 3
+    time.sleep(200)
+    assert states(plant) == ["silent"] * 3
+
+
+def test_the_alarm_of_a_dead_line_survives_a_restart(plant):
+    cut(plant, LINE, 90)
+    plant.restart()
+    time.sleep(10)
+    assert states(plant) == ["silent"] * 3
