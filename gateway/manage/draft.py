@@ -46,6 +46,7 @@ class Example(NamedTuple):
     filter: str
     like: str
     head: str
+    without: tuple[str, ...] = ()  # the addresses of continued counters, for which another device's value says nothing
 
 
 class RowPreview(NamedTuple):

@@ -6,7 +6,7 @@ import typer
 
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.editing import Editing, edit_command
-from gateway.cli.common.target import chosen_remote
+from gateway.cli.common.target import chosen_remote, for_target
 from gateway.cli.common.terminal import shown, time_of
 from gateway.cli.config.edit import confirm_listener, print_outcome
 from gateway.common.changes.records import RECORDS_MAX
@@ -62,5 +62,7 @@ def undo(
     if cli.printed_json(result):
         raise typer.Exit(1 if result["fault"] else 0)
     cli.say(f"Change {result['undone']} is undone.")
+    if resends := result.get("resends"):
+        cli.say("\n".join([operations.OWN_ROWS, *(f"  {shown(for_target(command))}" for command in resends)]))
     if result["diff"]:
         print_outcome(result)

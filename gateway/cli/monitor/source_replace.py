@@ -26,7 +26,7 @@ def replace(
     ] = None,
     counter: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="Continue this count, which the new device begins at zero. Repeatable."),
+        typer.Option(metavar="NAME", help="Continue this count from the former device's last value. Repeatable."),
     ] = None,
     finish: Annotated[
         bool, typer.Option("--finish", help="Store later values of the former device in separate series.")

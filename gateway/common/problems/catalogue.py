@@ -636,7 +636,12 @@ COUNT_RESTARTED: Final = _surveyed(
     begins="a meter that was [replaced before the swap](../change/machines.md#continue-the-count-of-a-meter) "
     "has a successor with a lower count",
     recovery="the count of {subject} needs no further step",
-    link=Link("Continue the count", "/sources/replace?name={subject}&counters={name}", "Then resend the rows.", True),
+    link=Link(
+        "Continue the count",
+        "/sources/replace?name={subject}&counters={name}",
+        "Continue the count. The result then offers the resend that corrects the rows since the swap.",
+        True,
+    ),
 )
 NAMED_FIELD_STOPPED: Final = _surveyed(
     name="named_field_stopped",

@@ -8,7 +8,6 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.revisions import Correction
 from gateway.broker.history.revisions.stored import stored_revisions
-from gateway.broker.history.revisions.timeline import BEGINNING
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.machines import sources
 from gateway.broker.net import history_flush
@@ -60,7 +59,7 @@ def differences(
     corrections = corrected.corrections(receiver, reread)
     periods = {period for correction in corrections for period in _periods(correction, since, until)}
     for correction in corrections:
-        correction.timeline.assign(correction.digest, BEGINNING, correction.end)
+        correction.timeline.assign(correction.digest, correction.start, correction.end)
     destination = original.today.receivers.get(receiver)
 
     def is_taken(topic: str) -> bool:
@@ -87,7 +86,7 @@ def _add(found: list[Difference], later: Difference) -> None:
 def _periods(correction: Correction, since: int, until: int) -> Iterator[_Period]:
     steps = correction.timeline.by_time
     for step, following in pairwise(steps):
-        first, last = max(step.start, since), min(following.start - 1, until)
+        first, last = max(step.start, since, correction.start.utc), min(following.start - 1, until)
         if step.digest != correction.digest and first <= last:
             yield _Period(last, first, correction.filter, correction.source)
 

@@ -96,4 +96,11 @@ def _alarm_rows(group: list[Found], count: int, chars: int) -> Iterator[ProblemR
         shown.append(rest[0]._replace(subject="").with_text(rest[0].text + more))
     for found in shown:
         step = found.step if len(found.step) <= chars else "forebay status"  # half a command could do harm
-        yield found.with_text(found.text[:chars])._replace(subject=found.subject[:chars], step=step, fields={}).as_row()
+        short = found.with_text(found.text[:chars])
+        yield short._replace(subject=found.subject[:chars], step=step, fields=_fields_of_link(found, chars)).as_row()
+
+
+def _fields_of_link(found: Found, chars: int) -> dict[str, object]:
+    """Without these fields, a page has no button for the next step."""
+    href = found.problem.link.href
+    return {name: value for name, value in found.fields.items() if f"{{{name}}}" in href and len(str(value)) <= chars}

@@ -74,6 +74,8 @@ def preview(gateway: Gateway, old: Settings, new: Settings, changed: ChangedSour
     messages = _within(set(own_filters) - _out_of_use(changed, sent), sent)
     messages += [moved for example in examples for moved in _moved(sent, example)]
     comparison = _Comparison(old, new, filters, messages, [example.filter for example in examples])
+    for example in examples:
+        comparison.leave_out(example.filter, example.without)
     return _described(comparison, changed, known, examples)
 
 
@@ -162,6 +164,11 @@ class _Comparison:
         self.fields = list(self._after | self._before)
         self._old_series = {one.series for field, one in self._before.items() if not self._is_example(field)}
         self._new_series = {one.series for one in self._after.values()}
+        replaced = (rule for rule in old.source if rule.series)
+        self._continued = index_of(part.stored_filter for rule in replaced for part in rule.present_parts)
+
+    def leave_out(self, filter: str, addresses: Sequence[str]) -> None:
+        self.fields = [one for one in self.fields if not (one.address in addresses and matches(filter, one.topic))]
 
     def _is_example(self, field: _Field) -> bool:
         return self._unsent.overlaps(field.topic)
@@ -184,7 +191,10 @@ class _Comparison:
             goes_on = old.series in self._new_series or is_continued(self._later, old.series, field.address)
             before["course"] = CONTINUES if goes_on else ENDS
         if new is not None and after is not None:
-            if new.series not in self._old_series:
+            is_moved = old is not None and old.series_topic != new.series_topic
+            if is_moved and self._continued.overlaps(new.series_topic):  # its present device may never have sent
+                after["course"] = CONTINUES
+            elif new.series not in self._old_series:
                 after["course"] = BEGINS
             elif before and old and old.series == new.series and before["value"] != after["value"]:
                 after["course"] = RESCALED

@@ -92,6 +92,11 @@ class Claim:
         self.notes.append(f"The values of {part.subject} are stored under {series_head}.")
         return part._replace(series=series_head)
 
+    @property
+    def is_reused(self) -> bool:
+        """The device was replaced on another machine."""
+        return bool(self._left)
+
     def _has_successor(self, rule: SourceRule) -> bool:
         return any(True for part in rule.present_parts for _ in self._records.sent_within(part.filter))
 

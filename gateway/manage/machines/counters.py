@@ -1,25 +1,31 @@
 """Find the counters of a replaced device, and continue their count with an offset for its successor."""
 
+import contextlib
 import re
 from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import place_of
+from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.series.last_rows import REACH_MS, data_topic
 from gateway.broker.services.series.stored_values import StoredValues
-from gateway.common.base.source_tags import SPARKPLUG
+from gateway.common.base.source_tags import SPARKPLUG, is_of_source
 from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
-from gateway.common.settings.groups.source_tags import SourceTag
+from gateway.common.settings.groups.source_tags import SourceTag, tag_set_of
+from gateway.common.util.times import utc_ms
 from gateway.manage.editing.last_messages import last_messages
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.device_moves import in_force
 
 RISES_MIN: Final = 5  # that show a value to be a counter, whatever its name is
 STEADY_MESSAGES_MAX: Final = 10_000  # of a node, in which the last change of a counter is looked for
+FIRST_MESSAGES_MAX: Final = 2000  # of a new device, in which its first count is looked for
+NEAR_ZERO: Final = Decimal("0.01")  # of the former count: a first count up to this was counted on the machine itself
+_MEASUREMENTS: Final = re.compile(r"power|volt|current|temp|pressure|humid|freq|rssi", re.IGNORECASE)
 _COUNTS: Final = re.compile(r"total|energy$|count|kwh|\bwh\b|consum|volume|m3|m³|parts|cycles", re.IGNORECASE)
 _TIMES: Final = re.compile(r"time|seq|\bts\b", re.IGNORECASE)
 
@@ -33,6 +39,7 @@ class Number(NamedTuple):
     unit: str
     values: list[int | float]
     only_in: str = ""  # the topic of the Sparkplug birth that has the last value, if no later message has one
+    arrived: int = 0  # UTC ms of the last value
 
     @property
     def key(self) -> tuple[str, str]:
@@ -48,7 +55,9 @@ class Number(NamedTuple):
         steps = [later - earlier for earlier, later in pairwise(self.values)]
         if self.values[-1] <= 0 or min(steps, default=0) < 0 or _TIMES.search(self.name):
             return False
-        return self.is_named_like_counter or sum(step > 0 for step in steps) >= RISES_MIN
+        if self.is_named_like_counter:
+            return True
+        return not _MEASUREMENTS.search(self.name) and sum(step > 0 for step in steps) >= RISES_MIN
 
     @property
     def is_named_like_counter(self) -> bool:
@@ -100,7 +109,9 @@ def _numbers_in(gateway: Gateway, messages: Iterable[StoredMessage]) -> dict[tup
                 known = found.get((series, read.name))
                 own = known.values if known is not None and known.name == tagged.name else []
                 own.append(tagged.value)
-                found[series, read.name] = Number(series, tagged.name, read.name, tagged.unit, own, birth_topic)
+                found[series, read.name] = Number(
+                    series, tagged.name, read.name, tagged.unit, own, birth_topic, stored.arrived
+                )
     return found
 
 
@@ -114,8 +125,46 @@ def restarted_counters(gateway: Gateway, former: Sequence[Part], present: Sequen
     return list(dict.fromkeys(new.name for new in fallen))
 
 
-def offset_rows(number: Number, parts: Sequence[Part], tags: Sequence[SourceTag]) -> list[SourceTag]:
-    """Return the rows that add the former device's last value to the count of the present device, and of no other.
+def first_counts(gateway: Gateway, present: Sequence[Part], counters: Sequence[Number]) -> dict[tuple[str, str], float]:
+    """Return the unscaled value with which the present device has followed each count of the former device.
+
+    If it has not sent since, that is its last value from elsewhere.
+    """
+    if not counters:
+        return {}
+    stopped = min(counter.arrived for counter in counters)
+    last = last_messages(gateway, gateway.settings, [part.filter for part in present], ())
+    topics = {_topic_of(stored) for stored in last}  # only those that the caller may read
+    first: list[StoredMessage] = []
+    with contextlib.suppress(OSError):  # there is no history, or the health reports its fault
+        selection = Selection(stopped + 1, utc_ms(), topics.__contains__, is_quick=True)
+        first = list(islice(Reading(gateway.data_dir, selection, None, True), FIRST_MESSAGES_MAX))
+    later = [stored for stored in last if stored.arrived > stopped]
+    earlier = [stored for stored in last if stored.arrived <= stopped]
+
+    rules_of, values = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored(), StoredValues()
+    found: dict[tuple[str, str], float] = {}
+    for stored in (*first, *later, *reversed(earlier)):
+        topic = _topic_of(stored)
+        for part in (part for part in present if is_of_source(part.filter, topic)):
+            series = data_topic(tag_set_of(part.filter, part.stored_head, ()).for_topic(topic).topic)
+            for read, _ in values.pairs(stored, topic, rules_of(topic, place_of(stored.message, stored.arrived))):
+                if isinstance(read.value, int | float):
+                    found.setdefault((series, read.name), read.value)
+    return found
+
+
+def _with_offset(row: SourceTag, number: Number, first_count: float) -> SourceTag:
+    """A device that does not begin near zero has brought its count along from elsewhere."""
+    last, first = Decimal(number.last_text), Decimal(repr(first_count)) * Decimal(row.scale or 1)
+    is_near_zero = first <= last * NEAR_ZERO
+    return row._replace(offset=f"{(last if is_near_zero else last - first).normalize():f}")
+
+
+def offset_rows(
+    number: Number, parts: Sequence[Part], tags: Sequence[SourceTag], first_count: float = 0
+) -> list[SourceTag]:
+    """Return the rows with which the present device, and no other, counts on from the former device's last value.
 
     There are none if the present device has the topics of the series, since a row for those applies to every device.
     """
@@ -127,5 +176,6 @@ def offset_rows(number: Number, parts: Sequence[Part], tags: Sequence[SourceTag]
             selector, topic = number.topic, rebased(number.topic, part.series, part.head)
         if topic is not None:
             addresses = dict.fromkeys([number.address, *(tag.address for tag in tags if tag.name == number.name)])
-            return [in_force(tags, own, selector)._replace(topic=topic, offset=number.last_text) for own in addresses]
+            rows = (in_force(tags, own, selector)._replace(topic=topic) for own in addresses)
+            return [_with_offset(row, number, first_count) for row in rows]
     return []

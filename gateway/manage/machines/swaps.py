@@ -40,11 +40,16 @@ def has_taken_over(
     return is_online or (is_connected and utc_ms() - new_last < QUIET_MS)
 
 
-def sent_beside(records: Records, new: Sequence[Part], old: Sequence[Part]) -> list[Sent]:
-    """Return the topics of the new device that began before the old device had stopped."""
-    stopped = max((one.times.last for part in old for one in records.sent_within(part.filter)), default=0)
+def _last_of(sent: Sent, seen: Mapping[str, Seen]) -> int:
+    """The records note a collected topic of a client that was not added only once for each connection."""
+    return max(sent.times.last, seen[sent.topic].last if sent.topic in seen else 0)
+
+
+def sent_beside(records: Records, seen: Mapping[str, Seen], new: Sequence[Part], old: Sequence[Part]) -> list[Sent]:
+    """Return the topics of the new device that began before the old device had stopped, and did not end long before."""
+    stopped = max((_last_of(one, seen) for part in old for one in records.sent_within(part.filter)), default=0)
     sent = (one for part in new for one in records.sent_within(part.filter))
-    return [one for one in sent if one.times.first + OVERLAP_MS < stopped]
+    return [one for one in sent if one.times.first + OVERLAP_MS < stopped < _last_of(one, seen) + QUIET_MS]
 
 
 def parts_of_old_device(records: Records, source: SourceSummary, typed: Part | None) -> list[Part]:
@@ -103,7 +108,7 @@ def implied_formers(parts: Sequence[Part], records: Records) -> list[Part]:
     return [own for own in series if not any(other.part.series for other in records.owned_around(own.filter))]
 
 
-def likely_successor(records: Records, source: SourceSummary) -> str:
+def likely_successor(records: Records, seen: Mapping[str, Seen], source: SourceSummary) -> str:
     """Return a topic or node that has begun when a similar one of this machine has stopped, or ""."""
     record = record_of(records, source)
     if record is None:
@@ -115,10 +120,10 @@ def likely_successor(records: Records, source: SourceSummary) -> str:
         for new in records.sent_within(ANY)
         if new.sender is record or not new.sender.is_added
         if not any(covers(filter, new.topic) for filter in (*former, *(record.rule.filters if record.rule else ())))
-        if _has_followed(new, own)
+        if _has_followed(new, own, seen)
     ]
     best = max(
-        candidates, key=lambda new: (new.sender is record, new.times.last, new.times.was_collected), default=None
+        candidates, key=lambda new: (new.sender is record, _last_of(new, seen), new.times.was_collected), default=None
     )
     return "" if best is None else node_of(best.topic) or best.topic
 
@@ -131,14 +136,14 @@ def _of_present_device(records: Records, record: Record) -> Iterator[Sent]:
     return (sent for filter in filters for sent in records.sent_within(filter))
 
 
-def _has_followed(new: Sent, own: list[Sent]) -> bool:
+def _has_followed(new: Sent, own: list[Sent], seen: Mapping[str, Seen]) -> bool:
     for old in own:
         if old.topic.count("/") != new.topic.count("/") or distance(old.topic, new.topic) != 1:
             continue
         levels = Move(new.topic, old.topic).new_levels()
         of_old = [sent for sent in own if not levels.isdisjoint(sent.topic.split("/"))]
         is_other_client = new.sender is not old.sender or new.times.client != old.times.client
-        has_stopped = all(sent.times.last <= new.times.first + OVERLAP_MS for sent in of_old)
+        has_stopped = all(_last_of(sent, seen) <= new.times.first + OVERLAP_MS for sent in of_old)
         is_last_level = old.topic.rpartition("/")[0] == new.topic.rpartition("/")[0]
         if has_stopped and new.times.first > old.times.first and (is_other_client or not is_last_level):
             return True

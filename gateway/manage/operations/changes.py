@@ -1,16 +1,18 @@
 """The record of changes to the settings, and their undo."""
 
+import shlex
 from collections.abc import Iterator
 from typing import Annotated, Final
 
 from gateway.common.auth.tokens import ADMIN, OPERATOR
-from gateway.common.base.destinations import output_id
+from gateway.common.base.destinations import output_id, output_name
 from gateway.common.changes import wording
 from gateway.common.changes.differences import KEY, ROW, Difference
 from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME, Record
 from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.problems.problem import argument
+from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.table import SettingsError
 from gateway.common.status.report import MISDATED
 from gateway.common.util.safe_csv import utc_text
@@ -25,15 +27,17 @@ from gateway.manage.editing.undo import refusal, reverting_edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import look_up
 from gateway.manage.operation import Range, operation
-from gateway.manage.operations import collectors, outputs, source_changes, uplinks
+from gateway.manage.operations import collectors, outputs, source_changes, sources, uplinks
 
 _OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
 _RESEND_MARGIN_MS: Final = 60_000  # covers what was still queued; a resend doubles no row
+OWN_ROWS: Final = "The devices' own series lack the values since the replacement. To add them, run:"
 _WAY_OUT: Final = "Correct the file, or return to the last valid settings with forebay config rollback"
 
 
 class Undone(Saved):
     undone: int  # the number of the change
+    resends: list[str]  # after a replacement: the commands that give the devices their own rows back
 
 
 @operation("GET", "/changes", OPERATOR)
@@ -70,7 +74,26 @@ def undo(gateway: Gateway, number: int | None = None, discard: bool = False) -> 
         record = _numbered(records, number)
     if by := undone_by.get(record["number"]):
         raise RefusedError(f"change {record['number']} is already undone, by change {by}")
-    return {**take_back(gateway, record, records, discard), "undone": record["number"]}
+    earlier_sources = list(gateway.settings.source)
+    saved = take_back(gateway, record, records, discard)
+    return {**saved, "undone": record["number"], "resends": _resends_of_own_rows(gateway, record, earlier_sources)}
+
+
+def _resends_of_own_rows(gateway: Gateway, record: Record, earlier_sources: list[SourceRule]) -> list[str]:
+    """Return a command for each database, which stores the values since an undone replacement in their own series."""
+    if not any(_mixed_series(record)):
+        return []
+    names = {difference["path"][1] for difference in record["differences"] if difference["path"][0] == "source"}
+    filters = [part.filter for rule in earlier_sources if rule.name in names for part in rule.parts]
+    owners = {part.filter: rule.name for rule in gateway.settings.source for part in rule.parts}
+    reread = [word for name in dict.fromkeys(owners.get(own, own) for own in filters) for word in ("--reread", name)]
+    try:
+        queues = sources.queues_taking(gateway, gateway.settings, filters)
+    except (NoBrokerError, RefusedError):
+        return []
+    since = f"{utc_text(record['time_ms'])[:19]}Z"
+    databases = dict.fromkeys(filter(None, map(output_name, queues)))
+    return [shlex.join(["forebay", "resend", database, "--since", since, *reread]) for database in databases]
 
 
 def take_back(gateway: Gateway, record: Record, records: list[Record], discard: bool, dry_run: bool = False) -> Saved:
@@ -120,7 +143,8 @@ def _mixed_series(record: Record) -> Iterator[str]:
             device = (after.get("topic") or after.get("node")) if is_new_row else after
             yield (
                 f"What {device} has sent from {utc_text(record['time_ms'])[:19]}Z until this undo stays in the "
-                f"series of {path[1]}. A resend does not remove these rows. If they are wrong, delete them."
+                f"series of {path[1]}. The gateway cannot remove these rows. If they are wrong, delete that period "
+                "of the series in each database, before you resend anything."
             )
 
 

@@ -46,7 +46,7 @@ _UNDO_INSTEAD: Final = "If the last replacement was a mistake, undo that change 
 class Counter(TypedDict):
     name: str
     topic: str  # under which it is stored
-    last: str  # the former device's last value, which is the offset that continues the count
+    last: str  # the former device's last value, from which the count would go on
     unit: str
 
 
@@ -70,7 +70,7 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
     source, records = require_source(read_overview(gateway)["sources"], name), read_records(gateway)
     rule, successor = (
         SOURCES.find(gateway.settings, source["declaration"] or ""),
-        swaps.likely_successor(records, source),
+        swaps.likely_successor(records, _seen(gateway), source),
     )
     if rule is not None and rule.has_topics:
         parts = rule.present_parts
@@ -80,7 +80,7 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
         parts = swaps.parts_of_old_device(records, source, typed)
     if successor and parts and not parts[0].is_node:  # offer the filter for the whole device
         successor = moved_parts(parts, Part(successor), move_to(Part(successor), parts))[parts[0]].filter
-    counters = [_counter(number) for number in _last_numbers(gateway, parts) if number.is_counter]
+    counters = [_counter(number) for number in _counters_among(_last_numbers(gateway, parts))]
     return {"topics": [part.subject for part in parts], "successor": successor, "counters": counters[:COUNTERS_MAX]}
 
 
@@ -130,7 +130,7 @@ def replace(
     if counters and machine.is_before_swap:
         if not machine.moved:
             raise UsageError(f"{machine.name}: {_COUNT_IS_OPEN}")
-        gateway.warn(f"the count of {', '.join(counters)} is not continued yet: {_COUNT_IS_OPEN}")
+        gateway.warn(f"The count of {', '.join(counters)} is not continued yet: {_COUNT_IS_OPEN}.")
         counters = None
     if counters and machine.corrects_a_mistake:
         raise UsageError(f"{machine.name}: that may be the count of another machine. {_UNDO_INSTEAD}")
@@ -172,7 +172,7 @@ class _Machine:
         if typed.is_node != self.parts[0].is_node:
             expected = "a Sparkplug node" if self.parts[0].is_node else "a device with a topic filter"
             raise UsageError(f"{self.name}: only {expected} can continue its series")
-        seen = self._seen()
+        seen = _seen(self._gateway)
         present = [part for part in self.parts if not part.is_former]
         move = move_to(typed, present, any(topic.startswith(f"{typed.head}/") for topic in seen))
         if self._rule is not None and self._rule.has_topics and not typed.is_node:
@@ -188,7 +188,7 @@ class _Machine:
         claim.require_free(present)
         claim.release(self._edit)
         self._gateway.draft.notes += claim.notes
-        self._warn_of_neighbours(present)
+        self._warn_of_neighbours(present, seen, claim.is_reused)
         feeding = [part for part in self.parts if not part.is_set_apart and part not in new]
         is_taken_over = swaps.has_taken_over(list(self.moved.values()), feeding, seen, self._records, self._everyone)
         has_sent = [part for part in feeding if swaps.last_sent([part], seen)]
@@ -204,42 +204,38 @@ class _Machine:
         """Tell whether the present device has taken over from those that still feed the series."""
         present = [part for part in self.parts if not part.is_former]
         feeding = [part for part in self.parts if part.is_former and not part.is_set_apart]
-        return swaps.has_taken_over(present, feeding, self._seen(), self._records, self._everyone)
+        return swaps.has_taken_over(present, feeding, _seen(self._gateway), self._records, self._everyone)
 
     @property
     def is_before_swap(self) -> bool:
         return any(part.is_former and not part.is_set_apart for part in self.parts)
 
-    def _warn_of_neighbours(self, present: list[Part]) -> None:
+    def _warn_of_neighbours(self, present: list[Part], seen: dict[str, Seen], is_reused: bool) -> None:
         """A device that has sent beside the one that it replaces is probably on another machine."""
         records, warn = self._records, self._gateway.warn
         former = [part for part in self.parts if part.is_former]
-        if swaps.sent_beside(records, list(self.moved), former):
+        was_reused = Claim(records, self._record, self.name, present).is_reused
+        if not was_reused and swaps.sent_beside(records, seen, list(self.moved), former):
             self.corrects_a_mistake = True
             warn(
                 f"{filters_text(present)} was sending at the same time as the device that it replaced, "
                 f"so it is probably another machine, whose values would now be stored under {FORMER}. {_UNDO_INSTEAD}"
             )
             return
-        beside = swaps.sent_beside(records, list(self.moved.values()), list(self.moved))
+        beside = [] if is_reused else swaps.sent_beside(records, seen, list(self.moved.values()), list(self.moved))
         for sender in dict.fromkeys(one.sender for one in beside if not one.sender.is_added):
             since = _in_seconds(min(one.times.first for one in beside if one.sender is sender))
             text = (
                 f"{sender.title} is probably another machine, and not the new device: "
-                f"it has sent since {since}, at the same time as the device of {self.name}. Check your entry."
+                f"it has sent since {since}, at the same time as the device of {self.name}. "
+                "Its own series would stop. Check your entry."
             )
-            successor = swaps.likely_successor(records, self._source)
+            successor = swaps.likely_successor(records, seen, self._source)
             if successor and not any(
                 own.subject == successor or covers(own.filter, successor) for own in self.moved.values()
             ):
                 text += f" The device that began when the former one stopped sends on {successor}."
             warn(f"{text} {_UNDO_INSTEAD}" if former else text)
-
-    def _seen(self) -> dict[str, Seen]:
-        try:
-            return seen_in(traffic_rows(self._gateway), 0, NEVER)
-        except RefusedError:  # it has no readable records
-            return {}
 
     def _require_same_form(self, typed: Part, old: Part, new: list[Part]) -> None:
         is_meant = any(overlap(part.filter, typed.filter) or part.head.startswith(f"{typed.head}/") for part in new)
@@ -260,16 +256,30 @@ class _Machine:
         with_keys(self._edit, self._gateway, self._source, keys).save()
 
 
+def _seen(gateway: Gateway) -> dict[str, Seen]:
+    try:
+        return seen_in(traffic_rows(gateway), 0, NEVER)
+    except RefusedError:  # it has no readable records
+        return {}
+
+
 def _last_numbers(gateway: Gateway, parts: list[Part], counters: Sequence[str] = ()) -> "list[Number]":
     from gateway.manage.machines.counters import last_numbers  # it loads the Sparkplug decoder
 
     return last_numbers(gateway, parts, counters) if parts else []
 
 
+def _counters_among(numbers: "list[Number]") -> "list[Number]":
+    """Beside a value that is named like a counter, a value that merely rises is probably a measurement."""
+    counters = [number for number in numbers if number.is_counter]
+    return [number for number in counters if number.is_named_like_counter] or counters
+
+
 def counter_offer(counter: Counter) -> str:
     last = f"{counter['last']} {counter['unit']}".strip()
     return (
-        f"{counter['name']} has counted to {last}. If the new device begins at zero, that offset continues the count."
+        f"{counter['name']} has counted to {last}. An offset can continue the count from there. "
+        "If the new device does not begin near zero, its first count on this machine is subtracted."
     )
 
 
@@ -279,17 +289,22 @@ def _counter(number: "Number") -> Counter:
 
 def _continue_counts(gateway: Gateway, machine: _Machine, names: list[str]) -> list[Counter]:
     """Give the new device an offset for each of these names. Return the other counters that may need one."""
-    from gateway.manage.machines.counters import offset_rows
+    from gateway.manage.machines.counters import first_counts, offset_rows
 
     numbers = _last_numbers(gateway, [part for part in machine.parts if part.is_former], names)
-    rows = {number.key: offset_rows(number, machine.parts, machine.tags) for number in numbers}
+    asked = [number for number in numbers if {number.name, number.address} & set(names)]
+    firsts = first_counts(gateway, [part for part in machine.parts if not part.is_former], asked)
+    rows = {one.key: offset_rows(one, machine.parts, machine.tags, firsts.get(one.key, 0)) for one in numbers}
     for name in names:
         chosen = [row for number in numbers if name in (number.name, number.address) for row in rows[number.key]]
         if not chosen:
             text = "{name}: no count of {counter} from a former device is known; set an offset in its tags instead"
             raise UsageError(message("not_found", text, about="counters", name=machine.name, counter=name))
         machine.tags = list({(tag.address, tag.topic): tag for tag in (*machine.tags, *chosen)}.values())
-    others = [number for number in numbers if number.is_counter and not {number.name, number.address} & set(names)]
+    draft = gateway.draft
+    draft.examples = [one._replace(without=tuple(number.address for number in asked)) for one in draft.examples]
+    draft.notes += [f"The count of {number.name} goes on from {number.last_text}." for number in asked]
+    others = [number for number in _counters_among(numbers) if number not in asked]
     return [_counter(number) for number in others if rows[number.key]][:COUNTERS_MAX]
 
 

@@ -103,11 +103,18 @@ def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
     for name in names:
         if name not in declared and (source := look_up(gateway, name)) and source["declaration"]:
             name = source["declaration"]
-        if name not in declared:
+        if name not in declared and not _is_given_up(gateway, name):
             text = "{name}: no source of this name has reading options or a tag table; a PLC's tags cannot be reread"
             raise UsageError(message("not_found", text, name=name))
         found.append(name)
     return found
+
+
+def _is_given_up(gateway: Gateway, filter: str) -> bool:
+    """Tell whether a filter has lost its table, as by the undo of a replacement."""
+    from gateway.broker.history.revisions.stored import stored_revisions  # it loads the store
+
+    return bool(stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).given_up([filter]))
 
 
 @operation("GET", "/resend/folder/risks", ADMIN)

@@ -6,6 +6,7 @@ from gateway.manage.operations import changes
 from gateway.web.callers import HttpError
 from gateway.web.forms.fields import SWITCH, Field
 from gateway.web.forms.form import Content, Form, Job, Note
+from gateway.web.forms.resend_offers import as_note, resend_link
 from gateway.web.render import Values
 
 _DISCARD: Final = Field(
@@ -35,7 +36,9 @@ async def _undone(_: Job, undone: changes.Undone) -> Content:
     notes = [Note(f"A restart is needed for {', '.join(undone['later'])}.")] if undone["later"] else []
     if within_s := undone.get("confirm_within_s"):
         notes.append(Note(f"Open this site at its former address within {within_s} s; otherwise the undo reverts."))
-    return Content(notes)
+    if resends := undone.get("resends", []):
+        notes.append(as_note(changes.OWN_ROWS))
+    return Content(notes, links=[resend_link(command) for command in resends])
 
 
 FORMS: Final = (

@@ -15,6 +15,7 @@ from gateway.web.callers import HttpError
 from gateway.web.forms import storage
 from gateway.web.forms.fields import CHOICE, END_TIME, HIDDEN_WORDS, ON, SWITCH, TIME, Field
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link
+from gateway.web.forms.resend_offers import REREAD
 from gateway.web.render import Values
 from gateway.web.views.names import named
 from gateway.web.views.timeline import grouped
@@ -113,6 +114,8 @@ async def _destinations(job: Job) -> Content:
     tables = []
     if is_kept:
         checked = list(dict.fromkeys(names))[:_CHECKED_MAX]
+        if job.query.get(REREAD):
+            notes.append(Note(f"With today's tags, only the messages of {', '.join(_reread(job))} are resent."))
         notes += await _cautions(job, checked)
         preview = await _differences(job, checked)
         notes += preview.notes
@@ -130,6 +133,10 @@ async def _destinations(job: Job) -> Content:
     )
 
 
+def _reread(job: Job) -> list[str]:
+    return job.query.get(REREAD, "").splitlines() or [ALL_SOURCES]
+
+
 async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
     notes = [
         Note(f"A resend is running: {state['percent']} % read, {count(state['messages'])} messages queued.")
@@ -145,7 +152,7 @@ async def _differences(job: Job, destinations: list[str]) -> Content:
     """Show what the second way of writing does, for each period that was read by other rules."""
     rows = []
     for name in destinations:
-        for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=[ALL_SOURCES]) or []:
+        for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=_reread(job)) or []:
             until = clock_of(found["to"])
             period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
             lists = [*list_texts(found), names_text(found, found.get("doubled", []))]
@@ -153,7 +160,7 @@ async def _differences(job: Job, destinations: list[str]) -> Content:
     if not rows:
         return Content()
     table = Table("What today's reading options and tags would change", _DIFFERENCE_COLUMNS, rows)
-    return Content([Note(_ONLY_BY_CHOICE)], [table])
+    return Content([] if job.query.get(REREAD) else [Note(_ONLY_BY_CHOICE)], [table])
 
 
 def _period(job: Job) -> Values:
@@ -171,7 +178,7 @@ def _period(job: Job) -> Values:
         "own_times": job.given["own_times"],
         "correct_times": job.given["correct_times"],
         "original": job.given["reading"] != _TODAY,
-        "reread": [ALL_SOURCES] if job.given["reading"] == _TODAY else None,
+        "reread": _reread(job) if job.given["reading"] == _TODAY else None,
     } | times
 
 

@@ -30,6 +30,10 @@ from gateway.web.views.times import zone_at
 
 CONFIRMED: Final = "confirmed"  # the button that answers a question; its value is the digest of the preview
 OPENS: Final = "opens"  # a POST with this field only opens the form, for a selection that is too long for a link
+_ASKED_AGAIN: Final = (
+    "This is no longer the change that you agreed to: a value in it, such as a meter's last count, "
+    "or an entry or a setting has changed meanwhile. Check it, and apply it again."
+)
 
 
 class Fault(NamedTuple):
@@ -173,6 +177,8 @@ async def _submit(form: Form, job: Job, view: View, texts: Texts) -> View:
     arguments = form.arguments(job)
     if preview := await _consequential(form, job, arguments):
         if preview["digest"] != job.confirmed:
+            if job.confirmed:
+                job.remarks.append(_ASKED_AGAIN)
             return view._replace(question=preview)
         arguments = arguments | {IF_DIGEST: preview["digest"]}
     job.warnings.clear()  # those of loading were shown with the form

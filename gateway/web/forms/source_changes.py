@@ -7,13 +7,14 @@ from gateway.common.base.wording import first_few
 from gateway.manage.operations import inputs, replacement, sessions, source_changes, source_topics, sources
 from gateway.web.forms.fields import CHOICE, LINES, NUMBER, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link, row_named
+from gateway.web.forms.resend_offers import as_note, resend_link
 from gateway.web.render import Values
 
 _KINDS: Final = (("topic", "An MQTT device"), ("node", "A Sparkplug node"), ("address", "A PLC"))
 _BY_MQTT: Final = "kind=topic|node"
 _TOPICS_NAMED: Final = 5
 _ONE_TOPIC: Final = "Such as meters/SN2002/#. One topic is enough: its others move likewise. Empty if it stays."
-_COUNTERS: Final = "One name on each line. After the swap, the new count is added to the former device's last value."
+_COUNTERS: Final = "One name on each line. After the swap, the count goes on from the former device's last value."
 _FINISH: Final = "Its later values then go to separate series. Otherwise it feeds the series until you swap them."
 
 
@@ -42,19 +43,21 @@ async def _present_device(job: Job) -> Content:
         notes.append(Note(f"A similar device has begun to send. If that is the new device, enter {successor}"))
     if counters := [f"{counter['name']} ({counter['last']} on {counter['topic']})" for counter in outlook["counters"]]:
         listed = first_few(counters, _TOPICS_NAMED)
-        notes.append(Note(f"A new meter counts from zero. To continue a count, enter its name below: {listed}."))
+        notes.append(Note(f"Another meter has another count. To continue a count, enter its name below: {listed}."))
     return Content(notes, values=values | {"kind": kind})
 
 
 async def _replaced(_: Job, replaced: replacement.Replaced) -> Content:
     name, counters = replaced["name"], replaced["counters"]
-    notes = [Note(text) for text in (*replaced["notes"], *replaced["resends"])]
+    notes = [as_note(text) for text in replaced["notes"]]
     notes += [Note(replacement.counter_offer(counter)) for counter in counters]
     links = [
         link(f"Continue the count of {counter}", "/sources/replace", name=name, counters=counter)
         for counter in dict.fromkeys(counter["name"] for counter in counters)
     ]
-    return Content(notes, links=[*links, link("Show the source", "/source", name=name)])
+    return Content(
+        notes, links=[*map(resend_link, replaced["resends"]), *links, link("Show the source", "/source", name=name)]
+    )
 
 
 def _replacement(job: Job) -> Values:

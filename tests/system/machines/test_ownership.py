@@ -188,7 +188,7 @@ def counted(plant, serial):
 def test_count_of_a_meter_that_is_replaced_in_advance_continues_from_its_last_value(plant):
     count(plant, m70025=5000)
     replaced = plant.run("source replace em-70025 --topic plant/70125/# --counter kwh")
-    assert "the count of kwh is not continued yet" in replaced.err and "10000" not in replaced.out
+    assert "The count of kwh is not continued yet" in replaced.err and "10000" not in replaced.out
     assert "Continue the count after the swap" in plant.run("source replace em-70025 --counter kwh", None).err
     count(plant, m70025=5030)
     assert not reasons(plant, "count_restarted")

@@ -12,6 +12,7 @@ import shlex
 import shutil
 import time
 from collections import Counter
+from decimal import Decimal
 
 import pytest
 
@@ -182,7 +183,9 @@ silence = "never"
         if counts and self.random.random() < 0.5:
             [(key, row)] = counts.items()
             with self.changing(machine) as command:
-                machine.offsets[key] = row.value
+                [first] = [own for (_, other), own in self.model.last_rows([machine]).items() if other == key]
+                brought_along = Decimal(repr(first.value)) if first.value > row.value / 100 else 0
+                machine.offsets[key] = float(Decimal(repr(row.value)) - brought_along)
                 command.append(f"source replace {machine.name} --counter {row.name}")
 
     def _replace_after_swap(self, machine, new):

@@ -44,10 +44,11 @@ class RevisionKeeper:
         past = self._port.past
         for correction in self._corrections_for(receiver, topic, tuple(reread)):
             until = end if correction.end is None else LogPosition(*map(min, end, correction.end))
-            if correction.timeline.assign(correction.digest, first, until):
+            since = LogPosition(*map(max, first, correction.start))
+            if correction.timeline.assign(correction.digest, since, until):
                 self._is_corrected = True
                 if (book := self.revisions.books.get(receiver)) is not None:
-                    book.note_correction(first.utc, until.utc)
+                    book.note_correction(since.utc, until.utc)
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)
 
     def _corrections_for(self, receiver: str, topic: str, reread: tuple[str, ...]) -> list[Correction]:

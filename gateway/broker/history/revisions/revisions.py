@@ -2,17 +2,18 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import lru_cache
+from itertools import pairwise
 from typing import Final, NamedTuple, final
 
-from gateway.broker.features.conversion.rules_in_force import Place, Rules, RulesOf
+from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.broker.history.revisions.book import Book, unpack_book
 from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
 from gateway.broker.history.revisions.today import Today
 from gateway.common.base.acl import covers
 from gateway.common.base.output_notes import LogPosition
-from gateway.common.base.source_tags import is_of_source
-from gateway.common.settings.groups.source_parts import FORMER
+from gateway.common.base.source_tags import head_of, is_of_source
+from gateway.common.settings.groups.source_parts import FORMER, rebased
 from gateway.common.settings.table import Settings
 from gateway.common.status.resend import ALL_SOURCES, names_sources
 
@@ -35,6 +36,7 @@ class Correction(NamedTuple):
     timeline: Timeline
     digest: str
     end: LogPosition | None = None  # of a replaced device: when its successor took over
+    start: LogPosition = BEGINNING  # of a device that was on another machine before: when it left that machine
 
     def concerns(self, topic: str) -> bool:
         return not self.filter or is_of_source(self.filter, topic)
@@ -189,10 +191,13 @@ class Revisions:
         """List the timelines that a resend with today's reading options, and the tags of ``reread``, would change.
 
         A resend of some sources changes no timeline that also decides the rows of other sources.
+        ``reread`` may also have the filter of an undone replacement, which gets its own series back.
         """
         changed = [correction for correction in self._corrections(receiver) if correction.timeline.changes]
         if names_sources(reread):
-            return [correction for correction in changed if correction.source in reread]
+            tags = self.books[receiver].tags if receiver in self.books else {}
+            undone = [Correction(own, "", True, tags[own], UNSET) for own in self.given_up(reread) if own in tags]
+            return [*(correction for correction in changed if correction.source in reread), *undone]
         return [correction for correction in changed if not correction.is_of_tags or ALL_SOURCES in reread]
 
     def filters_of(self, sources: Collection[str]) -> list[str]:
@@ -200,7 +205,12 @@ class Revisions:
         present = {filter for name in sources for filter in self.today.filters.get(name, ())}
         corrections = (correction for name in self.books for correction in self._corrections(name))
         former = {correction.filter for correction in corrections if correction.source in sources}
-        return sorted(present | former)
+        return sorted({*present, *former, *self.given_up(sources)})
+
+    def given_up(self, names: Collection[str]) -> list[str]:
+        """Return those of the names that are filters which once had a table, and which no source has today."""
+        unowned = (name for name in names if name not in self.today.tags and name not in self.today.filters)
+        return [name for name in unowned if any(name in book.tags for book in self.books.values())]
 
     def _corrections(self, receiver: str) -> Iterator[Correction]:
         book, today = self.books.get(receiver), self.today
@@ -215,9 +225,11 @@ class Revisions:
                 yield Correction(filter, today.names[successor], False, timeline, digest, timeline.last_change)
             else:
                 yield Correction(filter, "", False, timeline, UNSET)
+        present = (filter for filter in book.tags if filter in today.tags and filter not in today.set_apart)
+        of_present = {one.filter: one for filter in present for one in self._of_present_device(book, filter)}
         for filter, timeline in book.tags.items():
-            if filter in today.tags and filter not in today.set_apart:
-                yield Correction(filter, today.names[filter], True, timeline, today.tags[filter])
+            if filter in of_present:
+                yield of_present[filter]
                 continue
             series, end = self._last_feeding(book, filter)
             owner = filter if filter in today.set_apart else today.successor_of(filter, series)
@@ -256,8 +268,60 @@ class Revisions:
             return next((step.start for step in steps if self.texts.tag_set(own, step.digest).series == series), None)
 
         began = first_feeding(filter) or 0
+        if self._has_returned(book, filter, series, began, end):
+            return False
         others = (first_feeding(other) for other in book.tags if other != filter)
         return any(first is not None and began <= first <= end for first in others)
+
+    def _has_returned(self, book: Book, filter: str, series: str, began: int, end: int) -> bool:
+        """Tell whether the device that fed a series before a filter did has fed it afterwards too.
+
+        A resend moves the beginning of a later device back in time, but never the end of an earlier device.
+        """
+        for other, timeline in book.tags.items():
+            if other != filter and self._series_of(other, timeline.at(BY_TIME, max(began - 1, 1))) == series:
+                feeding = self._last_feeding(book, other)
+                if (feeding.series or head_of(other)) == series and feeding.end.utc > end:
+                    return True
+        return False
+
+    def _of_present_device(self, book: Book, filter: str) -> Iterator[Correction]:
+        """A device that was on another machine is corrected only from when it has left that machine.
+
+        It may have had narrower filters there. Those are corrected too, since the narrowest decides.
+        """
+        today = self.today
+        name, series = today.names[filter], self._series_of(filter, today.tags[filter])
+        start = self._left_other_machine(book, filter, series)
+        continues_a_series = series != head_of(filter)
+        for other in book.tags.keys() - today.tags.keys() if continues_a_series else ():
+            if covers(filter, other):
+                own_series = rebased(head_of(other), head_of(filter), series) or series
+                left = self._left_other_machine(book, other, own_series)
+                if left != BEGINNING:
+                    digest, timeline = today.tags_as_fed(filter, other, own_series), book.tags[other]
+                    yield Correction(other, name, True, timeline, digest, timeline.last_change, left)
+                start = max(start, left)
+        yield Correction(filter, name, True, book.tags[filter], today.tags[filter], start=start)
+
+    def _left_other_machine(self, book: Book, filter: str, present: str) -> LogPosition:
+        """Return when a device has last been replaced in another series than the ``present``, or the beginning."""
+
+        def is_of_other_machine(step: Step, following: Step) -> bool:
+            series, next_series = self._series_of(filter, step.digest), self._series_of(filter, following.digest)
+            if series == present or series.startswith(FORMER):
+                return False
+            was_undone = series != head_of(filter) and following.digest == UNSET
+            return next_series.startswith(FORMER) or (self.today.is_continued(series) and not was_undone)
+
+        def end_among(steps: list[Step]) -> int:
+            return max((later.start for step, later in pairwise(steps) if is_of_other_machine(step, later)), default=0)
+
+        return LogPosition(end_among(book.tags[filter].by_offset), end_among(book.tags[filter].by_time))
+
+    def _series_of(self, filter: str, digest: str) -> str:
+        """Return the head under which a filter's values are stored with this table."""
+        return ("" if digest == UNSET else self.texts.tag_set(filter, digest).series) or head_of(filter)
 
     def _narrowed_to(self, book: Book, filter: str) -> str:
         """Return one of today's filters to which a wider filter has passed its table on, or ""."""

@@ -57,6 +57,11 @@ class Today:
         """Return the filter of the source that continues the series of a former filter, or ""."""
         return self._by_series.get(series or head_of(filter), "")
 
+    def is_continued(self, series: str) -> bool:
+        """Tell whether a new device continues a series, or one around it."""
+        levels = series.split("/")
+        return any("/".join(levels[: depth + 1]) in self._by_series for depth in range(len(levels)))
+
     def tags_as_fed(self, owner: str, filter: str, series: str) -> str:
         """Return the digest of today's table of the filter ``owner``, for a former filter that fed this series."""
         return self._texts.add_tags(*self._rows[owner].table_of(Part(filter, series or head_of(filter), True)))

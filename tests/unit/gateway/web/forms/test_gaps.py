@@ -6,7 +6,7 @@ from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
 from gateway.manage.operations import history, report, resend
 from gateway.web.forms import gaps
-from gateway.web.forms.form import Content, Table
+from gateway.web.forms.form import Content, Note, Table
 from gateway.web.forms.handler import View
 from gateway.web.forms.paging import Paging
 from gateway.web.render import Pages
@@ -140,3 +140,20 @@ def test_preview_of_a_resend_stands_above_the_button():
     page = Pages().page("form", frame)
     assert page.count("What would change") == 1
     assert page.index("What would change") < page.index(">Resend</button>")
+
+
+async def test_link_of_a_replacement_resends_only_its_sources_with_todays_tags():
+    site = site_with()
+    await site.open("/resend", {}, to="db", since=str(NOON), reading="today", reread="meter\nm/SN2/#")
+    [call] = site.calls(resend.resend)
+    assert (call["destination"], int(call["since"]), call["original"]) == ("db", NOON, False)
+    assert call["reread"] == ["meter", "m/SN2/#"]
+
+
+def test_warning_stands_above_the_button_that_applies_a_change():
+    form = gaps.FORMS[0]
+    question = {"lines": [], "effects": [], "not_returned": [], "lasting": [], "digest": "d"}
+    frame = {"title": "", "user": "", "token": "", "was": "", "action": "", "made": None, "sections": {}}
+    frame |= {"form": form, "view": View(Content(), texts={}, question=question), "warnings": [Note("A neighbour")]}
+    page = Pages().page("form", frame | {"paging": Paging(form.path, {}, "", "")})
+    assert page.count("A neighbour") == 1 and page.index('bad">A neighbour') < page.index("Yes, apply it")

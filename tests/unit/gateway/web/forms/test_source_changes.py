@@ -2,11 +2,12 @@ from gateway.manage.operations import replacement, sessions, sources
 from tests.unit.gateway.web.forms.scripted import Site, notes
 
 TOTAL = {"name": "total", "topic": "m/SN1/a", "last": "5000", "unit": "kWh"}
+RESEND = "forebay resend db --since 2026-01-31T06:00:10Z --reread meter"
 
 
 def site_with_meter(successor="", counters=()):
     meter = {"name": "meter", "input": None, "declaration": "meter", "topics": ["m/SN2/#"]}
-    replaced = {"name": "meter", "series": "m/SN1", "notes": ["Run:"], "resends": ["forebay resend"]}
+    replaced = {"name": "meter", "series": "m/SN1", "notes": ["To add them, run:"], "resends": [RESEND]}
     return Site(
         (sources.show, meter),
         (replacement.outlook, {"topics": ["m/SN2/#"], "successor": successor, "counters": counters}),
@@ -27,14 +28,15 @@ async def test_replacement_offers_the_new_topic_and_passes_on_the_resend():
     site = site_with_meter("m/SN3/a")
     assert notes((await site.open("/sources/replace", name="meter")).content)[1][0].endswith("enter m/SN3/a")
     view = await site.open("/sources/replace", {"topic": "m/SN3/#"}, name="meter")
-    assert notes(view.content) == [("Run:", False), ("forebay resend", False)]
+    assert notes(view.content) == [("To add them, resend them with the button below.", True)]
+    assert view.content.links[0].href == "/resend?to=db&since=1769839210000&reading=today&reread=meter"
 
 
 async def test_replacement_offers_to_continue_a_count_but_does_not_ask_for_it():
     site = site_with_meter(counters=[TOTAL])
     view = await site.open("/sources/replace", {"topic": "m/SN3/#"}, name="meter")
     assert site.calls(replacement.replace)[-1]["counters"] is None
-    assert view.content.links[0].href == "/sources/replace?name=meter&counters=total"
+    assert view.content.links[1].href == "/sources/replace?name=meter&counters=total"
     await site.open("/sources/replace", {}, name="meter", counters="total")
     assert site.calls(replacement.replace)[-1]["counters"] == ["total"]
 

@@ -1,0 +1,26 @@
+"""Show the resends that an operation offers as buttons, which open the form for a resend."""
+
+import shlex
+from itertools import pairwise
+from typing import Final
+
+from gateway.common.util.times import parse_time
+from gateway.web.forms.form import Link, Note, link
+
+REREAD: Final = "reread"  # in the form's link: the sources to which it is limited, one on each line
+_BEFORE_COMMAND: Final = ", run:"
+
+
+def as_note(text: str) -> Note:
+    """A sentence that leads to a command leads to the button instead."""
+    if text.endswith(_BEFORE_COMMAND):
+        return Note(f"{text.removesuffix(_BEFORE_COMMAND)}, resend them with the button below.", bad=True)
+    return Note(text)
+
+
+def resend_link(command: str) -> Link:
+    """The command has the form ``forebay resend DATABASE --since TIME --reread NAME ...``."""
+    _, _, database, _, since, *options = shlex.split(command)
+    sources = "\n".join(value for option, value in pairwise(options) if option == "--reread")
+    query = {"to": database, "since": parse_time(since, 0), "reading": "today", REREAD: sources}
+    return link(f"Resend the rows to {database}", "/resend", **query)
