@@ -1,4 +1,7 @@
+import pytest
+
 from gateway.manage.operations import replacement, sessions, sources
+from gateway.web.forms import handler
 from tests.unit.gateway.web.forms.scripted import Site, notes
 
 TOTAL = {"name": "total", "topic": "m/SN1/a", "last": "5000", "unit": "kWh"}
@@ -50,3 +53,17 @@ async def test_pruning_takes_hours_and_its_preview_removes_nothing():
         {"offline_s": 7200, "pattern": "o*", "discard": True},
     ]
     assert notes(view.content) == [("Sessions removed: 1. Kept for their queued messages: 2.", False)]
+
+
+@pytest.mark.parametrize(("agreed", "remarks"), [("", 0), ("earlier", 1)])
+async def test_preview_that_is_shown_again_says_why(monkeypatch, agreed, remarks):
+    jobs = []
+
+    async def preview(form, job, arguments):
+        jobs.append(job)
+        return {"digest": "later"}
+
+    monkeypatch.setattr(handler, "_consequential", preview)
+    posted = {"topic": "m/SN3/#", "was": "{}", "confirmed": agreed}
+    view = await site_with_meter().open("/sources/replace", posted, name="meter")
+    assert view.question and sum("has changed meanwhile" in line for line in jobs[0].remarks) == remarks
