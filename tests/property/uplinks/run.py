@@ -40,7 +40,7 @@ class Run:
         self.got: dict[bytes, list[float]] = defaultdict(list)
         self.poison: set[bytes] = set()
         self.alarms: list[tuple[float, bool]] = []
-        self.excused: list[float] = []  # times of restarts and of a slow link, which delay the alarm
+        self.excused: list[float] = []  # times of restarts, a slow link and waits, which delay the alarm
         self.row: dict = {}
         self._managing = asyncio.Lock()
 
@@ -117,6 +117,8 @@ class Run:
         async with self._managing:
             self.row, alarm = await self.gateway.look()
             self.alarms.append((now(), alarm))
+            if self.row.get("subscriber_wait_s"):  # it is connected, and waiting is no stall
+                self.excused.append(now())
 
     async def _suffer(self, mishap: Mishap) -> None:
         await asyncio.sleep(mishap.start_s)
