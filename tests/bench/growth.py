@@ -2,7 +2,7 @@
 
 A gateway gets many of one thing, such as offline sessions, and another gateway ten times as many. Both then do the same
 work for one press, which has nothing to do with that thing. Its CPU time, in the gateway and in the command, may at
-most double. The manual's limits name the exceptions.
+most double. docs/design/guarantees.md names the exceptions.
 """
 
 import argparse
@@ -126,15 +126,17 @@ class Size(NamedTuple):
     ratio_max: float = RATIO_MAX
 
 
+WHOLE_PLANT = ("idle", "status", "doctor", "page")  # the alarms and the health look at each client and machine
+READ_THE_SETTINGS = ("source show", "preview")
 SIZES = [
-    Size(clients, 500, 5000),
-    Size(offline_sessions, 500, 5000),
+    Size(clients, 500, 5000, WHOLE_PLANT),
+    Size(offline_sessions, 500, 5000, WHOLE_PLANT),
     Size(subscriptions, 2000, 20_000),
     Size(topics, 10_000, 100_000),
     Size(retained_messages, 10_000, 100_000),
     Size(queued_messages, 0, 1_000_000, ratio_max=1.5),
-    Size(machines, 200, 2000),
-    Size(tags, 2000, 20_000),
+    Size(machines, 200, 2000, WHOLE_PLANT + READ_THE_SETTINGS),
+    Size(tags, 2000, 20_000, WHOLE_PLANT + READ_THE_SETTINGS),
     Size(days, 30, 300),
 ]
 
