@@ -102,7 +102,7 @@ format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto, nats-server and Telegraf, in about 40 minutes; BENCH=--help lists options
+bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto, nats-server and Telegraf, in about an hour; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model and of the rows, and real hosts with 30,000 values
