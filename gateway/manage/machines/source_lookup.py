@@ -135,9 +135,8 @@ def renamed_to(gateway: Gateway, name: str) -> SourceSummary | None:
     return None if name in (source["login"], source["input"]) else source
 
 
-def require_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary:
+def require_source(gateway: Gateway, sources: list[SourceSummary], name: str) -> SourceSummary:
     """Raises UsageError."""
-    sources = list(sources)
     if (source := find_source(sources, name)) is None:
         raise UsageError(
             message("not_found", "{name}: no such source", advice="; forebay source list shows them", name=name)
@@ -145,17 +144,17 @@ def require_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary
     if name not in (source["name"], source["login"], source["input"], source["declaration"]):
         labelled = [other["name"] for other in sources if other.get("label") == name]
         if len(labelled) > 1:  # such as "Press 1" in two lines
-            raise UsageError(f"{name} is the label of several machines: name one of {first_few(labelled, NAMED_MAX)}")
+            gateway.warn(f"{name} is the label of {first_few(labelled, NAMED_MAX)}; here it means {source['name']}")
     return source
 
 
-def require_machines(everyone: list[SourceSummary], names: Iterable[str]) -> list[SourceSummary]:
+def require_machines(gateway: Gateway, everyone: list[SourceSummary], names: Iterable[str]) -> list[SourceSummary]:
     """Return the listed machines that these names stand for, each once. Raises UsageError."""
     added_first = sorted(everyone, key=lambda source: source["kind"] not in ADDED)
     by_name = {source["name"]: source for source in reversed(added_first)}
     found: dict[int, SourceSummary] = {}
     for name in names:
-        source = by_name.get(name) or require_source(everyone, name)
+        source = by_name.get(name) or require_source(gateway, everyone, name)
         found |= {id(machine): machine for machine in members_of(source, everyone)}
     return list(found.values())
 

@@ -43,7 +43,10 @@ class Book:
     def filters_of(self, topic: str) -> Filters:
         found = self._filters.get(topic)
         if found is None:
-            of_options, of_tags = self._indexes = self._indexes or (_index_of(self.options), _index_of(self.tags))
+            indexes = self._indexes  # another thread may reset it
+            if indexes is None:
+                indexes = self._indexes = _index_of(self.options), _index_of(self.tags)
+            of_options, of_tags = indexes
             found = Filters(_filters_with(topic, of_options), _filters_with(topic, of_tags))
             if len(self._filters) >= CACHED_TOPICS_MAX:
                 self._filters = {}

@@ -345,8 +345,10 @@ def test_edit_of_many_machines_searches_and_rewrites_once(tmp_path, monkeypatch,
     assert [stored(gateway, "source", at) for at in range(30)] == [["ai1,ai1,bar", f"{n},{n},bar"] for n in heads]
 
 
-def test_label_of_two_machines_edits_neither(tmp_path):
+def test_label_of_two_machines_means_the_first_and_says_so(tmp_path, monkeypatch):
     rows = (f'[[source]]\nname = "{name}"\nlabel = "Press"\ntopic = "meters/{name}/#"\n' for name in ("1", "2"))
     gateway = meter(tmp_path, text="".join(rows))
-    with pytest.raises(UsageError, match="Press is the label of several machines: name one of 1, 2"):
-        save(gateway, "Press", {"tag": "ai1", "cells": {"unit": "bar"}})
+    warnings = []
+    monkeypatch.setattr(gateway, "warn", warnings.append)
+    assert save(gateway, "Press", {"tag": "ai1", "cells": {"unit": "bar"}})["sources"] == ["1"]
+    assert "Press is the label of 1, 2; here it means 1" in warnings
