@@ -304,3 +304,17 @@ def test_rescaling_many_machines_searches_the_history_for_several_at_once(plant,
     time.sleep(30)
     assert [values(plant, f"plant/{name}/data", "ai1") for name in names] == [[412, 4.12]] * 30
     assert len(counted) == searches
+
+
+def test_renaming_on_several_machines_also_ends_the_series_of_one_that_has_long_been_off(plant):
+    rows = (f'[[source]]\nname = "{name}"\ntopic = "plant/{name}/#"\nsilence = "never"\n' for name in ("off", "on"))
+    declare_as_earlier_release(plant, "".join(rows))
+    plant.send("plant/off/data", {"ai1": 1})
+    time.sleep(120)
+    plant.restart()  # so that only the history has its value
+    plant.gateway.machine.skip(9 * 86_400)
+    time.sleep(120)
+    plant.send("plant/on/data", {"ai1": 2})
+    plant.run("source tags off on --set ai1,name=Heat --yes")
+    time.sleep(30)
+    assert (values(plant, "plant/off/data", "ai1"), values(plant, "plant/on/data", "ai1")) == ([1, None], [2, None])
