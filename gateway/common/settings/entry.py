@@ -17,8 +17,10 @@ T = TypeVar("T")
 _TITLES: dict[type, str] = {}
 _CORE_DEFAULTS: Final = Limits()
 _SHOWN_MAX: Final = 120  # characters of a value in an error
-_SECRET_KEY: Final = re.compile(r"(?i)(password\b|\btoken(?=\s*=|[\"']\s*[=:])).*")
-_SECRET_NAME: Final = re.compile(r"(?i)(pas+w(or)?[dt]|pwd|passphrase|secret|token|psk|code|payload)$")
+# How the key of a secret may end in a file that was edited by hand: also "pasword", "passwrod", "passwort" or "pwd".
+SECRET_WORD: Final = r"(?:pas+[word]{2,5}t?|\bpass|pwd|passphrase|secret|psk)"
+_SECRET_KEY: Final = re.compile(rf"(?i)(password\b|\btoken(?=\s*=|[\"']\s*[=:])|{SECRET_WORD}(?=[\"']?\s*=)).*")
+_SECRET_NAME: Final = re.compile(rf"(?i)({SECRET_WORD}|token|code|payload)$")
 _WEBHOOK_NAME: Final = re.compile(r"(?i)(webhook|(teams|slack|heartbeat)_url)\b")
 _WEBHOOK_VALUE: Final = re.compile(_WEBHOOK_NAME.pattern + r"""[\\"']*\s*[=:][\s\\"']*[^\s\\"']+""")
 # A password with a space at its start or after digits. In running text, mask_urls takes that for the end of the URL.

@@ -18,7 +18,7 @@ from tomlkit.container import Container
 from tomlkit.items import Table
 
 from gateway.common.messages import Message, parts_of
-from gateway.common.settings.entry import discreet
+from gateway.common.settings.entry import SECRET_WORD, discreet
 from gateway.common.settings.history_folder import LAST_VALID, folder_of, keep_valid, save_version
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
@@ -29,7 +29,7 @@ from gateway.common.util.text import TextError
 
 HISTORY_MAX: Final = 20
 _MATCHED_LINES_MAX: Final = 500  # that differ; difflib would take a minute for every second one of 20,000 tags
-_LONG_PASSWORD: Final = re.compile(r"""(?:password|token)["']?\s*=\s*("{3}|'{3}).*?\1""", re.DOTALL)
+_LONG_PASSWORD: Final = re.compile(f"(?i)(?:{SECRET_WORD}|token)" + r"""["']?\s*=\s*("{3}|'{3}).*?\1""", re.DOTALL)
 
 
 def edited(text: str, changes: Mapping[str, object]) -> str:

@@ -165,3 +165,16 @@ def test_diff_of_very_many_lines_is_one_hunk(tmp_path):
     _, _, hunk, *lines = changed_lines(before, after, tmp_path)
     assert hunk == "@@ -2,1199 +2,599 @@"
     assert lines == [*(f"-{tag}" for tag in tags[:-1]), *(f"+{tag}" for tag in tags[1:-1:2])]
+
+
+@pytest.mark.parametrize(
+    "key", ["pasword", "passwrod", "Passwort", "passwd", "smtp_pasword", '"pwd"', "pass", "secret"]
+)
+@pytest.mark.parametrize("value", ['"hush"', '"""\nhush\n"""'])
+def test_diff_hides_a_secret_whose_key_is_misspelt(key, value):
+    assert "hush" not in "".join(changed_lines(f"{key} = {value}\n", "", Path("f")))
+
+
+@pytest.mark.parametrize("line", ['password_file = "users"', "bypass = true", 'name = "secret"'])
+def test_diff_shows_a_line_that_only_resembles_a_secret(line):
+    assert changed_lines("", line, Path("f"))[-1] == f"+{line}"
