@@ -24,6 +24,7 @@ _RTC = {
     "cell": "RTC, battery not included",
     "battery": "battery-backed RTC",
 }
+_IMAGES_WITHOUT_RTC_DRIVER = ("rpi5",)
 
 
 def board_command(
@@ -102,6 +103,12 @@ def _lines(details: machine.BoardRow) -> list[tuple[str, str]]:
     return rows
 
 
+def _clock(profile: Board) -> str:
+    if profile.image is not None and profile.image.name in _IMAGES_WITHOUT_RTC_DRIVER:
+        return "the image cannot use the board's RTC: the clock stops without power"
+    return _RTC[profile.rtc]
+
+
 def _profile_lines(profile: Board) -> list[tuple[str, str]]:
     image = profile.image
     watchdog = profile.watchdog + (f", {profile.watchdog_max_s} s at most" if profile.watchdog_max_s else "")
@@ -112,7 +119,7 @@ def _profile_lines(profile: Board) -> list[tuple[str, str]]:
         ),
         ("endurance", f"{size(profile.endurance_bytes)}, write amplification {profile.amplification:g}x"),
         ("watchdog", watchdog or "none"),
-        ("clock", _RTC[profile.rtc]),
+        ("clock", _clock(profile)),
         ("console", profile.console),
         ("zram", f"{profile.zram_percent} % of the RAM (advice; not set up)" if profile.zram_percent else "none"),
         ("image", "none: install the package instead" if image is None else f"{image.name}, by {image.boot_backend}"),

@@ -58,3 +58,8 @@ def test_wear_is_queried_only_for_ssds(forebay: Forebay) -> None:
     """The test uses /proc, which is not on any disk."""
     code, out, err = forebay("board", "--smart", "--data-dir", "/proc/nowhere")
     assert (code, out, err) == (0, "the data directory is not on an SSD: SMART check skipped\n", "")
+
+
+def test_clock_is_not_offered_if_the_image_has_no_driver_for_it(forebay: Forebay) -> None:
+    assert "cannot use the board's RTC" in forebay("board", "pi-5").out
+    assert "battery-backed RTC" in forebay("board", "x86").out
