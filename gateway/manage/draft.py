@@ -66,7 +66,7 @@ def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
         "needs": record["needs"],
         "lines": wording.summary(differences),
         "effects": wording.effects(differences),
-        "lasting": record["lasting"],
+        "lasting": beyond_undo(record),
         "not_returned": record.get("not_returned", []),
         "digest": digest(public([{**one, "effect": ""} for one in differences])),  # a new value must not outdate it
         "differences": [
@@ -80,6 +80,13 @@ def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
         ],
         "undoes": record.get("undoes"),
     }
+
+
+def beyond_undo(record: Record) -> list[str]:
+    """Say what an undo of this change does not take back."""
+    if any(map(wording.deletes_rows, record["differences"])):
+        return [*record["lasting"], wording.ROWS_STAY_DELETED]
+    return record["lasting"]
 
 
 class PreviewEnd(Exception):  # it is no error

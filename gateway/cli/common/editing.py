@@ -12,6 +12,7 @@ from gateway.cli.common.command import Command, Invocation, with_options
 from gateway.cli.common.row_lines import row_lines
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import YesOption, confirm, print_error, print_note, shown
+from gateway.common.changes.wording import ROWS_STAY_DELETED
 from gateway.common.errors import UsageError
 from gateway.manage.draft import Change
 from gateway.manage.operation import DRY_RUN, IF_DIGEST, Operation
@@ -148,3 +149,5 @@ def _outcome(change: Change, preview: Change | None) -> Iterator[str]:
         yield from (line for line in change["not_returned"] if line not in preview["not_returned"])
     if change["number"] is not None:
         yield for_target(f"To take this back: forebay undo {change['number']}")
+        if ROWS_STAY_DELETED in change["lasting"]:  # the hint alone would promise too much
+            yield f"After an undo: {ROWS_STAY_DELETED}"

@@ -9,7 +9,7 @@ from gateway.common.base.wording import first_few
 from gateway.common.changes.differences import CELL, KEY, ROW, SETTING, TAG, Difference, Path, key_at, tags_at
 from gateway.common.changes.machine_keys import by_key
 from gateway.common.changes.snapshot import is_stand_in, public
-from gateway.common.settings.effects import Cells
+from gateway.common.settings.effects import DELETES_ROWS, Cells
 from gateway.common.settings.groups.source import LINKS
 from gateway.common.settings.row_kinds import Unset
 from gateway.common.settings.table import TABLE
@@ -17,6 +17,10 @@ from gateway.common.settings.table import TABLE
 LINES_MAX: Final = 20  # of a summary
 _NAMES_MAX: Final = 5
 _VALUE_CHARS_MAX: Final = 200
+ROWS_STAY_DELETED: Final = (
+    "Rows that the retention has deleted do not come back. Once the retention is long enough again, a resend "
+    "restores those that the gateway's history still has. Older rows need a backup of the database."
+)
 
 
 def summary(differences: Sequence[Difference]) -> list[str]:
@@ -87,6 +91,10 @@ def effects(differences: Sequence[Difference]) -> list[str]:
         if "effect" in difference:
             things.setdefault(difference["effect"], {})[thing_of(difference["path"])] = None
     return [f"{first_few(list(names), _NAMES_MAX)}: {effect}" for effect, names in things.items()]
+
+
+def deletes_rows(difference: Difference) -> bool:
+    return difference.get("effect") == DELETES_ROWS.text
 
 
 def line(difference: Difference) -> str:

@@ -68,6 +68,7 @@ ALTERS: Final = Effect("New values are stored with other numbers. Stored rows ke
 REDATES: Final = Effect("New values are stored with other times. Stored rows keep their times.")
 REREADS: Final = Effect("New and queued messages are read differently, which can change their names, numbers or times.")
 MOVES: Final = Effect("New values are stored in another place. Stored rows stay where they are.")
+DELETES_ROWS: Final = Effect("Older rows are deleted from the database.")
 THINS: Final = Effect("Some readings are no longer stored.", is_set)
 STOPS_READING: Final = Effect("Removed tags are no longer read, and what is not read cannot be recovered later.")
 STOPS_DELIVERY: Final = Effect("Messages are no longer delivered to it.")

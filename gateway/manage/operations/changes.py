@@ -18,7 +18,7 @@ from gateway.common.status.report import MISDATED
 from gateway.common.util.safe_csv import utc_text
 from gateway.manage.delivery.gap_period import resend_period
 from gateway.manage.delivery.stored_report import open_gaps, read_stored
-from gateway.manage.draft import Change, shown_change
+from gateway.manage.draft import Change, beyond_undo, shown_change
 from gateway.manage.editing import recording
 from gateway.manage.editing.recording import read_records
 from gateway.manage.editing.row_editor import Edit
@@ -104,8 +104,8 @@ def take_back(gateway: Gateway, record: Record, records: list[Record], discard: 
         )
     later = _in_force_after(record["number"], records)
     draft.undoes, draft.needs = record["number"], record["needs"]
-    draft.not_returned += record["lasting"]
-    if wording.effects(record["differences"]):
+    draft.not_returned += beyond_undo(record)
+    if any("effect" in one and not wording.deletes_rows(one) for one in record["differences"]):
         draft.not_returned.append("Values that were stored or missed in the meantime stay as they are.")
     draft.not_returned += [f"{name} lacks the values since its removal." for name in _removed_outputs(record)]
     draft.notes += _mixed_series(record)

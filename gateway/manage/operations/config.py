@@ -14,6 +14,7 @@ from gateway.common.settings import file
 from gateway.common.settings.entry import Entry
 from gateway.common.settings.table import TABLE, SettingsError, as_toml
 from gateway.common.system.clock import read_clocks
+from gateway.manage.draft import beyond_undo
 from gateway.manage.editing import masked, recording
 from gateway.manage.editing.recording import read_records
 from gateway.manage.editing.settings_edit import Saved, save
@@ -115,7 +116,7 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     if records and not _is_in_history(records[0]):
         return changes.take_back(gateway, records[0], records, discard, dry_run)
     if records:
-        gateway.draft.not_returned += records[0]["lasting"]
+        gateway.draft.not_returned += beyond_undo(records[0])
     versions = {found.stem: found for found in file.history(path)}
     if not versions:
         raise UsageError(f"{path}: no earlier version to roll back to")
@@ -151,7 +152,7 @@ def reload(gateway: Gateway) -> list[str]:
 
 @operation("DELETE", "/settings/faults", OPERATOR)
 def dismiss(gateway: Gateway) -> dict[str, bool]:
-    """Stop reporting the current errors in the card's forebay.toml, and any settings change that was reverted at
+    """Stop reporting the current errors in the setup file, and any settings change that was reverted at
     start-up.
     """
     (gateway.data_dir / CARD_ERRORS).unlink(missing_ok=True)

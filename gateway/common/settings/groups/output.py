@@ -13,7 +13,15 @@ from gateway.common.base.limits import ClientRule, Collector, Limits
 from gateway.common.base.stamp import line_values
 from gateway.common.base.topics import check_filter
 from gateway.common.base.value_options import Options
-from gateway.common.settings.effects import MOVES, NARROWS, REDATES, RENAMES, REREADS, STOPS_DELIVERY, Effect
+from gateway.common.settings.effects import (
+    DELETES_ROWS,
+    MOVES,
+    NARROWS,
+    REDATES,
+    RENAMES,
+    REREADS,
+    STOPS_DELIVERY,
+)
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.values import VALUES
@@ -308,9 +316,7 @@ class OutputRow:
         only_for=FOR_POSTGRESQL,
         form=FormField(section=_OTHER_SECTION),
         since="0.6.0",
-        effect=Effect(
-            "Older rows are deleted from the database.", lambda edited: 0 < edited.after < (edited.before or math.inf)
-        ),
+        effect=DELETES_ROWS.when(lambda edited: 0 < edited.after < (edited.before or math.inf)),
     )
     libpq_url: bool = row_key(
         Boolean(),

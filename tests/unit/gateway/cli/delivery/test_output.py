@@ -172,3 +172,11 @@ def test_another_proxy_keeps_its_login():
     gateway = Scripted({"outputs.set": {"name": "db", "running": True, "file": "f"}})
     gateway.run("output set db --proxy http://127.0.0.1:9 --tag a=b --json")
     assert gateway.sent("outputs.set")[0]["changes"] == {"proxy": "http://127.0.0.1:9", "tags": ["a=b"]}
+
+
+def test_hint_to_undo_a_retention_says_that_deleted_rows_do_not_come_back(forebay, tmp_path):
+    file = tmp_path / "retention.toml"
+    row = 'name = "db"\ntype = "postgresql"\nurl = "postgresql://127.0.0.1:1/d"\ntopics = ["a/#"]\nuser = "u"\n'
+    file.write_text(f'data_dir = "{tmp_path}"\n[[output]]\n{row}')
+    result = forebay("output", "set", "db", "--retention", "30d", "--yes", "--config", str(file))
+    assert "After an undo: Rows that the retention has deleted do not come back." in result.out + result.err

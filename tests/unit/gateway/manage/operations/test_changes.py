@@ -7,6 +7,7 @@ import tomllib
 import pytest
 
 from gateway.common.changes import records
+from gateway.common.changes.wording import ROWS_STAY_DELETED
 from gateway.common.control import commands
 from gateway.common.errors import ForbiddenError, RefusedError, UsageError
 from gateway.common.installation import audit_log
@@ -419,3 +420,13 @@ def test_removed_source_without_a_known_value_is_asked_about(tmp_path, rules):
     Edit(gateway).remove(SOURCES, "meter").save()  # as a retirement does
     (told,) = listed(gateway)[-1]["effects"]
     assert "No value of m/# is known" in told
+
+
+def test_change_and_its_undo_say_that_deleted_rows_do_not_come_back(tmp_path):
+    row = 'name = "db"\ntype = "postgresql"\nurl = "postgresql://127.0.0.1:1/d"\ntopics = ["a/#"]\n'
+    gateway = prepared(tmp_path, f"[[output]]\n{row}{LOGIN}")
+    assert run(gateway, outputs.set_, name="db", changes={"retention": "30d"})["lasting"] == [ROWS_STAY_DELETED]
+    assert run(gateway, changes.undo, dry_run=True)["not_returned"] == [ROWS_STAY_DELETED]
+    assert run(gateway, config.rollback, dry_run=True)["not_returned"] == [ROWS_STAY_DELETED]
+    undo = run(gateway, changes.undo)
+    assert (undo["not_returned"], undo["lasting"]) == ([ROWS_STAY_DELETED], [])
