@@ -38,6 +38,7 @@ from gateway.cli.common.terminal import (
 )
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.common.value_options import with_value_options
+from gateway.cli.delivery.refused_queue import refused_queue
 from gateway.client import Client, RefusedError
 from gateway.common.base.commands import is_command
 from gateway.common.base.ingest_properties import PREFIX
@@ -89,6 +90,9 @@ PositionsOption = Annotated[
     list[int] | None,
     typer.Option("--position", min=1, help="Select the message at this position of queue peek; may be repeated."),
 ]
+RefusedOption = Annotated[
+    bool, typer.Option("--refused", help="Use the messages that this destination has refused, not those that wait.")
+]
 
 
 @command(app)
@@ -96,8 +100,11 @@ def peek(
     cli: Invocation,
     client_id: ClientArgument,
     count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 20,
+    refused: RefusedOption = False,
 ) -> None:
     """Show the oldest queued messages without removing them."""
+    if refused:
+        client_id = refused_queue(cli.gateway, client_id)
     download = cli.call(queues.export, client_id, count)
     rows: list[QueuedRow] = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
     if cli.printed_json(rows):
@@ -134,6 +141,7 @@ def export(
     format: Annotated[
         Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
+    refused: RefusedOption = False,
     values: Given | None = None,
 ) -> None:
     """Export queued messages without removing them: as JSON lines, or as CSV with one row per Sparkplug value."""
@@ -141,6 +149,8 @@ def export(
     chosen = format_of(file, format)
     if file is not None:
         require_new(file)
+    if refused:
+        client_id = refused_queue(cli.gateway, client_id)
     download = cli.call(queues.export, client_id, None, str(chosen), json.dumps(values or False))
     count = 0
 
@@ -178,11 +188,19 @@ def _messages_in_csv(file: Path) -> int:
 
 
 @command(app)
-def drop(cli: Invocation, client_id: ClientArgument, positions: PositionsOption = None, yes: YesOption = False) -> None:
+def drop(
+    cli: Invocation,
+    client_id: ClientArgument,
+    positions: PositionsOption = None,
+    refused: RefusedOption = False,
+    yes: YesOption = False,
+) -> None:
     """Delete the queued messages of an offline client. Its subscriptions stay.
 
     With --position, delete only those messages, even inflight ones or those of a connected client.
     """
+    if refused:
+        client_id = refused_queue(cli.gateway, client_id)
     row = cli.call(sessions.show, client_id)
     if not yes:
         confirm(f"Permanently drop {len(positions) if positions else in_session(row)} messages of {client_id}?")
@@ -200,14 +218,14 @@ def requeue(
         str,
         typer.Argument(
             metavar="QUEUE",
-            help="A queue such as $dead/UPLINK.",
+            help="Name of a destination, or a queue such as $dead/UPLINK.",
             autocompletion=completion.sessions,
         ),
     ],
     positions: PositionsOption = None,
 ) -> None:
     """Resend refused messages: move them back to the end of their queue."""
-    moved = cli.call(queues.requeue, client_id, positions or None)
+    moved = cli.call(queues.requeue, refused_queue(cli.gateway, client_id), positions or None)
     cli.say(f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
 
 

@@ -6,12 +6,12 @@ from typing import Annotated
 
 import typer
 
-from gateway.broker.store.admin.queue_reader import QueueError
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.target import Target
 from gateway.cli.common.terminal import shown, stdout, table
 from gateway.cli.delivery.queue import PositionsOption, reason_of
+from gateway.cli.delivery.refused_queue import has_stored_messages
 from gateway.common.base.destinations import dead_queue_of, queues_of_uplink
 from gateway.common.errors import NoBrokerError
 from gateway.common.util.units import size
@@ -57,15 +57,8 @@ def _queues(gateway: Target, name: str) -> list[str]:
         known = {row["client_id"] for row in gateway.call(sessions.list_)}
         empty = any(row["name"] == name and row.get("dead_letters") == 0 for row in gateway.call(uplinks.list_))
     except NoBrokerError:
-        return [queue for queue in (own, replayed) if _is_stored(gateway, queue)] or [own]
+        return [queue for queue in (own, replayed) if has_stored_messages(gateway, queue)] or [own]
     return ([] if empty else [own]) + ([replayed] if replayed in known else [])
-
-
-def _is_stored(gateway: Target, queue: str) -> bool:
-    try:
-        return bool(b"".join(gateway.call(queues.export, queue, 1).chunks))
-    except QueueError:
-        return False
 
 
 def _named(reason: str) -> str:

@@ -278,8 +278,8 @@ SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
 DEAD_LETTERS: Final = Problem(
     name="dead_letters",
     message="{subject} has refused {amount}, which the gateway keeps",
-    step="read the reasons with `forebay queue peek {arg}`. Correct the cause, and send them again with `forebay "
-    "queue requeue {arg}`; or delete them with `forebay queue drop {arg}`",
+    step="read the reasons with `forebay queue peek --refused {arg}`. Correct the cause, and send them again with "
+    "`forebay queue requeue {arg}`; or delete them with `forebay queue drop --refused {arg}`",
     ends="when they are requeued, read or dropped",
     begins="the dead-letter queue of a collector, an uplink, a Sparkplug host, the decoded topics or the mappings "
     "has messages",
@@ -1646,7 +1646,7 @@ COMMIT_PACING: Final = Problem(
     step="{fix}",
     general_step="run `forebay config set store.share_commits=true`, or use storage with more endurance and set "
     "`store.endurance`",
-    ends="after five minutes without a paced commit",
+    ends="after five minutes without a spaced commit",
     begins="the [wear allowance](boards.md#commit-pacing) is spent",
     recovery="the gateway no longer slows your devices",
     link=Link(
@@ -1779,13 +1779,13 @@ TRUST_FILE_PARTLY_USABLE: Final = _certificate(
 )
 CARD_ERROR: Final = Problem(
     name="card_error",
-    message="the card's forebay.toml has an error: {cause}",
-    step="correct the card and reboot; or make the change remotely, then run `forebay config dismiss`",
-    begins="a part of `forebay.toml` on the card was not applied",
-    ends="at a boot with a corrected card, or by that step",
-    recovery="the card no longer has errors",
-    link=Link("Open Settings", "/settings", "Correct the card and reboot, or make the change here."),
-    diagnosis=Diagnosis("that part of the card is not applied"),
+    message="the setup file forebay.toml has an error: {cause}",
+    step="correct the setup file and reboot; or make the change remotely, then run `forebay config dismiss`",
+    begins="a part of the setup file `forebay.toml` was not applied",
+    ends="at a boot with a corrected setup file, or by that step",
+    recovery="the setup file no longer has errors",
+    link=Link("Open Settings", "/settings", "Correct the setup file and reboot, or make the change here."),
+    diagnosis=Diagnosis("that part of the setup file is not applied"),
 )
 SETTINGS_NOT_APPLIED: Final = Problem(
     name="settings_not_applied",

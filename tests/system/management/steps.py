@@ -209,7 +209,7 @@ TRIALS = (
     Trial("uplink resume", ends="uplink_paused", before=lambda operator: operator.run("uplink pause hq")),
     Trial("queue peek", "line/1", before=_make_dead_letter),
     Trial("queue requeue", "1 message"),
-    Trial("queue drop '$dead/hq'", ends="dead_letters", typed=_confirmed),
+    Trial("queue drop --refused hq", ends="dead_letters", typed=_confirmed),
     Trial("queue drop --position", "1 message", typed=_drop_first_message),
     Trial("resend --correct-times", "queued", codes=(0, 1)),
     Trial("resend --from-folder", codes=(2,), words={"FOLDER": "old-card"}),  # none is mounted

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from gateway.common.auth.certificates import WARN_S, kind_of
-from gateway.common.base.destinations import owner_of
+from gateway.common.base.destinations import SESSION, UPLINK, owner_of
 from gateway.common.problems import catalogue
-from gateway.common.problems.problem import Found
+from gateway.common.problems.problem import Found, argument
 from gateway.common.problems.remedies import command_for_output, command_for_uplink, remedy_for
 from gateway.common.status import failures
 from gateway.common.status.alarms import WebhookStatus
@@ -77,7 +77,7 @@ def pacing_advice(pacing: PacingStatus) -> PacingAdvice:
         cause = f"the flash wear allowance is spent; {size(pacing['earned_day_bytes'] or 0)} a day are added to it"
         fix += "use storage with more endurance and set store.endurance"
         if pacing.get("shared") is False:
-            fix = f"run `{SHARE_COMMAND}`, which replaces pacing; or {fix}"
+            fix = f"run `{SHARE_COMMAND}`, which replaces spaced commits; or {fix}"
     if is_retained_traffic(pacing):
         return PacingAdvice(life, f"{cause}; most commits save retained messages", RETAINED_REMEDY)
     return PacingAdvice(life, cause, fix)
@@ -162,4 +162,5 @@ def of_channels(channels: dict[str, WebhookStatus]) -> Iterator[Found]:
 def of_dead_letters(queue: str, count: int) -> Found:
     amount = "1 message" if count == 1 else f"{count:,} messages"
     destination = owner_of(queue)
-    return catalogue.DEAD_LETTERS.found(queue, label=destination.label, amount=amount, count=count)
+    name = destination.name if destination.kind in (SESSION, UPLINK) else queue  # what the queue commands accept
+    return catalogue.DEAD_LETTERS.found(queue, label=destination.label, amount=amount, count=count, arg=argument(name))

@@ -193,8 +193,8 @@ async def test_replay_keeps_the_message_and_notices_a_refusal(is_late):
 
 def test_requeue_keeps_to_the_given_positions():
     gateway = Scripted({"queues.requeue": 1})
-    assert gateway.run("queue requeue q --position 4").out == "q: 1 messages queued again\n"
-    assert gateway.sent("queues.requeue") == [{"client_id": "q", "positions": [4]}]
+    assert gateway.run("queue requeue $dead/q --position 4").out == "$dead/q: 1 messages queued again\n"
+    assert gateway.sent("queues.requeue") == [{"client_id": "$dead/q", "positions": [4]}]
 
 
 @pytest.mark.parametrize("name", ["a.CSV", "a.txt"])
