@@ -90,7 +90,7 @@ def provision() -> None:
 
 @app.command()
 def console(
-    serial: Annotated[bool, typer.Option("--serial", help="Use the serial port that the card asks for.")] = False,
+    serial: Annotated[bool, typer.Option("--serial", help="Use the serial port that the setup file asks for.")] = False,
 ) -> None:
     """Show the gateway's addresses and a local recovery menu. Runs on screens and serial ports."""
     _facts()
@@ -258,7 +258,10 @@ def _broker_notes() -> list[str]:
         try:
             faults = control.ask(PLACES.data / "control.sock", commands.status.call(), _ANSWER_S)["settings_faults"]
         except NotStartedError as error:
-            return [printable(str(error)), "management still works: log in and correct the settings, or edit the card"]
+            return [
+                printable(str(error)),
+                "management still works: log in and correct the settings, or edit the setup file",
+            ]
         except (NoBrokerError, RefusedError, ValueError):
             return ["the broker is not running; it may still be starting"]
     return [printable(row["text"]) for row in faults if row["source"] != "card"]
@@ -278,11 +281,11 @@ def _shown() -> str:
         if not needs_login:
             notes += [printable(error) for error in boot_report.card_errors(FAT)]
     if ssh.ACTIVE_KEYS.exists():
-        notes.append("SSH is on for root, with the public keys on the card")
+        notes.append("SSH is on for root, with the public keys from the boot partition")
     if not Path("/", FIREWALL_STATE).exists():
         notes.append("the network is off, because the firewall could not be loaded; it is retried every 30 s")
     if damaged := bool(damaged_networks(PLACES.own)):
-        notes.append("the stored network is damaged, so some ports offer no services: put [network] on the card")
+        notes.append("the stored network is damaged, so some ports offer no services: put [network] in the setup file")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
     can_install = bool(_install_targets())

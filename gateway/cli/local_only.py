@@ -16,7 +16,7 @@ LOCAL: Final = {
     "service": "manages this machine's systemd service",
     "appliance": "runs on the gateway itself; to reset one, press f on its console or put factory-reset on its card",
     "update confirm": "is run by the gateway itself at every boot",
-    "update unlock": "needs root on the gateway itself; or write lock_publishers = false on its card, and boot it",
+    "update unlock": "needs root on the gateway itself; or write lock_publishers = false in its setup file, and boot",
     "update backend": "is run by RAUC",
     "image": "works on files and disks of this machine",
     "config init": "only writes a file on this machine",

@@ -34,7 +34,7 @@ ACTIONS: Final = {
     "restart": Action(machine.restart, "The gateway service restarts now."),
     "reboot": Action(machine.reboot, "The gateway reboots now."),
     "rollback": Action(updates.rollback, "The previous version starts at the next boot."),
-    "lock": Action(updates.lock, "The publishers of updates are locked."),
+    "lock": Action(updates.lock, "The signers of updates are locked."),
     "distrust": Action(updates.distrust, "The gateway no longer installs updates of that CA.", "fingerprint"),
 }
 

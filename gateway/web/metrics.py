@@ -105,7 +105,7 @@ WEAR_GAUGES: Final = (
     ("disk_spares_low", "1 when most of the disk's spare blocks are used.", "spares_low"),
 )
 PACING_GAUGES: Final = (
-    ("store_paced", "1 while commits are paced because the wear allowance is spent.", "paced"),
+    ("store_paced", "1 while commits are spaced because the wear allowance is spent.", "paced"),
     ("store_wear_allowance_bytes", "Wear allowance that is left for steady traffic.", "allowance_bytes"),
     ("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
     ("disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"),

@@ -102,7 +102,7 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         page.get_by_label("Signed bundle").set_input_files(file)
         submit("Install the update", {}, "does not trust the CA")
         for certificate, expected in ((theirs.certificate, "root CA"), (theirs.authority, "now trusts")):
-            page.get_by_label("Another publisher's CA").set_input_files(certificate)
+            page.get_by_label("Another signer's CA").set_input_files(certificate)
             submit("Trust this CA", {}, expected)
         submit("Install the update", {}, "1.3.0 is installed")
         assert (gateway.system.root / "dev/sdx3").read_bytes().startswith(b"new root")

@@ -37,7 +37,7 @@ def python(*words: str) -> str:
 def check_that_the_root_service_adds_no_ca(gateway: Machine) -> None:
     certificate = create_signing(gateway.disk.with_name("stranger")).authority.read_text()
     answer = ssh(gateway, f"{AS_GATEWAY} {python(ASK_ROOT_SERVICE, certificate)}")
-    assert "the publishers of updates are locked" in answer
+    assert "the signers of updates are locked" in answer
 
 
 def check_that_only_root_reaches_rauc_and_the_cas(gateway: Machine) -> None:

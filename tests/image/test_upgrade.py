@@ -219,7 +219,7 @@ def test_once_the_publishers_are_locked_neither_an_admin_nor_the_gateways_user_a
     site.cli("update lock --yes")
     latecomer = create_signing(site.laptop.folder / "latecomer")
     refused = site.laptop.attempt(f"--gateway line update trust {latecomer.authority} --yes")
-    assert refused.returncode and "the publishers of updates are locked" in refused.stderr, refused
+    assert refused.returncode and "of updates are locked" in refused.stderr, refused
     check_that_the_root_service_adds_no_ca(site.gateway)
     check_that_only_root_reaches_rauc_and_the_cas(site.gateway)
     assert len(json.loads(site.cli("update trusted --json"))) == 2

@@ -28,7 +28,7 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
     outcome = boot_steps.start(facts, now_ms, stamp, say, scope, partition.DATA_BYTES)
     section = pair_section.stored(PLACES.own)
     if section is None:
-        say("pair: this box runs no gateway until [pair] on its card is valid")
+        say("pair: this box runs no gateway until [pair] in its setup file is valid")
         return outcome
     make_folder(_LINK_NETWORK.parent)
     _LINK_NETWORK.write_text(link.network_file(section))

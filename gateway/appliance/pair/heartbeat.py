@@ -107,7 +107,7 @@ class Heartbeats:
             except OSError:
                 return
             if beat is None:
-                reason = "the box on the link belongs to another pair: its card has another password or address"
+                reason = "the box on the link belongs to another pair: its setup file has another password or address"
             else:
                 reason = refusal(own, beat)
             if reason:

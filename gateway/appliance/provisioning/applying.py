@@ -342,7 +342,7 @@ def _wiped(data: bytes, changes: Changes, errors: list[str]) -> dict[str, bytes 
         if (left := cards.wiped(data, keep)) != data:
             files[cards.FILE] = left
     except ValueError as error:
-        errors.append(f"{cards.FILE}: {error}: passwords stay on the card")
+        errors.append(f"{cards.FILE}: {error}: passwords stay in the setup file")
     return files
 
 

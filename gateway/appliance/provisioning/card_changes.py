@@ -32,7 +32,7 @@ Step = Callable[[str, Callable[[], None]], bool]
 _SETTINGS: Final = "settings"
 _WITH: Final = {"tls.crl": "tls.client_ca"}  # without its list, a CA would admit revoked clients
 _RETYPE: Final = message(
-    NO_PASSWORD, "its password is empty and this gateway has none stored: type the password on the card again"
+    NO_PASSWORD, "its password is empty and this gateway has none stored: type the password in the setup file"
 )
 
 

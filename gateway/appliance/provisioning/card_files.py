@@ -119,7 +119,7 @@ def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Pa
         if file.data is None and not path.is_file():
             path = data_dir / name  # the broker's working directory
             if not path.is_file():
-                raise CardError(f"{key}: {name}: there is no such file on the card")
+                raise CardError(f"{key}: {name}: there is no such file beside the setup file")
         paths[key], contents[key] = path, path.read_bytes() if file.data is None else file.data
     _check_tls(contents)
     _check_imports(values, contents)

@@ -25,11 +25,11 @@ _FILE: Final = "section.json"
 _ADDRESSES_MAX: Final = 16
 _PASSWORD_CHARS_MIN: Final = 8
 _EXPECTED: Final = {
-    "box": '"a" on one card and "b" on the other',
+    "box": '"a" in one setup file and "b" in the other',
     "address": 'the floating IPv4 address with its prefix length, such as "192.168.10.10/24"',
     "interface": 'the port of each address, such as "eth0"',
     "link": 'a port of its own for the direct cable, such as "eth1"',
-    "password": f"at least {_PASSWORD_CHARS_MIN} characters, the same on both cards",
+    "password": f"at least {_PASSWORD_CHARS_MIN} characters, the same in both setup files",
 }
 # Its header or one of its keys, also in a file that is not valid TOML.
 _ON_CARD: Final = re.compile(rb"(^|[\r\n])[^\w#\r\n]*(pair[ \t\"']*[].=]|(box|link)[ \t]*=)", re.IGNORECASE)
@@ -119,7 +119,7 @@ def store(own: Path, section: PairSection, networks: Sequence[Network], ports: C
     require_compatible(section, networks)
     if not section.password:
         if (before := stored(own)) is None:
-            text = "pair.password: it is empty and this box has none stored: type the password on the card again"
+            text = "pair.password: it is empty and this box has none stored: type the password in the setup file"
             raise KeyedCardError(message(NO_PASSWORD, text))
         section = dataclasses.replace(section, password=before.password)
     replace_durably(own / FOLDER / _FILE, json.dumps(dataclasses.asdict(section)).encode(), 0o600)

@@ -29,7 +29,7 @@ def parse_keys(value: object) -> tuple[str, ...]:
     if not isinstance(lines, list) or not all(isinstance(line, str) for line in lines):
         raise SshKeyError('expected a list such as ["ssh-ed25519 AAAA..."]')
     if any("PRIVATE KEY" in line or "PuTTY-User-Key-File" in line for line in lines):
-        raise SshKeyError("this is a private key: remove it from the card, and use the .pub file")
+        raise SshKeyError("this is a private key: remove it from the boot partition, and use the .pub file")
     return tuple(_key(line.strip()) for line in lines if line.strip() and not line.lstrip().startswith("#"))
 
 

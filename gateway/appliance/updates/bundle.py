@@ -93,7 +93,7 @@ def _reason(output: str) -> str:
     if "unable to get local issuer certificate" in reason:
         return (
             "signature verification failed: this gateway does not trust the CA that signed the bundle. If you trust "
-            "its publisher, add the publisher's CA under System, or with forebay update trust FILE"
+            "its signer, add the signer's CA under System, or with forebay update trust FILE"
         )
     return reason
 

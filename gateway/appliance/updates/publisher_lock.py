@@ -17,7 +17,7 @@ _FILE: Final = "publishers"
 _LOCKED: Final = b"locked\n"
 _UNLOCKED: Final = b"unlocked\n"
 _HOW_TO_LIFT: Final = (
-    f"To lift the lock, write {CARD_KEY} = false on the card and boot, "
+    f"To lift the lock, write {CARD_KEY} = false in the setup file and boot, "
     "or run forebay update unlock as root on the gateway"
 )
 
@@ -44,7 +44,7 @@ def store(own: Path, locked: bool) -> None:
 def require_unlocked(own: Path) -> None:
     """Raise LockedError if the trusted CAs may not change."""
     if is_locked(own):
-        raise LockedError(f"the publishers of updates are locked. {_HOW_TO_LIFT}")
+        raise LockedError(f"the signers of updates are locked. {_HOW_TO_LIFT}")
 
 
 def is_enforced_by(version: str) -> bool:
@@ -55,4 +55,4 @@ def require_enforced_by(own: Path, version: str | None) -> None:
     """Raise LockedError if booting this version, which may be unknown, would get round the lock."""
     if is_locked(own) and not is_enforced_by(version or ""):
         cause = f"version {version} would ignore" if version else "the other slot's unknown version may ignore"
-        raise LockedError(f"the publishers of updates are locked, and {cause} the lock. {_HOW_TO_LIFT}")
+        raise LockedError(f"the signers of updates are locked, and {cause} the lock. {_HOW_TO_LIFT}")

@@ -123,7 +123,7 @@ class Updater:
             require_data(updates.where)
             status = updates.status()
             if status["on_trial"] or status["pending"] is not None:  # the next boot may be of an earlier version
-                raise UpdateError("an update or a rollback is not confirmed yet: lock the publishers afterwards")
+                raise UpdateError("an update or a rollback is not confirmed yet: lock the signers afterwards")
             self._lock_publishers(updates.where)
 
     def unlock_publishers(self) -> None:

@@ -41,7 +41,7 @@ def check(
     sets: SetOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Validate the settings and their certificates, or the card file of a flashed gateway. Exit code 2 if invalid."""
+    """Validate the settings and their certificates, or a flashed gateway's setup file. Exit code 2 if invalid."""
     if config is None and not is_remote() and FILE.is_file() and card_check.is_card(FILE):
         config = FILE
     if config is not None and not is_remote() and card_check.is_card(config):
@@ -49,13 +49,13 @@ def check(
         for line in outcome.errors:
             print_error(f"{config}: {line}")
         if NO_PASSWORD in outcome.error_codes:
-            print_error("an empty password is valid only on a gateway that has already read it from this card")
+            print_error("an empty password is valid only on a gateway that has already read it from this setup file")
         if outcome.errors:
             raise typer.Exit(2)
         warnings = card_check.warnings(config)
         for line in warnings:
             print_error(f"{config}: warning: {line}")
-        say(as_json, f"Card file is valid: {config}", file=config, sound=True, warnings=warnings)
+        say(as_json, f"Setup file is valid: {config}", file=config, sound=True, warnings=warnings)
         return
     checked = gateway_at(config, data_dir, sets, listen).call(operations.check)
     source = checked["file"] or "no settings file, using defaults and overrides"

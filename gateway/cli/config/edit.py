@@ -94,7 +94,7 @@ def rollback(
 
 
 def dismiss(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """Dismiss the current reports of card errors and of settings changes that were undone at start-up."""
+    """Dismiss the current reports of errors in the setup file, and of changes that were undone at start-up."""
     say(as_json, "dismissed", **gateway_at(config, data_dir).call(operations.dismiss))
 
 

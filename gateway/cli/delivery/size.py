@@ -501,7 +501,7 @@ def _lines(
         ("  for PLCs", plcs_ram if load.plcs else "none; count them with --plcs"),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s"),
         ("  with the drain", f"{sized.written_per_message:.0f} bytes a message"),
-        ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
+        ("commits spaced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
         ("writes, online", f"{shown_size(round(sized.written_s_online))}/s"),
         ("flash endurance", f"{shown_size(board.endurance_bytes)}, write amplification {board.amplification:g}x"),
         ("  destinations online", worn(sized.flash_year_online)),

@@ -47,12 +47,14 @@ def flash_command(
     ] = None,
     card: Annotated[
         Path | None,
-        typer.Option("--card", metavar="FILE", help="Validate this file and write it as the card's forebay.toml."),
+        typer.Option("--card", metavar="FILE", help="Validate this file and write it as the setup file."),
     ] = None,
-    hostname: Annotated[str, typer.Option("--hostname", metavar="NAME", help="Set the host name on the card.")] = "",
+    hostname: Annotated[
+        str, typer.Option("--hostname", metavar="NAME", help="Set the host name in the setup file.")
+    ] = "",
     as_json: JsonOption = False,
     lock_publishers: Annotated[
-        bool, typer.Option("--lock-publishers", help="Let only the card or root add a publisher of updates.")
+        bool, typer.Option("--lock-publishers", help="Let only the setup file or root add a signer of updates.")
     ] = False,
 ) -> None:
     """Write an image to a disk and verify it.
@@ -92,7 +94,7 @@ def flash_command(
         typer.echo(f"{target}: {written} and verified{note}")
         if hostname:
             typer.echo(f"Boot it, then run: forebay login {hostname.partition('.')[0]}.local")
-            typer.echo("Unless the card has an admin, that needs the setup code from the gateway's console.")
+            typer.echo("Unless the setup file has an admin, that needs the setup code from the gateway's console.")
 
 
 def _choose_lock(target: Path, is_wanted: bool) -> None:
@@ -101,7 +103,7 @@ def _choose_lock(target: Path, is_wanted: bool) -> None:
         if not card_writing.has_template_lock(target):
             raise CardError(f"{target}: written, but not locked: --lock-publishers needs an image of 0.8.0 or later")
     elif card_writing.remove_template_lock(target):
-        print_error("the publishers of updates are not locked: use --lock-publishers, or later forebay update lock")
+        print_error("the signers of updates are not locked: use --lock-publishers, or later forebay update lock")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:

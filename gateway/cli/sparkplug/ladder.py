@@ -27,7 +27,7 @@ def ladder(
     if cli.printed_json(rows):
         return
     lines = [(row["node"], row["step"], _qos(row), _answer(row), _next_step(row)) for row in rows]
-    stdout().print(table(None, _full(rows[0])) if node else table(("node", "step", "QoS", "loss", "next"), lines))
+    stdout().print(table(None, _full(rows[0])) if node else table(("node", "level", "QoS", "loss", "next"), lines))
 
 
 def _answer(row: nodes.LadderRow) -> str:
@@ -124,7 +124,7 @@ def _facts(gateway: Target, node: str) -> NodeFacts:
 
 def _full(row: nodes.LadderRow) -> list[tuple[str, str]]:
     lines = [("node", row["node"]), ("loss", _answer(row)), ("next", _next_step(row)), ("data at QoS", _qos(row))]
-    lines += [("step", row["step"]), ("verdict", row["verdict"])]
+    lines += [("level", row["step"]), ("verdict", row["verdict"])]
     lines += [("from", row["source"]), ("profile", row["profile"])]
     lines += [("why", reason) for reason in row["why"]]
     lines += [(f"for {advice['to']}", advice["text"]) for advice in row["advice"]]

@@ -109,7 +109,7 @@ def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
     name = beside["version"] or "unknown" if beside["can_boot"] else "not bootable"
     typer.echo(f"inactive  {name} (slot {beside['slot']})")
     typer.echo(f"next      slot {found['boots_next']}")
-    typer.echo(f"trust     the publishers are {'locked' if found.get('publishers_locked') else 'not locked'}")
+    typer.echo(f"trust     the signers are {'locked' if found.get('publishers_locked') else 'not locked'}")
     if found["pending"] is not None:
         typer.echo(f"pending   {found['pending']['version']} is tried at the next boot")
     for row in reversed(found["ended"]):
@@ -165,7 +165,7 @@ def trust(
     if not yes:
         typer.echo(shown(f"{offered['name']} has the SHA-256 fingerprint"), err=True)
         typer.echo(f"  {offered['fingerprint']}", err=True)
-        ask("Its owner can replace the gateway's whole system. Is this the fingerprint that the publisher gave you?")
+        ask("Its owner can replace the gateway's whole system. Is this the fingerprint that the signer gave you?")
     if (remote := chosen_remote()) is not None:
         added = remote.call(updates.trust, io.BytesIO(content))
     else:
@@ -192,15 +192,18 @@ def distrust(
 
 @command(app)
 def lock(cli: Invocation, yes: YesOption = False, *, root: RootOption = ROOT) -> None:
-    """Lock the list of trusted CAs, so that an intruder cannot add one. Only the card or root can lift the lock."""
+    """Lock the list of trusted CAs, so that an intruder cannot add one. Only the setup file or root can unlock it."""
     if not yes:
-        ask("Only the card or root can lift the lock. It also prevents a rollback to a version before 0.8.0. Lock?")
+        ask(
+            "Only the setup file or root can lift the lock. "
+            "It also prevents a rollback to a version before 0.8.0. Lock?"
+        )
     if (remote := chosen_remote()) is not None:
         remote.call(updates.lock)
     else:
         with _local(root) as updater:
             updater.lock_publishers()
-    cli.say("the publishers of updates are locked", publishers_locked=True)
+    cli.say("the signers of updates are locked", publishers_locked=True)
 
 
 @command(app)
@@ -208,7 +211,7 @@ def unlock(cli: Invocation, *, root: RootOption = ROOT) -> None:
     """Lift the lock on the trusted CAs. Run this as root on the gateway itself."""
     with _local(root) as updater:
         updater.unlock_publishers()
-    line = "the publishers of updates are unlocked; a card with lock_publishers = true locks them at the next boot"
+    line = "the signers of updates are unlocked; lock_publishers = true in the setup file locks them at the next boot"
     cli.say(line, publishers_locked=False)
 
 

@@ -13,7 +13,9 @@ def require_status(root: Path = pair.ROOT) -> PairStatus:
         return status
     if pair.is_member(root):
         raise RefusedError("the pair service has not started: see journalctl --unit forebay-pair")
-    raise RefusedError("this is a single gateway: a pair needs a [pair] section on two cards before their first boot")
+    raise RefusedError(
+        "this is a single gateway: a pair needs a [pair] section in both setup files before the first boot"
+    )
 
 
 def require_switchable(status: PairStatus) -> None:

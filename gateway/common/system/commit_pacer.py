@@ -199,8 +199,8 @@ class CommitPacer:
             return ""
         self._announced = not self._announced
         if not self._announced:
-            return "commits are no longer paced"
-        return f"the flash wear allowance is spent: commits are paced up to {self._longest_ms} ms apart" + life_text(
+            return "commits are no longer spaced"
+        return f"the flash wear allowance is spent: commits are spaced up to {self._longest_ms} ms apart" + life_text(
             self.allowance.life_s()
         )
 

@@ -17,7 +17,7 @@ def check(store: StoreStatus) -> Iterator[Finding]:
     if pacing and pacing["limited"] and pacing["interval_ms"]:
         advice = faults.pacing_advice(pacing)
         names = ", ".join(pacing["limited"][:NAMES_SHOWN]) + (" and others" if pacing["limited"][NAMES_SHOWN:] else "")
-        what = f"commit pacing limits {names} to one inflight window per {pacing['interval_ms']} ms{advice.life}"
+        what = f"spaced commits limit {names} to one inflight window per {pacing['interval_ms']} ms{advice.life}"
         yield Finding("commit_pacing", WARNING, what, advice.cause, advice.fix, GATEWAY, HERE)
     else:
         yield from map(finding_of, faults.of_pacing(store))
@@ -35,8 +35,8 @@ def wear(store: StoreStatus) -> Iterator[Finding]:
     else:
         what = "commits are not shared, so the storage wears several times faster than it needs to"
         why = (
-            "sharing slows no device and replaces pacing; on a flash card, a crash can then lose the last second of "
-            "Sparkplug data at QoS 0, instead of 100 ms"
+            "sharing slows no device and replaces spaced commits; on a flash card, a crash can then lose the last "
+            "second of Sparkplug data at QoS 0, instead of 100 ms"
         )
     yield Finding("commits_not_shared", NOTE, what, why, faults.SHARE_COMMAND, GATEWAY, HERE)
 

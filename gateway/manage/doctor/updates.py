@@ -12,8 +12,8 @@ def check(publishers_locked: bool | None) -> Iterator[Finding]:
         yield Finding(
             "update_publishers_unlocked",
             NOTE,
-            "the publishers of updates are not locked",
-            "whoever steals an admin's login or breaks into the broker can add a publisher, and replace the system",
+            "the signers of updates are not locked",
+            "whoever steals an admin's login or breaks into the broker can add a signer, and replace the system",
             "forebay update lock",
             GATEWAY,
             HERE,

@@ -103,7 +103,7 @@ def network(gateway: Gateway) -> NetworkStatus:
 def set_network(
     gateway: Gateway, changes: dict[str, Any], revert_after_s: Annotated[int, Range(20, 3600)] = 120
 ) -> NetworkChange:
-    """Replace `hostname`, `network` or `wifi`, given as on the card. The change reverts unless it is confirmed.
+    """Replace `hostname`, `network` or `wifi`, given as in the setup file. The change reverts unless confirmed.
 
     `network` is one table, or a list with one for each port or VLAN.
     """

@@ -75,6 +75,6 @@ def distrust(gateway: Gateway, fingerprint: str) -> dict[str, str]:
 
 @operation("POST", "/update/lock", ADMIN)
 def lock(gateway: Gateway) -> dict[str, bool]:
-    """Lock the list of trusted CAs. Only the card or root on the gateway can lift the lock."""
+    """Lock the list of trusted CAs. Only the setup file or root on the gateway can lift the lock."""
     privileged.update_lock()
     return {"publishers_locked": True}

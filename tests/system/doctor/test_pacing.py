@@ -48,7 +48,7 @@ def test_doctor_names_the_publisher_slowed_by_commit_pacing(tmp_path: Path, sett
             if (store := store_of(broker))["pacing"]["limited"] and faults.is_retained_traffic(store["pacing"]):
                 break
         [finding] = pacing.check(store)
-        assert finding.what.startswith("commit pacing limits plc to one inflight window per 100 ms")
+        assert finding.what.startswith("spaced commits limit plc to one inflight window per 100 ms")
         assert why in finding.why and finding.setting.startswith("store.retained_interval")
 
 

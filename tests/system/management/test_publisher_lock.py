@@ -75,7 +75,7 @@ def test_admin_locks_the_publishers_in_the_browser(gateway):
 
     page = gateway.page()
     before = submit("/login", user="admin", password=PASSWORD)
-    assert "Lock the publishers" in before and "Trust this CA" in before
+    assert "Lock the signers" in before and "Trust this CA" in before
     after = submit("/system", action="lock")
     assert "This list is locked" in after and "Trust this CA" not in after
 

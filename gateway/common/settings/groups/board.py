@@ -32,9 +32,9 @@ class BoardSettings:
         "store.share_commits",
         AutoBoolean(),
         AUTO,
-        "Reduce flash wear without pacing: hold a PUBACK for up to 0.5 s while that does not slow its publisher, and "
-        'give Sparkplug the crash window of plain QoS 0. "auto" = on for a new gateway, unless a commit window, '
-        "commit interval or pacing is set; an update leaves it as it was.",
+        "Reduce flash wear without spaced commits: hold a PUBACK for up to 0.5 s while that does not slow its "
+        'publisher, and give Sparkplug the crash window of plain QoS 0. "auto" = on for a new gateway, unless a '
+        "commit window, commit interval or wear allowance is set; an update leaves it as it was.",
     )
     store_accepted_life_years: int = setting(
         "store.accepted_life_years",
@@ -46,21 +46,21 @@ class BoardSettings:
         "store.commit_interval_ms",
         Integer(0, 1000),
         0,
-        "Fixed minimum time between group commits, in ms. If set, even to 0, it replaces pacing by the wear allowance.",
+        "Fixed minimum time between group commits, in ms. If set, even to 0, the wear allowance spaces no commits.",
     )
     store_paced_interval_ms: int = setting(
         "store.paced_interval_ms",
         Integer(0, 1000),
         100,
         "Longest time between commits while a board's wear allowance is spent, in ms. Higher values reduce flash wear "
-        "but delay acknowledgements; 0 = never pace, the default with store.share_commits.",
+        "but delay acknowledgements; 0 = never space commits, the default with store.share_commits.",
     )
     store_wear_allowance: int = setting(
         "store.wear_allowance",
         Size(0, words={"auto": AUTO_ALLOWANCE}),
         "auto",
-        'Most writes that can be saved up for unpaced commits; "auto" = a twentieth of what the storage endures, '
-        "0 = always pace. It also limits the reserve for outages.",
+        'Most writes that can be saved up before commits are spaced; "auto" = a twentieth of what the storage endures, '
+        "0 = always space commits. It also limits the reserve for outages.",
     )
     store_endurance: int = setting(
         "store.endurance",

@@ -268,7 +268,7 @@ class UplinkRow:
         Boolean(),
         False,
         "Queue QoS 0 messages on disk and forward them at QoS 1, unless their rule has qos = 0. "
-        "forebay uplink add, the browser and the card turn it on for a new destination.",
+        "forebay uplink add, the browser and the setup file turn it on for a new destination.",
         option=Option(help="Queue QoS 0 on disk and deliver it at QoS 1; on when added."),
         form=FormField("Queue QoS 0 messages", "", QUEUE_SECTION, preset=True),
         since="0.4.0",

@@ -112,7 +112,7 @@ def test_each_card_error_is_one_line_and_valid_settings_still_apply(places: Plac
     rest = '[[collector]]\nname = "tele"\npassword = "12345678"\ntopics = ["a/#"]\n'
     found = start(places, text + rest)
     assert found.errors[0].isprintable()
-    unwiped = ["forebay.toml: the file cannot be edited: passwords stay on the card"]
+    unwiped = ["forebay.toml: the file cannot be edited: passwords stay in the setup file"]
     assert found.errors[1:] == (unwiped if card(places).endswith(rest) else [])
     assert Passwords(places.users).verify("tele", b"12345678")
     load(SettingsOrigins(places.settings), {})

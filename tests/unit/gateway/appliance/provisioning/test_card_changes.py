@@ -126,7 +126,7 @@ def test_certificate_files_are_copied_and_private_keys_erased(places: Places) ->
     (places.fat / "ca.crt").write_bytes(ssl.PEM_cert_to_DER_cert(plant.cert_pem.bytes().decode()))
     client.cert_chain_pems[0].write_to_path(places.fat / "me.crt")
     text = f'{UPLINK}ca = "/settings/ca.crt"\ncert = "me.crt"\nkey = "me.key"\n'
-    assert start(places, text).errors == ["uplink cloud: key: me.key: there is no such file on the card"]
+    assert start(places, text).errors == ["uplink cloud: key: me.key: there is no such file beside the setup file"]
     plant.private_key_pem.write_to_path(places.fat / "me.key")
     assert "mismatch" in start(places).errors[0] and (places.fat / "me.key").exists()
     (places.fat / "me.key").write_bytes(client.private_key_pem.bytes().decode().encode("utf-16"))

@@ -117,7 +117,7 @@ def test_pair_locks_both_boxes_and_an_unlocked_box_cannot_add_to_a_locked_one(ro
         assert is_locked(root) and is_locked(standby)
         updating.store_authorities_on_standby(authorities.stored_pem(appliance(root)))  # as each update does
         active.unlock_publishers()
-        with pytest.raises(UpdateError, match="standby: the publishers of updates are locked"):
+        with pytest.raises(UpdateError, match="standby: the signers of updates are locked"):
             active.trust(second)
     assert len(active.trusted()) == 1 and Updater(standby).trusted() == active.trusted()
 

@@ -107,7 +107,10 @@ def test_flash_writes_the_card_file_and_its_companion_files(
 def test_nothing_is_flashed_with_an_invalid_card_file(forebay: Forebay, tmp_path: Path, card: Path) -> None:
     flash = ("image", "flash", str(image(tmp_path / "image", "gpt")), str(tmp_path / "disk"))
     (tmp_path / "tls/plant.crt").unlink()
-    for options, cause in ((("--card", str(card)), "no such file on the card"), (("--hostname", "a b"), "hyphens")):
+    for options, cause in (
+        (("--card", str(card)), "no such file beside the setup file"),
+        (("--hostname", "a b"), "hyphens"),
+    ):
         code, _, error = forebay(*flash, *options)
         assert code == 2 and cause in error and not (tmp_path / "disk").exists()
 

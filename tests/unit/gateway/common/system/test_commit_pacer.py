@@ -165,7 +165,7 @@ def test_commit_pacing_is_announced_once_with_the_expected_card_life(card: Card)
     assert report["paced"] and report["life_s"] == pytest.approx(PI.lifetime_bytes / 512_000, rel=0.01)
     assert pacer.take_notice(gateway.now).endswith("100 ms apart; at this rate the storage lasts 84 d 18 h")
     assert pacer.take_notice(gateway.now + PACED_MS - 1) == ""
-    assert pacer.take_notice(gateway.now + PACED_MS) == "commits are no longer paced"
+    assert pacer.take_notice(gateway.now + PACED_MS) == "commits are no longer spaced"
 
 
 def test_interrupted_streak_starts_again_and_a_full_list_keeps_its_names():

@@ -13,7 +13,7 @@ PACING = {"limited": [], "interval_ms": 250, "fixed": True, "allowance_bytes": N
 @pytest.mark.parametrize(("clients", "names"), [("abcde", "a, b, c, d, e"), ("abcdef", "a, b, c, d, e and others")])
 def test_limited_publishers_are_named_in_one_finding(clients, names):
     (found,) = check({"pacing": PACING | {"limited": list(clients), "paced": True}})
-    assert found.what == f"commit pacing limits {names} to one inflight window per 250 ms"
+    assert found.what == f"spaced commits limit {names} to one inflight window per 250 ms"
     assert found.why == "store.commit_interval_ms is set"
     assert found.setting.endswith("remove store.commit_interval_ms")
 
