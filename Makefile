@@ -1,4 +1,4 @@
-.PHONY: help run compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill manual docs lock clean
+.PHONY: help run demo compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill manual docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd docs tools/manual -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
@@ -17,6 +17,9 @@ help:  ## show this list
 run: .venv/.installed  ## install into .venv and start a local gateway with its web UI, data in ./var
 	@grep -q compiled .venv/.installed || .venv/bin/python tools/compile_memory.py advise
 	@exec .venv/bin/forebay run --local --data-dir var
+
+demo: .venv/.installed  ## take a collector away, kill a gateway and count every value, in under a minute
+	@.venv/bin/forebay demo
 
 compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc and 3 GiB of memory, and takes 5 to 17 minutes
 	@grep -q compiled .venv/.installed || tools/setup compile
@@ -109,7 +112,7 @@ sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug mod
 	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) --dist worksteal tests/property/sparkplug/test_sparkplug_model.py tests/property/rows tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
 
 tck: .venv/.dev .venv/.installed  ## run the Eclipse Sparkplug TCK from its download TCK_KIT; TCK='mapping/*' selects tests
-	$(if $(TCK_KIT),,$(error set TCK_KIT to a ready-built TCK such as Eclipse-Sparkplug-TCK-3.0.0.zip; see docs/reference/sparkplug.md))
+	$(if $(TCK_KIT),,$(error set TCK_KIT to a ready-built TCK such as Eclipse-Sparkplug-TCK-3.0.0.zip; see docs/design/sparkplug.md))
 	PYTHONPATH='$(CURDIR)' .venv/bin/python -m tests.tck '$(TCK_KIT)' $(foreach one,$(TCK),'$(one)')
 
 drill: .venv/.dev compile  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate 20 years and a ten-hour collector outage

@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from typer.core import TyperGroup
 from typer.main import get_command
@@ -16,35 +16,69 @@ _HEAD: Final = """# All commands
 Generated from the commands' own help by `make docs`; do not edit.
 
 `forebay COMMAND --help` prints the same text. [The command line](cli.md) explains how a command finds its gateway, and
-lists the exit codes. Many commands take these options, which the tables below leave out:
+lists the exit codes. Many commands take these options, which the lists below leave out:
 
-| Option | Meaning |
-|---|---|
-| `--gateway NAME` | Run the command on a gateway that you have [logged in](../install/command-line.md) to. |
-| `--config FILE`, `-c FILE` | Use the local gateway with this settings file. |
-| `--data-dir FOLDER` | Use the local gateway with this data folder. |
-| `--json` | Print JSON for a program to read. |
+- `--gateway NAME`: Run the command on a gateway that you have [logged in](../install/command-line.md) to.
+- `--config FILE`, `-c FILE`: Use the local gateway with this settings file.
+- `--data-dir FOLDER`: Use the local gateway with this data folder.
+- `--json`: Print JSON for a program to read.
+
+An option that several commands share is described once, at the first of them. Two options stand in the usage lines:
+
+- `--dry-run`: Show the changes without saving them.
+- `--yes`, `-y`: Do not ask for confirmation.
 """
 _COMMON_OPTIONS: Final = ("--gateway", "--config", "--data-dir", "--json")
+_SAYS_ONLY_NAME: Final = re.compile(r"Name of the \w+\.")  # the usage line says as much
+
+
+class Option(NamedTuple):
+    name: str
+    row: str  # its line in a list
 
 
 def page() -> str:
-    return "\n".join([_HEAD, *_sections(get_command(app), [])])
+    return "\n".join([_HEAD, *_sections(get_command(app), ["forebay"], {})])
 
 
-def _sections(group: Any, words: list[str]) -> Iterator[str]:
+def _sections(group: Any, words: list[str], described_at: dict[Option, str]) -> Iterator[str]:
+    """Yield the paragraphs of a group's commands. ``described_at`` collects the first command of each option."""
     for name, command in sorted(group.commands.items()):
         if command.hidden:
             continue
-        yield f"{'###' if words else '##'} forebay {' '.join([*words, name])}\n"
+        title = " ".join([*words, name])
+        yield f"{'###' if len(words) > 1 else '##'} {title}\n"
         yield from map(_paragraph, filter(None, help_text(command).split("\n\n")))
         if isinstance(command, TyperGroup):
-            yield from _sections(command, [*words, name])
-            continue
-        arguments = [argument_usage(param) for param in command.params if param.param_type_name == "argument"]
-        yield f"    forebay {' '.join([*words, name, *arguments])}\n"
-        if rows := list(_rows(command)):
-            yield "".join(["| Argument or option | Meaning |\n|---|---|\n", *rows])
+            yield from _sections(command, [*words, name], described_at)
+        else:
+            yield from _usage_and_options(command, title, described_at)
+
+
+def _usage_and_options(command: Any, title: str, described_at: dict[Option, str]) -> Iterator[str]:
+    arguments = [param for param in command.params if param.param_type_name == "argument"]
+    usage = [title, *map(argument_usage, arguments)]
+    rows = [_argument_row(param) for param in arguments if param.help and not _SAYS_ONLY_NAME.fullmatch(param.help)]
+    shared: dict[str, list[str]] = {}
+    for option in _options(command):
+        if option.row in _HEAD:
+            usage.append(f"[{option.name}]")
+        elif option in described_at:
+            shared.setdefault(described_at[option], []).append(f"`{option.name}`")
+        else:
+            described_at[option] = title
+            rows.append(option.row)
+    if usage != [title]:
+        yield f"    {' '.join(usage)}\n"
+    if rows:
+        yield "".join(rows)
+    if shared:
+        lists = (f"{_link(first)}: {', '.join(names)}" for first, names in shared.items())
+        yield f"As for {'; '.join(lists)}.\n"
+
+
+def _link(title: str) -> str:
+    return f"[{title.removeprefix('forebay ')}](#{title.replace(' ', '-')})"
 
 
 def _paragraph(text: str) -> str:
@@ -55,16 +89,17 @@ def _paragraph(text: str) -> str:
     return _escaped(text) + "\n"
 
 
-def _rows(command: Any) -> Iterator[str]:
+def _argument_row(param: Any) -> str:
+    return f"- `{param.metavar or param.name.upper()}`: {_escaped(param.help)}\n"
+
+
+def _options(command: Any) -> Iterator[Option]:
     for param in command.params:
-        if param.param_type_name == "argument":
-            if param.help:
-                name = (param.metavar or param.name.upper()).replace("|", "\\|")
-                yield f"| `{name}` | {_escaped(param.help)} |\n"
-        elif not param.hidden and not any(name in _COMMON_OPTIONS for name in param.opts):
-            value = "" if param.is_flag else f" {param.metavar or param.opts[0].lstrip('-').upper()}"
-            names = ", ".join(f"`{name}{value}`" for name in [*param.opts, *param.secondary_opts]).replace("|", "\\|")
-            yield f"| {names} | {_escaped(option_help(param))} |\n"
+        if param.param_type_name == "argument" or param.hidden or any(name in _COMMON_OPTIONS for name in param.opts):
+            continue
+        value = "" if param.is_flag else f" {param.metavar or param.opts[0].lstrip('-').upper()}"
+        names = ", ".join(f"`{name}{value}`" for name in [*param.opts, *param.secondary_opts])
+        yield Option(param.opts[0], f"- {names}: {_escaped(option_help(param))}\n")
 
 
 def _escaped(text: str) -> str:

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterator
 
 from gateway.common.settings.groups import collector, input, mapping, output, source, uplink
+from gateway.common.settings.kinds import DURATION_EXAMPLES, SIZE_EXAMPLE, Kind
 from gateway.common.settings.row_kinds import Key, Unset
 from gateway.common.settings.table import GROUPS
 
@@ -26,13 +27,13 @@ Keys are lower case. Units and keywords may have any case, as in `"1.5 GB"`, `"7
 UTF-8 or UTF-16, with any line ends and with curly quotes; Windows-1252 works if all values are ASCII. Commands that
 edit it save it as UTF-8.
 
-"Applies" says when a change takes effect: at a reload (`forebay config set` does one), or only after a restart.
+A change takes effect at a reload, which `forebay config set` does, unless the key says that it needs a restart.
 """
 _GROUP = """
 ## {}
 
-| Key | Default | Allowed | Applies | Environment | Description |
-|---|---|---|---|---|---|
+| Key | Default | Allowed | Environment | Description |
+|---|---|---|---|---|
 """
 _TAIL = """
 ## Tables in the file
@@ -129,8 +130,8 @@ def lines() -> Iterator[str]:
         for entry in entries:
             default = entry.kind.show(entry.kind.parse(entry.default))
             env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
-            applies = "restart" if entry.restart else "reload"
-            yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, applies, env, entry.help)
+            description = f"{entry.help} Needs a restart." if entry.restart else entry.help
+            yield _row(f"`{entry.name}`", f"`{default}`", _allowed(entry.kind), env, description)
     tables = {
         _TAIL: collector.OPTIONS,
         _UPLINK: uplink.FIELDS,
@@ -142,7 +143,13 @@ def lines() -> Iterator[str]:
     for head, keys in tables.items():
         yield head
         for key, field in keys.items():
-            yield _row(f"`{key}`", _default(field), field.kind.allowed, _description(field))
+            yield _row(f"`{key}`", _default(field), _allowed(field.kind), _description(field))
+
+
+def _allowed(kind: Kind) -> str:
+    """Shorten the words of an error message. The head of the page gives the examples of units once."""
+    text = kind.allowed.replace(DURATION_EXAMPLES, "").replace(SIZE_EXAMPLE, "")
+    return text.removeprefix("an integer from ").removeprefix("one of ").removesuffix(" in quotes")
 
 
 def _description(key: Key) -> str:

@@ -175,7 +175,7 @@ def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--module", nargs=argparse.REMAINDER, help="run this module of tests.bench instead, with the arguments after it"
     )
-    parser.add_argument("--update-docs", action="store_true", help="put the results into README.md and docs/")
+    parser.add_argument("--update-docs", action="store_true", help="put the results into the benchmark page")
     parser.add_argument("--broker", choices=[FOREBAY, MOSQUITTO], help="measure one of the two")
     parser.add_argument(
         "--check", action="store_true", help="exit 1 when a target is missed, or a module is not compiled"

@@ -1,6 +1,8 @@
 """A plant of 120 machines on a bad morning: the database is down, a line is silent, and so is one meter."""
 
 import io
+import json
+import math
 import re
 import tomllib
 from typing import NamedTuple
@@ -13,11 +15,13 @@ from gateway.common.auth.policy import ADMIN, Access, stored_role
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, Stand, sign_in, visit
 from tests.browser.pages import WHERE, accessible, follow, save_for_docs, see
+from tests.support.mqtt.wire import Wire
 from tests.support.named_plant import Machine, Traffic, machines, source_tables
 from tests.support.peers.required import require
 from tests.support.process.harness import free_port
 from tests.support.process.status_page import broker_with_page
 from tests.support.process.waiting import wait_for
+from tests.support.sparkplug.checking_relay import utc_ms
 
 pytestmark = pytest.mark.slow
 
@@ -35,6 +39,7 @@ database = "plant"
 user = "forebay"
 topics = ["plant/#"]
 """
+OVEN_TAGS = "name,address,type,scale,unit\nTemperature,30008,int16,0.1,°C\nHeating,00004,,,"
 PROBLEMS = ["plantdb cannot store values", "Line 2 is silent: all 18 machines", "Compressor meter 1 is silent"]
 
 
@@ -266,6 +271,22 @@ def test_the_report_has_a_band_and_offers_a_sheet_for_each_machine(page):
     assert len(sheets) >= 120 and {"Boiler 1", "Oven 2.1"} <= set(sheets)
 
 
+def send_a_shift(port):
+    """An oven heats up, holds its temperature for 16 hours, and cools down."""
+    temperature = 20.0
+    with Wire.connect(port, "oven") as oven:
+        for minutes_ago in range(24 * 60, 0, -2):
+            target = 180 if 3 * 60 < minutes_ago < 19 * 60 else 20
+            power = min(max(target - temperature, 0) + 8 * (target > 20), 45)
+            temperature += (target - temperature) / 20 + math.sin(minutes_ago / 7) / 2
+            tags = (("Temperature", temperature, "°C"), ("Power", power, "kW"))
+            at = utc_ms() - 60_000 * minutes_ago
+            values = [
+                {"tag": tag, "value": round(value, 1), "unit": unit, "timestamp": at} for tag, value, unit in tags
+            ]
+            oven.publish_done("plant/oven", json.dumps(values).encode(), qos=1)
+
+
 @pytest.mark.skipif(not WHERE, reason="it only takes the pictures of the manual")
 def test_pictures(page, morning):
     for name, path in (
@@ -276,3 +297,26 @@ def test_pictures(page, morning):
         page.goto(morning.stand.address + path)
         page.wait_for_timeout(2500)  # for values and their trends
         save_for_docs(page, f"morning-{name}-1280")
+
+    page.goto(f"{morning.stand.address}/sources/tags?name={morning.marked_up.name}")
+    page.get_by_label("Name of Force", exact=True).fill("Ram force")
+    page.get_by_label("Scale of Motor current", exact=True).fill("0.1")
+    save_for_docs(page, "tags-1280")
+    page.get_by_role("button", name="Save the changes").first.click()
+    see(page, "Nothing is saved yet")
+    save_for_docs(page, "preview-1280")
+
+    page.goto(f"{morning.stand.address}/inputs/add")
+    page.get_by_label("Protocol", exact=True).select_option("modbus")
+    page.get_by_label("Name", exact=True).fill("oven")
+    page.get_by_label("Address", exact=True).fill("modbus://10.0.0.6")
+    page.get_by_label("Tags", exact=True).fill(OVEN_TAGS)
+    save_for_docs(page, "plc-form-1280")
+
+    send_a_shift(morning.stand.broker.port)
+    page.goto(
+        f"{morning.stand.address}/trend?" + "&".join(f"source=plant/oven&tag={tag}" for tag in ("Temperature", "Power"))
+    )
+    see(page, "values in this period")
+    page.wait_for_timeout(1000)  # for the second line
+    save_for_docs(page, "trend-1280")

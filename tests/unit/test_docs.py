@@ -18,11 +18,17 @@ from gateway.web.navigation import TABS
 from tests.support.process.harness import REPO
 
 DOCS = REPO / "docs"
-PAGES = [REPO / "README.md", REPO / "CHANGELOG.md", REPO / "SECURITY.md", *sorted(DOCS.rglob("*.md"))]
+PAGES = [*sorted(REPO.glob("*.md")), *sorted(DOCS.rglob("*.md"))]
 GUIDE = [page for page in DOCS.rglob("*.md") if page.parent.name not in ("reference", "design", "advanced", "docs")]
 GUIDE.append(DOCS / "what-happens.md")
 FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "tools")
-WITH_EARLIER_RELEASES = ("CHANGELOG.md", "upgrade-notes.md", "store-format.md", "history-format.md")
+WITH_EARLIER_RELEASES = (
+    "CHANGELOG.md",
+    "UPGRADING-EARLIER.md",
+    "upgrade-notes.md",
+    "store-format.md",
+    "history-format.md",
+)
 FOR_DEVELOPERS = ("contributing.md", "architecture.md")  # they say how to stay compatible, but name no release
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 

@@ -1,6 +1,11 @@
-"""Adapt ProperDocs, the site generator, to the manual: its navigation, its kind of Markdown and its search index."""
+"""Adapt ProperDocs, the site generator, to the manual: its navigation, its kind of Markdown and its search index.
+
+The site leaves out the last book of the index, whose pages are for developers.
+"""
 
 import json
+import os
+import posixpath
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -14,6 +19,8 @@ from markdown_it import MarkdownIt
 from properdocs.plugins import event_priority
 
 ROOT: Final = Path(__file__).resolve().parents[2]
+FOR_DEVELOPERS: Final = "## For developers\n"
+_LINK_TO_A_PAGE: Final = re.compile(r"\[(?P<text>[^\]]+)\]\((?P<path>[\w./-]+\.md)(?P<anchor>#[^)]*)?\)")
 _COMMONMARK: Final = MarkdownIt("commonmark", {"html": False, "xhtmlOut": True}).enable("table")
 
 
@@ -63,12 +70,45 @@ def navigation(contents: str) -> list[dict[str, Any]]:
     return books
 
 
+def served_contents(docs: str) -> str:
+    return Path(docs, "index.md").read_text(encoding="utf-8").partition(FOR_DEVELOPERS)[0]
+
+
+def served_pages(docs: str) -> set[str]:
+    return {"index.md", *(link["path"] for link in _LINK_TO_A_PAGE.finditer(served_contents(docs)))}
+
+
 def on_config(config: Any) -> None:
-    config.nav = navigation(Path(config.docs_dir, "index.md").read_text(encoding="utf-8"))
+    config.nav = navigation(served_contents(config.docs_dir))
     config.markdown_extensions.append(CommonMark())
     config.mdx_configs["toc"]["slugify"] = github_anchor
     version = re.search(r'__version__.*"(.+)"', (ROOT / "gateway/__init__.py").read_text(encoding="utf-8"))
     config.extra["version"] = version[1] if version else ""
+
+
+def on_files(files: Any, config: Any) -> None:
+    served = served_pages(config.docs_dir)
+    for file in list(files.documentation_pages()):
+        if file.src_uri not in served:
+            files.remove(file)
+
+
+def on_page_markdown(markdown: str, page: Any, config: Any, files: Any) -> str:
+    """Point the links to other pages at the repository. GitHub Actions gives its address; otherwise name the file."""
+    server, repository = os.environ.get("GITHUB_SERVER_URL"), os.environ.get("GITHUB_REPOSITORY")
+
+    def served_link(link: re.Match[str]) -> str:
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(page.file.src_uri), link["path"]))
+        if files.get_file_from_path(target):
+            return link[0]
+        path = posixpath.normpath(f"docs/{target}")
+        if server and repository:
+            return (
+                f"[{link['text']}]({server}/{repository}/blob/v{config.extra['version']}/{path}{link['anchor'] or ''})"
+            )
+        return f"{link['text']} (`{path}` in Forebay's source)"
+
+    return _LINK_TO_A_PAGE.sub(served_link, markdown.partition(FOR_DEVELOPERS)[0])
 
 
 @event_priority(-100)  # after the search plugin

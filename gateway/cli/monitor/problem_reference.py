@@ -2,6 +2,7 @@
 
 import re
 import sys
+from itertools import groupby
 from typing import Final
 
 from gateway.common.problems.catalogue import PROBLEMS
@@ -14,7 +15,7 @@ Generated from `gateway/common/problems/catalogue.py` by `make docs`; do not edi
 
 Look up a reason of the [health](monitoring.md#health) or an [alarm](monitoring.md#alarms) by its code. The gateway's
 own message gives the names and figures that stand here in capitals. A problem of the level `ok` only announces a loss;
-the health counts its gap. An alarm marked with \\* can come
+the health counts its gap. Causes that stand together share the lines below them. An alarm marked with \\* can come
 [five minutes later](monitoring.md#when-the-gateway-checks).
 """
 _GUIDES: Final = {  # a section of the user's guide, and the codes that it explains
@@ -48,32 +49,33 @@ def page() -> str:
         parts.append(f"## `{code}`\n")
         for section, codes in _GUIDES.items():
             if code in codes:
-                parts.append(f"The [user's guide](../{section}) explains this problem.\n")
-        parts += [_entry(problem) for problem in PROBLEMS.values() if problem.code == code]
+                parts.append(f"See the [guide](../{section}).\n")
+        for facts, alike in groupby((problem for problem in PROBLEMS.values() if problem.code == code), _facts):
+            parts += [f"{problem.begins[0].upper()}{problem.begins[1:]}.\n" for problem in alike]
+            parts.append(facts)
     return "\n".join(parts)
 
 
-def _entry(problem: Problem) -> str:
+def _facts(problem: Problem) -> str:
     ends = problem.ends
     if problem.quiet_s:
         ends += f"; the alarm recovers {span(1000 * problem.quiet_s)} later"
     return (
-        f"{problem.begins[0].upper()}{problem.begins[1:]}.\n\n"
         f"- **Next step:** {problem.general_step or _with_placeholders(problem.step)}.\n"
-        f"- Its level is `{problem.level}`, and {_alarm(problem)}.\n"
-        f"- It ends {ends}.\n"
+        f"- Level `{problem.level}`; {_alarm(problem)}. "
+        f"It ends {ends}.\n"
     )
 
 
 def _alarm(problem: Problem) -> str:
-    alarm = "the alarm" if problem.alarm == problem.code else f"the alarm `{problem.alarm}`"
+    alarm = "alarm" if problem.alarm == problem.code else f"alarm `{problem.alarm}`"
     if problem.surveyed:
         alarm += "\\*"
     if problem.delay_s == OFFLINE_AFTER:
-        return f"{alarm} comes after `alarms.offline_after`"
+        return f"{alarm} after `alarms.offline_after`"
     if problem.delay_s:
-        return f"{alarm} comes after {span(1000 * problem.delay_s)}"
-    return f"{alarm} comes at once"
+        return f"{alarm} after {span(1000 * problem.delay_s)}"
+    return f"{alarm} at once"
 
 
 def _with_placeholders(template: str) -> str:

@@ -29,6 +29,8 @@ _DURATIONS_MS |= {
     for plural in ("", "s")
 }
 SIZE_MAX: Final = 1 << 50  # bytes; the compiled core uses 64-bit integers
+SIZE_EXAMPLE: Final = ' or a size such as "512MiB"'
+DURATION_EXAMPLES: Final = ' or a duration such as "30s", "5m", "2h", "7d"'
 KEYS: Final = Path("/etc/forebay/credentials")  # what forebay.service loads from there, only its process can read
 KEY_PREFIX: Final = "keys_"  # what systemd puts before the names of that folder
 _WHOLE = re.compile(r"[+-]?[0-9]{1,30}")  # int() refuses what is far longer
@@ -196,7 +198,7 @@ class Size(Integer):
 
     def __init__(self, low: int = 0, high: int = SIZE_MAX, words: dict[str, int] | None = None) -> None:
         super().__init__(low, high, words)
-        self.allowed = _or_words(f'an integer{_range(low, high)} (bytes) or a size such as "512MiB"', self.words)
+        self.allowed = _or_words(f"an integer{_range(low, high)} (bytes){SIZE_EXAMPLE}", self.words)
 
     def parse(self, value: object) -> int:
         if isinstance(value, str) and value.lower() not in self.words:
@@ -225,7 +227,7 @@ class Duration(Kind):
         self.words = words or {}
         self.ms = ms
         limits = _range(low, None if high == NEVER else high)
-        self.allowed = _or_words(f'seconds{limits} or a duration such as "30s", "5m", "2h", "7d"', self.words)
+        self.allowed = _or_words(f"seconds{limits}{DURATION_EXAMPLES}", self.words)
 
     def parse(self, value: object) -> int:
         if isinstance(value, str):

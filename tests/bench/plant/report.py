@@ -145,25 +145,8 @@ def comparison(figures: Figures) -> str:
     return markdown({**figures, "runs": runs}, _COMPARED_BROKERS)
 
 
-def headline(figures: Figures) -> str:
-    """Return the README's durable rate, from a full run."""
-
-    def shown(row: str, key: str, broker: str = FOREBAY) -> str:
-        return number(value(figures, row, broker, key))
-
-    def versus(row: str, key: str, other: str) -> str:
-        return f"{ratio(figures, row, key, FOREBAY, other):.1f}"
-
-    text = (
-        f"With the collector offline, each PUBACK follows an fsync: {shown('away-1', 'rate')} messages/s for one "
-        f"device and {shown('away-50', 'rate')} for 50. That is {versus('away-1', 'rate', NATS)} and "
-        f"{versus('away-50', 'rate', NATS)} times nats-server with the same guarantee."
-    )
-    return textwrap.fill(text, 130, initial_indent="- ", subsequent_indent="  ") + "\n"
-
-
 def update_docs(figures: Figures, repository: Path) -> None:
-    """Replace the text between the bench markers of the README and the benchmark page."""
-    for name, text in (("README.md", headline(figures)), ("docs/reference/benchmarks.md", comparison(figures))):
-        before, after = MARKED.split((repository / name).read_text())
-        (repository / name).write_text(before + text + after)
+    """Replace the text between the bench markers of the benchmark page."""
+    page = repository / "docs/reference/benchmarks.md"
+    before, after = MARKED.split(page.read_text())
+    page.write_text(before + comparison(figures) + after)

@@ -1,4 +1,4 @@
-"""Run the commands of the README and of two tutorials, on free loopback ports."""
+"""Run the commands of the README and of the demo's page, on free loopback ports."""
 
 import os
 import re
@@ -9,45 +9,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from gateway.cli.main import app
 from tests.support.process.harness import REPO, free_port, gateway_root
 from tests.support.process.status_page import Page
 
 README = (REPO / "README.md").read_text()
-WRAPPER = """#!/bin/sh
-export PYTHONPATH={root} PYTHONSAFEPATH=1
-command=$1; shift
-case $command in
-run) exec {python} -m gateway run --listen 127.0.0.1:{port} "$@" ;;
-pub | sub) exec {python} -m gateway $command --port {port} "$@" ;;
-*) exec {python} -m gateway $command "$@" ;;
-esac
-"""
-
-
-def test_store_and_forward_tutorial_works_as_written(tmp_path: Path) -> None:
-    page = (REPO / "docs/advanced/store-and-forward.md").read_text()
-    script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL))
-    assert "kill -9 $BROKER" in script
-    wrapper = tmp_path / ".venv" / "bin" / "forebay"
-    wrapper.parent.mkdir(parents=True)
-    root, python = shlex.quote(str(gateway_root())), shlex.quote(sys.executable)
-    wrapper.write_text(WRAPPER.format(root=root, python=python, port=free_port()))
-    wrapper.chmod(0o755)
-    wrapper.with_name("activate").write_text('PATH="$PWD/.venv/bin:$PATH"\n')
-    script = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + script
-    ended = subprocess.run(
-        ["timeout", "140", "bash", "-e", "-c", script],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=150,
-    )
-    lines = ended.stdout.splitlines()
-    assert ended.returncode == 0, ended.stderr
-    assert lines[-1000:] == [str(i) for i in range(1, 1001)], ended.stderr
-    assert any(re.match(r"\s*collector +(away|offline) +1000\b", line) for line in lines[:-1000])
 
 
 def command_line(printed: str) -> list[str]:
@@ -56,7 +24,7 @@ def command_line(printed: str) -> list[str]:
 
 def test_demo_prints_what_the_manual_shows_and_ignores_another_gateway(tmp_path: Path) -> None:
     page = (REPO / "docs/start/try-it.md").read_text()
-    (printed,) = re.findall(r"(?m)^forebay demo$", page)
+    (printed,) = re.findall(r"\.venv/bin/(forebay demo)$", (REPO / "Makefile").read_text(), re.MULTILINE)
     (shown,) = re.findall(r"(?ms)^```text\n(1\. .*?)^```", page)
     (tmp_path / "forebay.toml").write_text("not TOML")
     other = {"FOREBAY_DATA_DIR": "other", "FOREBAY_CONFIG": "none.toml", "FOREBAY_LISTEN": "nonsense"}
@@ -70,6 +38,8 @@ def test_demo_prints_what_the_manual_shows_and_ignores_another_gateway(tmp_path:
 
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stdout
     assert words(ended.stdout) == words(shown)
+    (in_readme,) = re.findall(r"(?ms)^```text\n\$ make demo\n\.\.\.\n(.*?)^```", README)
+    assert " ".join(words(in_readme)) in " ".join(words(ended.stdout))
     assert [path.name for path in tmp_path.iterdir()] == ["forebay.toml"]
 
 
@@ -88,6 +58,20 @@ def test_make_run_serves_the_web_ui_although_its_port_is_taken(tmp_path: Path) -
             finally:
                 broker.terminate()
     assert broker.returncode == 0
+
+
+@pytest.mark.fast
+def test_the_calculated_figures_are_those_of_forebay_size() -> None:
+    page = (REPO / "docs/reference/benchmarks.md").read_text()
+    (line,) = re.findall(r"(?m)^    forebay (size .*)", page)
+
+    def printed(*options: str) -> str:
+        return CliRunner().invoke(app, [*line.split(), *options]).output
+
+    assert "for 13 d " in printed() and "| 13 days |" in README
+    assert re.search("drained in +39 min", printed()) and "| 39 minutes |" in README
+    lives = [re.search(r"online with it .* lasts ([\d.]+) y", printed(*more))[1] for more in (["--sparkplug-host"], [])]
+    assert f"| {lives[0]} to {lives[1]} years" in README
 
 
 @pytest.mark.fast

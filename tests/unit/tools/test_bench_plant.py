@@ -69,10 +69,8 @@ def test_report_checks_the_targets_and_updates_the_docs(tmp_path: Path) -> None:
     assert not report.passes({**figures, "logins": 50})
     assert "| idle: RSS, MB | 50 | | |" in report.judged({**figures, "idle": 50})
     (tmp_path / "docs/reference").mkdir(parents=True)
-    for name in ("README.md", "docs/reference/benchmarks.md"):
-        shutil.copy(REPO / name, tmp_path / name)
+    shutil.copy(REPO / "docs/reference/benchmarks.md", tmp_path / "docs/reference")
     report.update_docs(figures, tmp_path)
-    assert report.headline(figures) in (tmp_path / "README.md").read_text()
     page = (tmp_path / "docs/reference/benchmarks.md").read_text()
     assert report.comparison(figures) in page
     assert "| away-50 | messages/s |" in page and "| spb-slow |" not in page

@@ -29,7 +29,8 @@ def test_links_and_pictures_lead_to_the_released_files(monkeypatch):
     found = dict(zip(targets(README), targets(description()), strict=True))
     picture = next(target for target in found if target.endswith(".webp"))
     assert found[picture] == f"{ADDRESS}/raw/{repository.TAG}/{picture}"
-    assert found["docs/index.md#reference"] == f"{ADDRESS}/blob/{repository.TAG}/docs/index.md#reference"
+    section = next(target for target in found if ".md#" in target)
+    assert found[section] == f"{ADDRESS}/blob/{repository.TAG}/{section}"
     assert [target for target in found.values() if not target.startswith("https://")] == []
     assert all(new == old for old, new in found.items() if old.startswith("https://"))
 

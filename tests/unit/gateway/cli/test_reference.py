@@ -20,6 +20,6 @@ def test_every_setting_has_a_row_in_the_reference() -> None:
 def test_pipes_are_escaped_and_http_examples_use_http_ports() -> None:
     rows = {line.split("`")[1]: line for line in reversed(list(lines())) if line.startswith("| `")}
     for name in TABLE:
-        assert rows[name].replace(r"\|", "").count("|") == 7, name
+        assert rows[name].replace(r"\|", "").count("|") == 6, name
     assert ":8080" in rows["http.listen"] and ":8443" in rows["http.listen_tls"]
-    assert "| restart |" in rows["data_dir"] and "| reload |" in rows["log.level"]
+    assert "Needs a restart" in rows["data_dir"] and "restart" not in rows["log.level"]
