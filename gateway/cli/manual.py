@@ -101,7 +101,8 @@ def option_help(option: Any) -> str:
     text = option.help or ""
     shown = option.show_default is not False and not option.is_flag
     if shown and option.default not in (None, "", (), []) and not callable(option.default):
-        text += f" Default: {option.default}."
+        default = "this folder" if str(option.default) == "." else option.default
+        text += f" Default: {default}."
     return text.strip() or "See above."
 
 

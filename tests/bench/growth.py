@@ -30,7 +30,8 @@ from tests.support.process.status_page import Page
 RATIO_MAX = 2
 ROUNDS = 3
 NOISE_S = 0.02  # a smaller cost counts as this much
-PRESS = '[[source]]\nname = "press"\ntopic = "press/#"\nsilence = "never"\ntags = "name,address\\nForce,value"\n'
+PRESS = '[[source]]\nname = "press{0}"\ntopic = "press/{0}"\nsilence = "never"\ntags = "name,address\\nForce,value"\n'
+IDLE_SHARE = 0.05  # of a core
 
 
 def source_rows(count, tags):
@@ -40,12 +41,13 @@ def source_rows(count, tags):
 
 
 class Site(ConfiguredGateway):
-    """It has the press, and its web UI is on."""
+    """Its web UI is on. It has a press for each round, since the web UI would reuse a page."""
 
     def start(self, rows=""):
         self.page = Page(free_port())
         self.broker.settings["http.listen"] = f"127.0.0.1:{self.page.port}"
-        self.config.write_text(self.config.read_text() + PRESS + rows)
+        self.pages_loaded = 0
+        self.config.write_text(self.config.read_text() + "".join(map(PRESS.format, range(ROUNDS))) + rows)
         self.start_with_child_processes()
         self.page.wait()
 
@@ -93,10 +95,19 @@ async def retained_messages(site, count):
 
 
 async def queued_messages(site, count):
-    """The disk limit is so small that the queue displaces the history, as in a long outage."""
-    site.broker.settings["store.max_bytes"] = max(count * 30, 4 << 20)
+    """The machines have been sending before the outage. In it, the queue displaces the history."""
+
+    def readings(count):
+        return ((tag_topic(number % 200), reading(number)) for number in range(count))
+
+    site.broker.settings["store.max_bytes"] = "11MiB"
     site.start(life.collector_settings("archive", "site/#"))
-    await send(site.broker, ((tag_topic(number % 200), reading(number)) for number in range(count)))
+    archive = await (await Client.connect(site.broker.port, "archive", clean=False)).subscribe("site/#")
+    await send(site.broker, readings(10_000))
+    await archive.has_received(10_000)
+    await archive.leave()
+    await send(site.broker, readings(count))
+    assert (await asyncio.to_thread(site.ask, "status"))["queue"]["messages"] >= count
 
 
 async def machines(site, count, tags=10):
@@ -126,8 +137,8 @@ class Size(NamedTuple):
     ratio_max: float = RATIO_MAX
 
 
-WHOLE_PLANT = ("idle", "status", "doctor", "page")  # the alarms and the health look at each client and machine
-READ_THE_SETTINGS = ("source show", "preview")
+WHOLE_PLANT = ("idle", "status", "doctor", "page", "source show")  # they look at each client and machine
+READ_THE_SETTINGS = ("preview",)
 SIZES = [
     Size(clients, 500, 5000, WHOLE_PLANT),
     Size(offline_sessions, 500, 5000, WHOLE_PLANT),
@@ -147,7 +158,7 @@ async def messages(site):
     historian = await (await Client.connect(site.broker.port, "historian", clean=False)).subscribe("press/#")
     press = await Client.connect(site.broker.port, "press")
     for number in range(1000):
-        await press.publish("press/data", reading(number), retain=number == 0)
+        await press.publish(f"press/{number % ROUNDS}", reading(number), retain=number == 0)
         await press.settled()
     await historian.has_received(1000)
     await historian.leave()
@@ -170,8 +181,11 @@ def command(line, code=0):
 
 
 async def page(site):
-    answer = await asyncio.to_thread(site.page.get, "/source?name=press")
-    assert answer.status == 200, answer.text
+    name = f"press{site.pages_loaded}"
+    site.pages_loaded += 1
+    for path in (f"/source?name={name}", f"/source/trends.json?series=press/{name[-1]}&tag=Force"):
+        answer = await asyncio.to_thread(site.page.get, path)
+        assert answer.status == 200, answer.text
 
 
 WORK = {
@@ -180,8 +194,8 @@ WORK = {
     "idle": idle,
     "status": command("status", None),
     "doctor": command("doctor", None),
-    "source show": command("source show press"),
-    "preview": command("source tags press --set Force,scale=2 --dry-run"),
+    "source show": command("source show press0"),
+    "preview": command("source tags press0 --set Force,scale=2 --dry-run"),
     "page": page,
 }
 
@@ -195,11 +209,20 @@ async def cpu_s_of(site, work):
     return statistics.median(rounds)
 
 
+async def end_of_background_work(site):
+    """The history and the store are still busy with the load for a while."""
+    for _ in range(30):
+        before = site.cpu_s()
+        await asyncio.sleep(2)
+        if site.cpu_s() - before < 2 * IDLE_SHARE:
+            return
+
+
 async def costs_at(site, grow, count):
     """Return the CPU seconds of each work, and a bystander's longest wait during it."""
     await grow(site, count)
     await asyncio.to_thread(site.ask, "history_flush")
-    await asyncio.sleep(2)
+    await end_of_background_work(site)
     costs, stalls_ms = {}, {}
     for name, work in WORK.items():
         async with bystander(site.broker) as waits:

@@ -130,7 +130,7 @@ def combined(extents: Sequence[Extent]) -> Extent:
     )
 
 
-def may_have_arrivals(extent: Extent, clock: ArrivalClock, since: int, until: int) -> bool:
+def may_have_arrivals(extent: Extent, clock: ArrivalClock, since: int, until: int, near_ms: int = NEAR_MS) -> bool:
     """Tell whether messages may have arrived in or near a period, with or without each correction of the clock."""
     steps = {0}
     totals: dict[int, int] = {}  # by the offset at which the clock lost its synchronisation
@@ -138,7 +138,7 @@ def may_have_arrivals(extent: Extent, clock: ArrivalClock, since: int, until: in
         if correction.first < extent.end and correction.end > extent.first:
             totals[correction.first] = totals.get(correction.first, 0) + correction.step_ms
             steps.add(totals[correction.first])
-    return any(touches(extent.arrivals, since - step - NEAR_MS, until - step + NEAR_MS) for step in steps)
+    return any(touches(extent.arrivals, since - step - near_ms, until - step + near_ms) for step in steps)
 
 
 def to_json(record: object) -> bytes:

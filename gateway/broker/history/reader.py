@@ -246,7 +246,11 @@ class Reading:
 
     def _has_arrivals(self, extent: Extent) -> bool:
         selection = self._selection
-        return self._reads_arrivals and index.may_have_arrivals(extent, self.clock, selection.since, selection.until)
+        if not self._reads_arrivals:
+            return False
+        # A value's own time is indexed only if it is further than NEAR_MS from its arrival.
+        near_ms = NEAR_MS if self.period.looks_at_own_times() else 0
+        return index.may_have_arrivals(extent, self.clock, selection.since, selection.until, near_ms)
 
     def _has_own_times(self, part: Extent | ChunkEntry) -> bool:
         selection = self._selection

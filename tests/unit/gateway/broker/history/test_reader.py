@@ -12,6 +12,7 @@ from gateway.broker.core.model.history_coverage import UNWRITTEN_MS
 from gateway.broker.core.model.message import PROVISIONAL
 from gateway.broker.core.model.record_format import u64
 from gateway.broker.history import frames, index
+from gateway.broker.history.file_reader import FileReader
 from gateway.broker.history.folder import FileLimits, Folder
 from gateway.broker.history.manifest import Manifest
 from gateway.broker.history.reader import Reading, Selection, newest
@@ -301,6 +302,13 @@ def test_quick_reading_decodes_only_the_queued_rows_of_its_period(tmp_path, monk
     assert decoded == [499, 500, 501, 502, 503]
     assert quick == content(Reading(tmp_path, period))
     assert [payload for _, payload, _ in quick] == [b"500", b"501", b"502"]
+
+
+def test_quick_reading_decodes_no_block_that_only_lies_near_its_period(tmp_path, monkeypatch):
+    write_history(tmp_path, [[("line/oven", b"1", T0 + 100 * number)] for number in range(50)])
+    blocks, real = [], FileReader.read
+    monkeypatch.setattr(FileReader, "read", lambda *arguments, **more: blocks.append(1) or real(*arguments, **more))
+    assert len(list(Reading(tmp_path, Selection(T0 + 2500, T0 + 2600, is_quick=True)))) == len(blocks) == 2
 
 
 def test_sample_of_the_queue_ends_at_its_limit(tmp_path, monkeypatch):
