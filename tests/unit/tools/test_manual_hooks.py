@@ -1,0 +1,36 @@
+"""The served manual leaves out the pages for developers, and its links to them still lead somewhere."""
+
+from types import SimpleNamespace
+
+from tests.support.process.harness import REPO
+from tools.manual import hooks
+
+SERVED = hooks.served_pages(str(REPO / "docs"))
+LINKS = "[ties](../design/ties.md#rule), [gaps](report.md#gaps) and [older notes](../../UPGRADING-EARLIER.md)"
+
+
+def served_text(markdown):
+    page = SimpleNamespace(file=SimpleNamespace(src_uri="reference/values.md"))
+    files = SimpleNamespace(get_file_from_path=SERVED.__contains__)
+    return hooks.on_page_markdown(markdown, page, SimpleNamespace(extra={"version": "1.2.3"}), files)
+
+
+def test_only_the_pages_for_users_are_served():
+    assert {"index.md", "design/guarantees.md", "advanced/build-image.md"} <= SERVED
+    assert not {"contributing.md", "advanced/release.md", "design/architecture.md"} & SERVED
+
+
+def test_a_link_to_another_page_names_its_file(monkeypatch):
+    monkeypatch.delenv("GITHUB_REPOSITORY", raising=False)
+    assert served_text(LINKS) == (
+        "ties (`docs/design/ties.md` in Forebay's source), [gaps](report.md#gaps) "
+        "and older notes (`UPGRADING-EARLIER.md` in Forebay's source)"
+    )
+
+
+def test_in_a_release_it_leads_to_the_repository(monkeypatch):
+    monkeypatch.setenv("GITHUB_SERVER_URL", "https://git.example")
+    monkeypatch.setenv("GITHUB_REPOSITORY", "plant/forebay")
+    assert served_text(LINKS).startswith(
+        "[ties](https://git.example/plant/forebay/blob/v1.2.3/docs/design/ties.md#rule)"
+    )
