@@ -19,8 +19,8 @@ HEAD = """# Metrics
 
 [Monitor with Nagios or Prometheus](../advanced/monitoring-systems.md) sets up Prometheus.
 
-| Metric | Labels | Meaning |
-|---|---|---|
+| Metric, and its labels | Meaning |
+|---|---|
 """
 
 
@@ -43,7 +43,8 @@ def page() -> str:
         name = f"{family.name}_total" if family.type == "counter" else family.name
         assert family.samples, f"the report has no {name}, so its labels are unknown"
         labels = ", ".join(sorted(family.samples[0].labels))
-        rows.append(f"| `{name}` | {labels} | {family.documentation} |\n")
+        title = f"`{name}` ({labels})" if labels else f"`{name}`"
+        rows.append(f"| {title} | {family.documentation} |\n")
     names = ", ".join(f"`{name}`" for name in DROP_REASONS)
     reasons = "Reasons of `forebay_messages_dropped_total`, which the [guarantees](../design/guarantees.md) explain: "
     return HEAD + "".join(sorted(rows)) + "\n" + textwrap.fill(f"{reasons}{names}.", 130) + "\n"
