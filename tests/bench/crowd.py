@@ -22,9 +22,9 @@ class Client(asyncio.Protocol):
         self._buffer, self._changed, self._transport = bytearray(), asyncio.Event(), None
 
     @classmethod
-    async def connect(cls, port, name, clean=True):
+    async def connect(cls, port, name, clean=True, **more):
         _, client = await asyncio.get_running_loop().create_connection(cls, "127.0.0.1", port)
-        await client._ask(mqtt.connect(name, clean=clean, keepalive=0))
+        await client._ask(mqtt.connect(name, clean=clean, keepalive=0, **more))
         return client
 
     def connection_made(self, transport):

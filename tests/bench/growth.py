@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
+from gateway.common.auth.passwords import Passwords
 from tests.bench.crowd import Client, allow_many_sockets, bystander, each, exact_cpu_s, reading, tag_topic
 from tests.bench.general_broker import STALL_MS_MAX, leave_sessions, retain_topics, send
 from tests.bench.goals import Goal, judge
@@ -102,7 +103,10 @@ async def queued_messages(site, count):
 
     site.broker.settings["store.max_bytes"] = "11MiB"
     site.start(life.collector_settings("archive", "site/#"))
-    archive = await (await Client.connect(site.broker.port, "archive", clean=False)).subscribe("site/#")
+    Passwords(site.broker.data_dir / "passwd").add("archive", b"secret")
+    await asyncio.to_thread(site.ask, "reload")
+    archive = await Client.connect(site.broker.port, "archive", clean=False, username="archive", password=b"secret")
+    await archive.subscribe("site/#")
     await send(site.broker, readings(10_000))
     await archive.has_received(10_000)
     await archive.leave()
@@ -145,7 +149,7 @@ SIZES = [
     Size(subscriptions, 2000, 20_000),
     Size(topics, 10_000, 100_000),
     Size(retained_messages, 10_000, 100_000),
-    Size(queued_messages, 0, 1_000_000, ratio_max=1.5),
+    Size(queued_messages, 0, 1_000_000, ("preview",), ratio_max=1.5),
     Size(machines, 200, 2000, WHOLE_PLANT + READ_THE_SETTINGS),
     Size(tags, 2000, 20_000, WHOLE_PLANT + READ_THE_SETTINGS),
     Size(days, 30, 300),

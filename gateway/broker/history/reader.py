@@ -53,7 +53,7 @@ class Selection(NamedTuple):
     # Do not search the queue's log outside the period for births or for values that are dated ahead. In a long outage,
     # that would decode the whole queue.
     is_quick: bool = False
-    logged_bytes_max: int = NUMBER_MAX  # of the log's decoded messages, of any topic; the later ones are left out
+    logged_bytes_max: int | None = None  # of the log's decoded messages, of any topic; the older ones are left out
 
 
 @final
@@ -297,11 +297,13 @@ class Reading:
 
         births = only_stored = LoggedBirths(log.births, self.clock)
         range_end = 0
+        beginnings = tuple(beginning.encode() for beginning in selection.beginnings)
         lasting = ranges if manifest.is_on else []
         try:
             for entry in log.entries(is_needed, note_damage, lasting, self._commits(), selection.logged_bytes_max):
                 message = entry.message
-                if has_original(message) and self._scratch is None:
+                is_ruled_out = not message.topic.startswith(beginnings) and b"BIRTH/" not in message.topic
+                if (is_ruled_out or has_original(message)) and self._scratch is None:
                     continue
                 if message.offset >= range_end:
                     births = only_stored
@@ -327,8 +329,12 @@ class Reading:
         selection = self._selection
         if not selection.is_quick:
             return None
-        until = NUMBER_MAX if selection.by_own_time else selection.until + _COMMIT_MS
-        return selection.since - _COMMIT_MS, until
+        since = selection.since - _COMMIT_MS
+        if selection.by_own_time:
+            return since, NUMBER_MAX
+        if selection.logged_bytes_max is not None:  # later rows would use up the limit
+            return since, selection.until
+        return since, selection.until + _COMMIT_MS
 
 
 def _merged(of_files: Iterator[StoredMessage], of_log: Iterator[StoredMessage]) -> Iterator[StoredMessage]:

@@ -1,4 +1,4 @@
-"""The layout of an output's database, and how fast it grows. docs/reference/outputs.md says where the sizes come from."""
+"""The layout of an output's database, and how fast it grows. docs/reference/outputs.md gives the method."""
 
 from typing import Final
 

@@ -132,10 +132,8 @@ def _stopped_fields(gateway: Gateway, records: Records, settings: Settings) -> I
     from gateway.manage.machines.stopped_fields import stopped_fields  # it loads the Sparkplug decoder
 
     options, names = options_of(suspects), dict[str, list[str]]()
-    watched = index_of(
-        own for rule in suspects for part in rule.present_parts for own in (part.filter, part.stored_filter)
-    )
-    for field in stopped_fields(gateway, watched.overlaps):
+    watched = [own for rule in suspects for part in rule.present_parts for own in (part.filter, part.stored_filter)]
+    for field in stopped_fields(gateway, watched):
         tags, source = options.tags_for(field["topic"]), of_topic(field["topic"])
         rule = next((rule for rule in suspects if any(covers(own, source) for own in rule.filters)), None)
         if rule is not None and tags is not None and tags.rule_of(field["address"]) is not None:

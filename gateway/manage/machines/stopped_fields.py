@@ -5,11 +5,12 @@ of the history, which are the sparser the older they are. For Sparkplug, only th
 """
 
 from collections import deque
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Collection, Iterator, Set
 from itertools import islice
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import Rules, RulesOf, place_of
+from gateway.broker.history.index import ANY_BEGINNING
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
@@ -24,6 +25,7 @@ from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.settings.groups.source_parts import FORMER
 from gateway.common.status.sources import StoppedField
+from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import read_machines
@@ -52,7 +54,7 @@ class _Sample(NamedTuple):
 
 def all_stopped_fields(gateway: Gateway) -> list[StoppedField]:
     """Return those of all machines, each with the name of its source."""
-    found = stopped_fields(gateway, bool)
+    found = stopped_fields(gateway, ["#"])
     if found:
         machines = read_machines(gateway)
         for field in found:
@@ -61,17 +63,20 @@ def all_stopped_fields(gateway: Gateway) -> list[StoppedField]:
     return found
 
 
-def stopped_fields(gateway: Gateway, is_wanted: Callable[[str], bool]) -> list[StoppedField]:
-    """``is_wanted`` is asked for each topic, and for the topics under which its values are stored."""
+def stopped_fields(gateway: Gateway, filters: Collection[str]) -> list[StoppedField]:
+    """A filter may match a topic, or the topic under which its values are stored."""
+    is_wanted = index_of(filters).overlaps
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     today, polled = gateway.settings.source_options, {row.topic for row in gateway.settings.input}
 
     def is_sampled(topic: str) -> bool:
-        return topic not in polled and not topic.startswith("$") and any(map(is_wanted, revisions.stored_topics(topic)))
+        if topic in polled or topic.startswith("$"):
+            return False
+        return is_wanted(topic) or any(map(is_wanted, revisions.stored_topics(topic)))
 
     by_series: dict[str, dict[int, _Sample]] = {}  # by the stored topic and the offset
     values, rules_of = StoredValues(), revisions.as_stored()
-    for stored in _sampled_messages(gateway, is_sampled):
+    for stored in _sampled_messages(gateway, is_sampled, revisions.beginnings_of(filters)):
         stored_topic, sample = _read(stored, values, rules_of, today)
         if sample.addresses:
             by_series.setdefault(stored_topic, {})[sample.offset] = sample
@@ -134,7 +139,9 @@ def _last_time_before(has_happened: Callable[[int], bool], start: int, end: int)
     return start
 
 
-def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> Iterator[StoredMessage]:
+def _sampled_messages(
+    gateway: Gateway, is_sampled: Callable[[str], bool], beginnings: tuple[str, ...] = ANY_BEGINNING
+) -> Iterator[StoredMessage]:
     now, topics = utc_ms(), set[bytes]()
     until = now + _PERIOD_MS_MAX
     births: set[tuple[str, int]] = set()
@@ -143,7 +150,9 @@ def _sampled_messages(gateway: Gateway, is_sampled: Callable[[str], bool]) -> It
         firsts: dict[bytes, list[StoredMessage]] = {}
         lasts: dict[bytes, deque[StoredMessage]] = {}
         last = min(until, since + _PERIOD_MS_MAX)
-        selection = Selection(since, last, is_sampled, is_quick=True, logged_bytes_max=_LOGGED_BYTES_MAX)
+        selection = Selection(
+            since, last, is_sampled, beginnings=beginnings, is_quick=True, logged_bytes_max=_LOGGED_BYTES_MAX
+        )
         for stored in islice(_readable(Reading(gateway.data_dir, selection)), _SEARCHED_MAX):
             message = stored.message
             if len(topics) < TOPICS_MAX:

@@ -35,7 +35,6 @@ from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import INPUT_DOWN
 from gateway.common.status.sources import EXPECTED, SourceDetails, SourceSummary, StoppedField
 from gateway.common.system.clock import read_clocks
-from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import utc_ms
 from gateway.manage.delivery.destination_names import label_of
 from gateway.manage.delivery.stored_report import current_settings, read_stored
@@ -190,8 +189,8 @@ def _stopped_fields_of(gateway: Gateway, source: SourceSummary) -> list[StoppedF
 
     rule = SOURCES.find(gateway.settings, source["declaration"] or "")
     parts = rule.parts if rule else ()
-    own = index_of([*source["topics"], *(series_filter(part.filter, part.series) for part in parts if part.series)])
-    return [field | {"source": source["name"]} for field in stopped_fields(gateway, own.overlaps)]
+    own = [*source["topics"], *(series_filter(part.filter, part.series) for part in parts if part.series)]
+    return [field | {"source": source["name"]} for field in stopped_fields(gateway, own)]
 
 
 def queues_taking(gateway: Gateway, settings: Settings, topics: list[str]) -> Iterator[str]:

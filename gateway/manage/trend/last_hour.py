@@ -7,6 +7,7 @@ from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
+from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.trend.samples import Sample, TagReader, origin_of
@@ -15,6 +16,9 @@ from gateway.values.model import GOOD
 HOUR_MS: Final = 3_600_000
 STEP_MS: Final = 15_000  # each step keeps its lowest, its highest and its last value
 _FLUSH_S: Final = 1.0
+_LOGGED_BYTES_MAX: Final = (
+    8 << 20
+)  # about 16,000 messages; once the queue has displaced the history, charts are shorter
 
 
 class TagTrend(TypedDict):
@@ -37,7 +41,17 @@ def last_hour(gateway: Gateway, is_readable: Callable[[str], bool], tags: Sequen
     until = utc_ms()
     readers = {name: TagReader(name, rules_of) for _, name in tags}
     steps: dict[tuple[str, str], dict[int, list[tuple[int, float]]]] = {tag: {} for tag in tags}
-    selection = Selection(until - HOUR_MS, until, is_wanted, by_own_time=True, is_quick=True)
+    sparkplug_groups = {f"{SPARKPLUG}{series.partition('/')[0]}/#" for series in wanted_series}  # if they are nodes
+    beginnings = revisions.beginnings_of(wanted_series | sparkplug_groups)
+    selection = Selection(
+        until - HOUR_MS,
+        until,
+        is_wanted,
+        by_own_time=True,
+        beginnings=beginnings,
+        is_quick=True,
+        logged_bytes_max=_LOGGED_BYTES_MAX,
+    )
     for stored in Reading(gateway.data_dir, selection, OwnTimes(rules_of=rules_of)):
         for name, reader in readers.items():
             for sample in reader.samples_in(stored):

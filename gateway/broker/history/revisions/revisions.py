@@ -12,10 +12,11 @@ from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Ti
 from gateway.broker.history.revisions.today import Today
 from gateway.common.base.acl import covers
 from gateway.common.base.output_notes import LogPosition
-from gateway.common.base.source_tags import head_of, is_of_source
+from gateway.common.base.source_tags import head_of, is_of_source, series_filter
 from gateway.common.settings.groups.source_parts import FORMER, rebased
 from gateway.common.settings.table import Settings
 from gateway.common.status.resend import ALL_SOURCES, names_sources
+from gateway.common.util.filter_index import beginning_of, index_of
 
 ROW_PREFIX: Final = "revision "
 CHANGES_MAX: Final = 2000  # in one book
@@ -184,6 +185,17 @@ class Revisions:
                 for digest in book.tags[filter].digests():
                     found.add(self.texts.tag_set(filter, digest).for_topic(topic).topic)
         return found
+
+    def beginnings_of(self, filters: Collection[str]) -> tuple[str, ...]:
+        """Return texts with one of which each topic begins whose ``stored_topics`` can match these filters."""
+        wanted, found = index_of(filters), set(map(beginning_of, filters))
+        for book in self.books.values():
+            for filter, timeline in book.tags.items():
+                for digest in timeline.digests():
+                    series = self.texts.tag_set(filter, digest).series
+                    if series and wanted.overlaps(series_filter(filter, series)):
+                        found.add(beginning_of(filter))
+        return tuple(found)
 
     # Corrections
 

@@ -41,7 +41,7 @@ from gateway.common.system.clock import KEY_WALL_MS
 
 _GROUP_BYTES: Final = 1 << 20  # of neighbouring rows that are decoded together
 _ANY_OFFSET: Final = 1 << 62
-_ANY_SIZE: Final = 1 << 62
+_HEADS_AT_ONCE: Final = 64
 _AFTER_ALL_TIMES: Final = 1 << 63
 _MESSAGE_BYTES: Final = 400  # RAM of a message, without its content
 
@@ -159,16 +159,19 @@ class StoredLog:
         note_damage: Callable[[RowHead], None],
         lasting: list[tuple[int, int]],
         period: tuple[int, int] | None = None,
-        bytes_max: int = _ANY_SIZE,
+        bytes_max: int | None = None,
     ) -> Iterator[Entry]:
         """Yield the messages of the needed rows by offset, although a row may be written after ones with later offsets.
 
         A running gateway deletes rows meanwhile. That counts as damage only within the ``lasting`` ranges of offsets.
-        A ``period`` in UTC ms leaves out the rows that were committed outside it, without looking at each. The rows
-        after the first ``bytes_max`` of decoded messages are left out too.
+        A ``period`` in UTC ms leaves out the rows that were committed outside it, without looking at each. With
+        ``bytes_max``, only the newest rows are read, whose decoded messages take about so much.
         """
         with _as_queue_error(self._database):
-            groups = _grouped(filter(is_needed, self._heads(*self._ids_of(period))), lasting, bytes_max)
+            first_id, last_id = self._ids_of(period)
+            if bytes_max is not None:
+                first_id = self._first_of_newest(first_id, last_id, bytes_max)
+            groups = _grouped(filter(is_needed, self._heads(first_id, last_id)), lasting)
             decoded: list[tuple[int, int, Entry]] = []  # a heap
             numbers = count()
             for group in sorted(groups, key=lambda group: group.first_offset):
@@ -197,6 +200,15 @@ class StoredLog:
 
         ids, (since, until) = range(first, last + 1), period
         return first + bisect_left(ids, since, key=time_from), first + bisect_left(ids, until + 1, key=time_from) - 1
+
+    def _first_of_newest(self, first_id: int, last_id: int, bytes_max: int) -> int:
+        total = 0
+        for end in range(last_id, first_id - 1, -_HEADS_AT_ONCE):
+            for row in reversed(list(self._heads(max(end - _HEADS_AT_ONCE + 1, first_id), end))):
+                total += row.size
+                if total >= bytes_max:
+                    return row.id
+        return first_id
 
     def _heads(self, first_id: int, last_id: int) -> Iterator[RowHead]:
         for id, last_offset, checksum, targets in target_lists(self._db, first_id, last_id, self._pending):
@@ -234,9 +246,8 @@ class StoredLog:
         return entries
 
 
-def _grouped(rows: Iterator[RowHead], lasting: list[tuple[int, int]], bytes_max: int) -> list[_Group]:
+def _grouped(rows: Iterator[RowHead], lasting: list[tuple[int, int]]) -> list[_Group]:
     groups: list[_Group] = []
-    total = 0
     for row in rows:
         if not groups or groups[-1].size >= _GROUP_BYTES:
             groups.append(_Group(row.first_offset, row.id, row))
@@ -244,9 +255,6 @@ def _grouped(rows: Iterator[RowHead], lasting: list[tuple[int, int]], bytes_max:
         group.first_offset, group.last = min(group.first_offset, row.first_offset), row
         group.lasting_rows += overlaps(lasting, row.first_offset, row.last_offset)
         group.size += row.size
-        total += row.size
-        if total >= bytes_max:
-            break
     return groups
 
 

@@ -98,7 +98,7 @@ def test_the_step_for_side_topics_names_the_shared_login_and_the_recovery_holds_
     assert "collected or ignored" in found.problem.recovery
 
 
-@pytest.mark.parametrize(("last", "filters"), [(NOW - 1, []), (NOW + 1, ["tele/c/#"])])
+@pytest.mark.parametrize(("last", "filters"), [(NOW - 1, []), (NOW + 1, ["tele/c/#"])], ids=["before", "since"])
 def test_a_retired_machine_is_suggested_only_if_it_has_sent_since(last, filters):
     known = {"old": KnownSource("old", "", NOW, {"tele/c/#": KnownTopic(NOW, NOW)})}
     assert [proposal.filter for proposal in propose({"tele/c/SENSOR": Seen(9, last=last)}, (), known, [])] == filters

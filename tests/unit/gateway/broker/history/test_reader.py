@@ -311,7 +311,9 @@ def test_quick_reading_decodes_no_block_that_only_lies_near_its_period(tmp_path,
     assert len(list(Reading(tmp_path, Selection(T0 + 2500, T0 + 2600, is_quick=True)))) == len(blocks) == 2
 
 
-def test_sample_of_the_queue_ends_at_its_limit(tmp_path, monkeypatch):
+def test_sample_of_the_queue_has_the_newest_rows_of_its_period(tmp_path, monkeypatch):
     decoded = long_queue(tmp_path, monkeypatch)
     assert not list(Reading(tmp_path, Selection(topics="quiet".__eq__, is_quick=True, logged_bytes_max=4000)))
-    assert decoded == list(range(1, 11))
+    assert decoded == list(range(991, 1001))
+    sample = Selection(T0, T0 + 500 * MINUTE, is_quick=True, logged_bytes_max=1000)
+    assert [payload for _, payload, _ in content(Reading(tmp_path, sample))] == [b"498", b"499", b"500"]

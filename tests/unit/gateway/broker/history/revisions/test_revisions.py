@@ -52,6 +52,14 @@ def reloaded(revisions):
     return Revisions((key, data) for key, data in revisions.take_rows().items() if data is not None)
 
 
+def test_a_series_is_searched_under_its_own_topics_and_those_of_its_devices():
+    revisions = Revisions([])
+    note(revisions, 1, {"topic": "m/new/#", "series": "m/old"}, {"name": "other", "topic": "m/other/#"} | named("a"))
+    note(revisions, 2, {"topic": "m/newer/#", "series": "m/old"})
+    assert sorted(revisions.beginnings_of(["m/old/power"])) == ["m/new", "m/newer", "m/old/power"]
+    assert revisions.beginnings_of(["press/#"]) == ("press",)
+
+
 def test_timeline_agrees_with_a_list():
     chance, timeline, model = random.Random(1), Timeline(), [""] * 40
     for _ in range(200):
