@@ -54,9 +54,14 @@ def test_each_tag_has_one_unbroken_series_from_its_naming_on(site, database):
     before = Counter(database.rows())
     pressures = [row for row in before.elements() if row.name == "Pressure"]
     assert {row.source for row in pressures} == SERIES
-    assert {(round(100 * row.value) - row.time_ms % 1000, row.unit) for row in pressures} == {(0, "bar")}
+    assert {row.unit for row in pressures} == {"bar"}
     for source in SERIES:
-        times = [row.time_ms for row in pressures if row.source == source]
+        own = [row for row in pressures if row.source == source]
+        # A first row has the last reading before the change, and the time of the change.
+        firsts = [round(100 * row.value) for row in own if round(100 * row.value) != row.time_ms % 1000]
+        earlier = [row.value for row in before if (row.source, row.name) == (source.replace("Pressure", "ai1"), "ai1")]
+        assert len(firsts) <= 1 and set(firsts) <= set(earlier), sorted(own)
+        times = [row.time_ms for row in own]
         assert len(times) == len(set(times)) and set(times) >= set(named)
     assert not [row for row in before if row.name != "Pressure" and row.time_ms > named[0]]
 

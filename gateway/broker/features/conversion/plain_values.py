@@ -147,6 +147,8 @@ def points_for(core: Core, connection: Connection, message: Message, arrived: in
 
 def may_be_undecided(core: Core, connection: Connection, message: Message) -> bool:
     """Tell whether a message may lack ties because none were decided. Otherwise, no ties means that each is 0."""
+    if len(message.props) > 0 and ends_in(message.props):
+        return False  # the gateway's own first and last rows, which may share a time and an address
     session = connection.session
     if session is None or not session.durable or message.offset == 0 or message.is_copy:
         return True  # it was not put into this queue at its arrival
