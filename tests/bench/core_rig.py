@@ -64,8 +64,13 @@ class Rig:
             self.router.on_packet(client, packet, self.now)
 
     def take(self) -> dict[str, bytes]:
-        """Return the core's output for each client."""
-        return {client.peer: client.take() for client in self.router.take_sends()}
+        """Return the core's output for each client. A long output takes several writes."""
+        output: dict[str, bytes] = {}
+        while clients := self.router.take_sends():
+            for client in clients:
+                output[client.peer] = output.get(client.peer, b"") + client.take()
+                self.router.on_writable(client, 0, self.now)
+        return output
 
     def commit(self) -> Batch | None:
         """Take the pending batch and report it as committed."""

@@ -117,8 +117,9 @@ def stored() -> tuple[float, float, float, float]:
             assert ids == [batch.segment_id]
             start = perf_counter_ns()
             r.router.on_segments(token, [(batch.segment_id, records)], r.now)
+            sent = r.take()["taker"]
             found[2].append((perf_counter_ns() - start, COUNT))
-        assert len(r.take()["taker"]) > COUNT * len(PAYLOAD)
+        assert len(sent) > COUNT * len(PAYLOAD)
         to_core(r, "taker", acks_of(r, "taker"))
         r.leave("taker")
         while r.commit() is not None:

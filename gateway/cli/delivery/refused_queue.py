@@ -4,7 +4,7 @@ import shlex
 
 from gateway.broker.store.admin.queue_reader import QueueError
 from gateway.cli.common.target import Target
-from gateway.common.base.destinations import DEAD_PREFIX, dead_queue_of, output_id, uplink_id
+from gateway.common.base.destinations import DEAD_LETTERS, dead_queue_of, kind_of, output_id, uplink_id
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operations import queues, sessions
 
@@ -14,7 +14,7 @@ def refused_queue(gateway: Target, name: str) -> str:
 
     Raises UsageError if several destinations of that name have such a queue, and RefusedError if none has.
     """
-    if name.startswith(DEAD_PREFIX):
+    if kind_of(name) == DEAD_LETTERS:
         return name
     possible = [dead_queue_of(output_id(name)), dead_queue_of(name), dead_queue_of(uplink_id(name))]
     found = _existing(gateway, possible)

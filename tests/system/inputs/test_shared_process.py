@@ -49,12 +49,12 @@ DEFECT = """
 import os, sys, time
 if "gateway.connectors.inputs" in sys.orig_argv:
     from gateway.connectors.inputs.polling import PolledDevice
-    real = PolledDevice.read
-    async def read(self):
+    real = PolledDevice._read
+    async def read(self, names=None):
         if self._row.name == "bad":
             {}
-        return await real(self)
-    PolledDevice.read = read
+        return await real(self, names)
+    PolledDevice._read = read
 """
 
 

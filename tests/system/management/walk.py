@@ -99,6 +99,8 @@ WALK = [
     ("source add kiln --topic line/kiln/#", "0", "added"),
     ("source pause kiln --until 1d", "0", "kiln: paused until"),
     ("source resume kiln", "0", "the pause has ended"),
+    ("source group Hall-2 kiln", "0", "now in the group Hall-2"),
+    ("source expect 1h kiln", "0", "the longest silence is 1h"),
     ("source copy kiln kiln2 --topic line/kiln2/#", "0", "added as a copy of kiln"),
     ("source remove kiln2", "0", "kiln2: removed"),
     ("source tags kiln --add Heat=ai1,unit=K", "0", "Heat"),
