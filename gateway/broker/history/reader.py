@@ -53,7 +53,8 @@ class Selection(NamedTuple):
     # Do not search the queue's log outside the period for births or for values that are dated ahead. In a long outage,
     # that would decode the whole queue.
     is_quick: bool = False
-    logged_bytes_max: int | None = None  # of the log's decoded messages, of any topic; the older ones are left out
+    # For a sample: read only so much of the log, of any topic. These are the newest rows committed by ``until``.
+    logged_bytes_max: int | None = None
 
 
 @final
@@ -297,13 +298,14 @@ class Reading:
 
         births = only_stored = LoggedBirths(log.births, self.clock)
         range_end = 0
-        beginnings = tuple(beginning.encode() for beginning in selection.beginnings)
+        encoded_beginnings = tuple(beginning.encode() for beginning in selection.beginnings)
         lasting = ranges if manifest.is_on else []
         try:
             for entry in log.entries(is_needed, note_damage, lasting, self._commits(), selection.logged_bytes_max):
                 message = entry.message
-                is_ruled_out = not message.topic.startswith(beginnings) and b"BIRTH/" not in message.topic
-                if (is_ruled_out or has_original(message)) and self._scratch is None:
+                # A birth on another topic may name the wanted messages. Another gateway's queues are read in full.
+                may_be_needed = message.topic.startswith(encoded_beginnings) or b"BIRTH/" in message.topic
+                if self._scratch is None and (not may_be_needed or has_original(message)):
                     continue
                 if message.offset >= range_end:
                     births = only_stored

@@ -18,8 +18,8 @@ _TITLES: dict[type, str] = {}
 _CORE_DEFAULTS: Final = Limits()
 _SHOWN_MAX: Final = 120  # characters of a value in an error
 # How the key of a secret may end in a file that was edited by hand: also "pasword", "passwrod", "passwort" or "pwd".
-SECRET_WORD: Final = r"(?:pas+[word]{2,5}t?|\bpass|pwd|passphrase|secret|psk)"
-_SECRET_KEY: Final = re.compile(rf"(?i)(password\b|\btoken(?=\s*=|[\"']\s*[=:])|{SECRET_WORD}(?=[\"']?\s*=)).*")
+SECRET_WORD: Final = r"(?:pas+[word]{2,5}t?|(?<![a-z])pass|pwd|passphrase|secret|psk)"
+_SECRET_KEY: Final = re.compile(rf"(?i)(password\b|(?<![a-z])token(?=\s*=|[\"']\s*[=:])|{SECRET_WORD}(?=[\"']?\s*=)).*")
 _SECRET_NAME: Final = re.compile(rf"(?i)({SECRET_WORD}|token|code|payload)$")
 _WEBHOOK_NAME: Final = re.compile(r"(?i)(webhook|(teams|slack|heartbeat)_url)\b")
 _WEBHOOK_VALUE: Final = re.compile(_WEBHOOK_NAME.pattern + r"""[\\"']*\s*[=:][\s\\"']*[^\s\\"']+""")

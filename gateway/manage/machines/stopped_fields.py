@@ -72,7 +72,9 @@ def stopped_fields(gateway: Gateway, filters: Collection[str]) -> list[StoppedFi
     def is_sampled(topic: str) -> bool:
         if topic in polled or topic.startswith("$"):
             return False
-        return is_wanted(topic) or any(map(is_wanted, revisions.stored_topics(topic)))
+        if is_wanted(topic):  # this spares doctor a look-up for each topic
+            return True
+        return any(map(is_wanted, revisions.stored_topics(topic)))
 
     by_series: dict[str, dict[int, _Sample]] = {}  # by the stored topic and the offset
     values, rules_of = StoredValues(), revisions.as_stored()

@@ -16,9 +16,8 @@ from gateway.values.model import GOOD
 HOUR_MS: Final = 3_600_000
 STEP_MS: Final = 15_000  # each step keeps its lowest, its highest and its last value
 _FLUSH_S: Final = 1.0
-_LOGGED_BYTES_MAX: Final = (
-    8 << 20
-)  # about 16,000 messages; once the queue has displaced the history, charts are shorter
+# About 16,000 messages of all machines. Once the queue has displaced the history, the charts are shorter.
+_LOGGED_BYTES_MAX: Final = 8 << 20
 
 
 class TagTrend(TypedDict):
@@ -41,7 +40,8 @@ def last_hour(gateway: Gateway, is_readable: Callable[[str], bool], tags: Sequen
     until = utc_ms()
     readers = {name: TagReader(name, rules_of) for _, name in tags}
     steps: dict[tuple[str, str], dict[int, list[tuple[int, float]]]] = {tag: {} for tag in tags}
-    sparkplug_groups = {f"{SPARKPLUG}{series.partition('/')[0]}/#" for series in wanted_series}  # if they are nodes
+    # A series is a topic, or the GROUP/NODE of a Sparkplug node.
+    sparkplug_groups = {f"{SPARKPLUG}{series.partition('/')[0]}/#" for series in wanted_series}
     beginnings = revisions.beginnings_of(wanted_series | sparkplug_groups)
     selection = Selection(
         until - HOUR_MS,

@@ -187,7 +187,7 @@ class Revisions:
         return found
 
     def beginnings_of(self, filters: Collection[str]) -> tuple[str, ...]:
-        """Return texts with one of which each topic begins whose ``stored_topics`` can match these filters."""
+        """Return the beginnings of all topics whose values may be stored under these filters."""
         wanted, found = index_of(filters), set(map(beginning_of, filters))
         for book in self.books.values():
             for filter, timeline in book.tags.items():

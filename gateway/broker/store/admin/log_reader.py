@@ -170,7 +170,7 @@ class StoredLog:
         with _as_queue_error(self._database):
             first_id, last_id = self._ids_of(period)
             if bytes_max is not None:
-                first_id = self._first_of_newest(first_id, last_id, bytes_max)
+                first_id = self._first_of_newest(is_needed, first_id, last_id, bytes_max)
             groups = _grouped(filter(is_needed, self._heads(first_id, last_id)), lasting)
             decoded: list[tuple[int, int, Entry]] = []  # a heap
             numbers = count()
@@ -201,10 +201,13 @@ class StoredLog:
         ids, (since, until) = range(first, last + 1), period
         return first + bisect_left(ids, since, key=time_from), first + bisect_left(ids, until + 1, key=time_from) - 1
 
-    def _first_of_newest(self, first_id: int, last_id: int, bytes_max: int) -> int:
+    def _first_of_newest(
+        self, is_needed: Callable[[RowHead], bool], first_id: int, last_id: int, bytes_max: int
+    ) -> int:
         total = 0
         for end in range(last_id, first_id - 1, -_HEADS_AT_ONCE):
-            for row in reversed(list(self._heads(max(end - _HEADS_AT_ONCE + 1, first_id), end))):
+            start = max(end - _HEADS_AT_ONCE + 1, first_id)
+            for row in reversed(list(filter(is_needed, self._heads(start, end)))):
                 total += row.size
                 if total >= bytes_max:
                     return row.id

@@ -281,9 +281,9 @@ def test_blocks_without_a_wanted_beginning_are_not_parsed(tmp_path, monkeypatch)
     assert len(parsed) == 3 + 1  # and the last block, to see that it is whole
 
 
-def long_queue(folder, monkeypatch):
+def long_queue(folder, monkeypatch, unmoved=(1, 1001)):
     """Queue a message each minute for 1,000 minutes, which the history lacks. Return the list of decoded rows."""
-    write_history(folder, [], unmoved=[(1, 1001)])
+    write_history(folder, [], unmoved=[unmoved])
     with small_log(folder / DATABASE) as database:
         database.execute("DELETE FROM segment")
         for id in range(1, 1001):
@@ -309,6 +309,12 @@ def test_quick_reading_decodes_no_block_that_only_lies_near_its_period(tmp_path,
     blocks, real = [], FileReader.read
     monkeypatch.setattr(FileReader, "read", lambda *arguments, **more: blocks.append(1) or real(*arguments, **more))
     assert len(list(Reading(tmp_path, Selection(T0 + 2500, T0 + 2600, is_quick=True)))) == len(blocks) == 2
+
+
+def test_rows_that_the_history_has_do_not_use_up_a_sample(tmp_path, monkeypatch):
+    decoded = long_queue(tmp_path, monkeypatch, unmoved=(1, 101))
+    list(Reading(tmp_path, Selection(is_quick=True, logged_bytes_max=1000)))
+    assert decoded == [98, 99, 100]
 
 
 def test_sample_of_the_queue_has_the_newest_rows_of_its_period(tmp_path, monkeypatch):

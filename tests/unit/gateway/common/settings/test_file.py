@@ -168,7 +168,8 @@ def test_diff_of_very_many_lines_is_one_hunk(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "key", ["pasword", "passwrod", "Passwort", "passwd", "smtp_pasword", '"pwd"', "pass", "secret"]
+    "key",
+    ["pasword", "passwrod", "Passwort", "passwd", "smtp_pasword", '"pwd"', "pass", "db_pass", "api_token", "secret"],
 )
 @pytest.mark.parametrize("value", ['"hush"', '"""\nhush\n"""'])
 def test_diff_hides_a_secret_whose_key_is_misspelt(key, value):
