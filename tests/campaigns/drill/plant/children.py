@@ -17,6 +17,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Final, final
 
+from gateway.common.system.process_load import measure_loop
+
 WAKE: Final = signal.SIGWINCH  # makes an event loop look at its timers
 SURVEY_SOCKET: Final = "survey.sock"  # beside the settings file
 SKIP_MS_MAX: Final = 12 * 3_600_000
@@ -54,6 +56,7 @@ def follow_skips(folder: Path) -> None:
     for package in ("inputs", "outputs"):  # the drill waits for them
         _module(f"connectors.{package}.__main__").yield_to_broker = lambda: None
     asyncio.create_subprocess_exec = functools.partial(_start_child, asyncio.create_subprocess_exec)
+    _module("connectors.inputs.__main__").measure_loop = lambda: _waking(measure_loop())  # it does not use the policy
     asyncio.set_event_loop_policy(_WakingPolicy())
 
 
@@ -74,9 +77,12 @@ async def _start_child(start_program, *command, **options):
 @final
 class _WakingPolicy(asyncio.DefaultEventLoopPolicy):
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        loop = super().new_event_loop()
-        loop.add_signal_handler(WAKE, lambda: None)
-        return loop
+        return _waking(super().new_event_loop())
+
+
+def _waking(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
+    loop.add_signal_handler(WAKE, lambda: None)
+    return loop
 
 
 @final
