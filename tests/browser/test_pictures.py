@@ -96,6 +96,9 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
         for link in page.get_by_role("navigation").get_by_role("link").all():
             box = link.bounding_box()
             assert 0 <= box["x"] <= min(WIDTHS) - box["width"]
+        page.set_viewport_size({"width": max(WIDTHS), "height": 844})
+        page.locator("#pages:not(:popover-open)").wait_for()
+        page.set_viewport_size({"width": min(WIDTHS), "height": 844})
         look(page, address, "empty")
 
         config.write_text(DECLARED.format(port=central.port))

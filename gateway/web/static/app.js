@@ -205,4 +205,7 @@
     form.addEventListener("input", count);
     count();
   }
+
+  // A wide screen has no menu, and an open one would cover the header, as when a tablet is turned.
+  matchMedia("(max-width: 1200px)").addEventListener("change", () => document.getElementById("pages")?.hidePopover?.());
 })();
