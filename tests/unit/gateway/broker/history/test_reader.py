@@ -311,6 +311,16 @@ def test_quick_reading_decodes_no_block_that_only_lies_near_its_period(tmp_path,
     assert len(list(Reading(tmp_path, Selection(T0 + 2500, T0 + 2600, is_quick=True)))) == len(blocks) == 2
 
 
+def test_queued_data_gets_its_birth_although_only_its_own_topic_is_wanted(tmp_path):
+    write_history(tmp_path, [], unmoved=[(1, 3)])
+    with small_log(tmp_path / DATABASE) as database:
+        database.execute("DELETE FROM segment")
+        write_plain(database, segment(1, [BIRTH.payload], topic=BIRTH.topic.encode()))
+        write_plain(database, segment(2, [spb.data(1, 7, T0)], topic=DATA_TOPIC.encode()))
+    (data,) = Reading(tmp_path, Selection(beginnings=(DATA_TOPIC,)))
+    assert [known.birth.payload for known in data.births] == [BIRTH.payload]
+
+
 def test_rows_that_the_history_has_do_not_use_up_a_sample(tmp_path, monkeypatch):
     decoded = long_queue(tmp_path, monkeypatch, unmoved=(1, 101))
     list(Reading(tmp_path, Selection(is_quick=True, logged_bytes_max=1000)))

@@ -16,12 +16,12 @@ from gateway.broker.store.db.segment_row import segment_row
 from gateway.common.base.store_batch import Batch
 
 
-def segment(id: int, payloads: list[bytes], step: int = 1) -> Batch:
+def segment(id: int, payloads: list[bytes], step: int = 1, topic: bytes = b"t") -> Batch:
     """Queue the payloads for session 1, ``step`` log offsets apart."""
     batch, targets, records = Batch(id), TargetSet(0, pack_target(1, 1, False, None), []), []
     first = (id - 1) * len(payloads) * step + 1
     for at, payload in enumerate(payloads):
-        message = Message(b"t", payload, 1, False, b"", at % 2 * 2**50)
+        message = Message(topic, payload, 1, False, b"", at % 2 * 2**50)
         message.ingested_utc = at % 3
         records += [number(step if at else 0), targets.index, pack_message(message)]
         targets.messages += 1
