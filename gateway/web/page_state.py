@@ -80,6 +80,7 @@ _HEADER: Final = Caller("the web UI", READ_ONLY)
 PLANT_WIDE: Final = (commands.source_facts, commands.traffic)
 SESSIONS_PER_S: Final = 30
 PLANT_WIDE_S_MAX: Final = 10.0
+MISREAD_INTERVALS: Final = 6  # a device's format changes rarely, so the samples are read only once in so many renewals
 SECOND_PART: Final = "second_part"  # of a view's values: those of its template NAME_more
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
@@ -133,6 +134,8 @@ class PageState:
         self.health_error = ""
         self.is_being_set_up = False  # it has no destination, and has never had one
         self._health_until = 0.0
+        self._misread: list[Finding] = []
+        self._misread_until = 0.0
         self._changes = 0  # by forms
         self._doubts: list[Finding] = []
         self._doubts_until = 0.0
@@ -177,7 +180,7 @@ class PageState:
         self._made.clear()
         self._answers.clear()
         self._judged, self._health_until = None, 0.0
-        self._doubts_until = 0.0
+        self._doubts_until = self._misread_until = 0.0
         self._changes += 1
 
     async def status_line(self) -> Markup:
@@ -244,15 +247,20 @@ class PageState:
             saved = await self.saved.last_valid()
             self.is_being_set_up = not (declares_destination(saved) or self.outage.has_delivered)
             gateway = self._gateway(saved)
+            misread = self._misread if began < self._misread_until else None
             try:
-                self._judged = await asyncio.to_thread(examination.examine, gateway, with_doctor)
+                self._judged = await asyncio.to_thread(examination.examine, gateway, with_doctor, misread)
             except (NoBrokerError, RefusedError) as error:
                 self._judged, self.health_error = None, str(error)
                 return
             self.health_error = ""
             self._outdate_views()
-            if changes == self._changes:  # otherwise a form has outdated it already
-                self._health_until = max(_reused_until(began), began + self._plant_wide_interval_s())
+            if changes != self._changes:  # a form has outdated it already
+                return
+            interval_s = self._plant_wide_interval_s()
+            self._health_until = max(_reused_until(began), began + interval_s)
+            if misread is None:
+                self._misread, self._misread_until = self._judged.misread, began + MISREAD_INTERVALS * interval_s
 
     async def doubts(self) -> list[Finding]:
         """Return the reader's doubts about live sources, and their stopped fields. Only doctor's page needs them."""

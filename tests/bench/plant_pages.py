@@ -79,36 +79,49 @@ def open_overview(page):
         link.close()
 
 
-def cpu_share(board, seconds):
-    """Return the share of a core that the broker and the web process use."""
+def cpu_s(board):
+    """Return the CPU time of the broker and the web process."""
     children = Path(f"/proc/{board.broker.pid}/task/{board.broker.pid}/children").read_text().split()
     web = [int(pid) for pid in children if b"gateway.web" in Path(f"/proc/{pid}/cmdline").read_bytes()]
-    before = sum(map(process_cpu_s, (board.broker.pid, *web)))
+    return sum(map(process_cpu_s, (board.broker.pid, *web)))
+
+
+def cpu_shares(mornings, seconds):
+    """Return the share of a core that each gateway uses, all in the same period."""
+    before = [cpu_s(board) for board, _ in mornings]
     time.sleep(seconds)
-    return (sum(map(process_cpu_s, (board.broker.pid, *web))) - before) / seconds
+    return [(cpu_s(board) - used) / seconds for (board, _), used in zip(mornings, before, strict=True)]
 
 
-def overview_share(board, page, seconds):
-    alone = cpu_share(board, seconds)
-    with open_overview(page):
-        return round(cpu_share(board, seconds) - alone, 3)
+def overview_shares(mornings, options):
+    """Return the mean share of a core that an open Overview adds to each gateway. Closed and open periods alternate."""
+    added = []
+    for _ in range(options.periods):
+        closed = cpu_shares(mornings, options.seconds)
+        with contextlib.ExitStack() as pages:
+            for _, page in mornings:
+                pages.enter_context(open_overview(page))
+            opened = cpu_shares(mornings, options.seconds)
+        print(json.dumps({"closed": closed, "open": opened}), file=sys.stderr)
+        added.append([with_page - without for with_page, without in zip(opened, closed, strict=True)])
+    return [round(statistics.mean(shares), 4) for shares in zip(*added, strict=True)]
 
 
 def measure(folder, options):
     goals = []
-    with bad_morning(folder / "now", options) as (board, page):
+    with contextlib.ExitStack() as gateways:
+        mornings = [gateways.enter_context(bad_morning(folder / "now", options))]
+        _, page = mornings[0]
         if options.serve:
             input(f"The pages are at http://{page.host}:{page.port}/. Press Enter to go on.\n")
         for name, path in PAGES.items():
             times = [round(load_s(page, path, options.pause), 2) for _ in range(options.rounds)]
             print(json.dumps({"page": name, "load_s": times}), file=sys.stderr)
             goals.append(Goal(f"Seconds to load {name}, median", statistics.median(times), most=LOAD_S_MAX))
-        share = overview_share(board, page, options.seconds)
-    most = 1.0
-    if options.before:
-        with bad_morning(folder / "before", options, options.before.resolve()) as (board, page):
-            most = overview_share(board, page, options.seconds)
-    return [*goals, Goal("Share of a core that an open Overview adds", share, most=most)]
+        if options.before:
+            mornings.append(gateways.enter_context(bad_morning(folder / "before", options, options.before.resolve())))
+        share, *earlier = overview_shares(mornings, options)
+    return [*goals, Goal("Share of a core that an open Overview adds", share, most=earlier[0] if earlier else None)]
 
 
 def main():
@@ -119,7 +132,8 @@ def main():
     parser.add_argument("--before", type=Path, help="the folder from which an earlier build's gateway is imported")
     parser.add_argument("--rounds", type=int, default=5, help="loads of each page")
     parser.add_argument("--pause", type=float, default=11, help="seconds before each load")
-    parser.add_argument("--seconds", type=float, default=120, help="of each measurement of CPU time")
+    parser.add_argument("--seconds", type=float, default=60, help="of each period in which CPU time is measured")
+    parser.add_argument("--periods", type=int, default=3, help="with the Overview open, and as many without")
     parser.add_argument("--serve", action="store_true", help="first wait, so that you can look at the pages")
     options = parser.parse_args()
     if interpreted_modules() and not options.factor:

@@ -54,9 +54,14 @@ def settle() -> None:
     """
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.collect()
+    collect_rarely()
+    reuse_memory(HEAP_BLOCK_BYTES, KEPT_BYTES)
+
+
+def collect_rarely() -> None:
+    """Exempt the loaded objects from the search for cycles, and search the others rarely."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
-    reuse_memory(HEAP_BLOCK_BYTES, KEPT_BYTES)
 
 
 def reuse_memory(block_bytes: int, kept_bytes: int) -> None:

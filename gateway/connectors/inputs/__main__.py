@@ -15,7 +15,7 @@ from collections.abc import Coroutine
 from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.services.inputs.job import Job, SharedJob
 from gateway.common.system.child_process import yield_to_broker
-from gateway.common.system.process import GC_THRESHOLDS, leave
+from gateway.common.system.process import collect_rarely, leave
 from gateway.common.system.process_load import measure_loop
 from gateway.connectors.inputs.runner import Runner, import_reader, probe
 from gateway.connectors.inputs.shared import run_shared
@@ -25,8 +25,7 @@ async def _run(job: Job) -> None:
     loop, runner = asyncio.get_running_loop(), Runner(job.row, job.data_dir, job.since, job.clock_unset_until)
     assert job.control_socket is not None
     # Otherwise the values of each large notification start collections that walk the whole protocol library.
-    gc.freeze()
-    gc.set_threshold(*GC_THRESHOLDS)
+    collect_rarely()
 
     def stop(is_removed: bool) -> None:
         loop.remove_reader(sys.stdin)

@@ -19,12 +19,14 @@ class Examination(NamedTuple):
     health: Health
     doctor: "Report | None"  # if it was asked for
     reasons: list[Reason]  # unabridged
+    misread: "list[Finding]"  # the topics whose samples show harm
 
 
-def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
+def examine(gateway: Gateway, with_doctor: bool = False, misread: "list[Finding] | None" = None) -> Examination:
     """Return the health, and on request the doctor's whole report, which takes about twice as long.
 
-    The broker is told the problems that it cannot find itself, so that they raise alarms.
+    The broker is told the problems that it cannot find itself, so that they raise alarms. Given the ``misread`` of a
+    recent examination, the samples are not read again, which halves the work in a large plant.
     """
     from gateway.broker.report.state import stored_destinations
     from gateway.broker.server.snapshot import Ask
@@ -44,7 +46,9 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     else:
         findings = found.findings
     problems = list(problems_of(findings))
-    problems += problems_of(_misread_topics(gateway))
+    if misread is None:
+        misread = _misread_topics(gateway)
+    problems += problems_of(misread)
     problems += _of_tables(gateway, current_settings(gateway))
     watched = [known for known in map(from_row, facts["alarms"]) if known is not None]
     stored = read_stored(gateway)
@@ -60,7 +64,7 @@ def examine(gateway: Gateway, with_doctor: bool = False) -> Examination:
     if facts.get("takes_survey"):
         gateway.ask(commands.surveyed, problems=for_alarms(problems))
     named = [with_name(problem, facts.get("source_names", {})) for problem in problems]
-    return Examination(judge(watched, named), found, all_reasons(watched, named))
+    return Examination(judge(watched, named), found, all_reasons(watched, named), misread)
 
 
 def _of_tables(gateway: Gateway, settings: "Settings") -> "list[Found]":

@@ -169,3 +169,22 @@ async def test_a_larger_plant_renews_its_health_and_sources_less_often(tmp_path,
             await rig.site.ask(commands.sparkplug_online.call())
         asked = [request["cmd"] for request in rig.asked]
         assert [asked.count(name) for name in ("health", "source_facts", "sparkplug_online")] == [renewals] * 2 + [20]
+
+
+async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_a_form_is_sent(tmp_path, monkeypatch):
+    sample = {"topic": "line/oven", "options": "true", "arrived": 1_772_445_600_000, "synchronised": True}
+    harmed = [sample | {"payload": base64.b64encode(b'{"temp":19.5,"quality":192}').decode()}]
+
+    async def is_reported(second, samples):
+        monkeypatch.setattr(page_state, "time", SimpleNamespace(monotonic=lambda: second))
+        rig.answers["value_samples"] = samples
+        return any("line/oven" in reason["text"] for reason in (await rig.site.judged()).reasons)
+
+    async with Rig(tmp_path) as rig:
+        all_answers(rig)
+        (await rig.site.poll.fresh())["status"]["sessions"]["total"] = 3000
+        assert await is_reported(0, harmed)
+        assert await is_reported(50, [])
+        assert not await is_reported(60, [])
+        rig.site.forget()
+        assert await is_reported(61, harmed)
