@@ -4,6 +4,7 @@ A segment is a row of the message log, and its target list counts its messages f
 A trigger deletes a span with any of its segments, and a corrupt one is ignored.
 """
 
+import json
 import sqlite3
 import struct
 from bisect import bisect_left
@@ -36,6 +37,13 @@ class Span(NamedTuple):
     targets: bytes
 
 
+class _Row(NamedTuple):
+    id: int
+    last: int
+    targets: bytes
+    size: int
+
+
 def select_rows(connection: sqlite3.Connection) -> str:
     """Return the query for the log without its records.
 
@@ -52,7 +60,8 @@ def select_rows(connection: sqlite3.Connection) -> str:
 
 def write(connection: sqlite3.Connection, ranges: Iterable[tuple[int, int]]) -> None:
     """Store spans for the segments in these ranges of ids. Raises sqlite3.Error."""
-    found = [span for first, upto in ranges for span in _merge(connection, first, upto)]
+    select = select_rows(connection)
+    found = [span for first, upto in ranges for span in _merge(_intact_rows(connection, select, first, upto))]
     if not found:
         return
     with transaction(connection):
@@ -66,19 +75,30 @@ def write(connection: sqlite3.Connection, ranges: Iterable[tuple[int, int]]) -> 
             connection.execute("INSERT INTO span VALUES (?, ?, ?, ?)", (span.upto, span.id, crc32(data), data))
 
 
-def _merge(connection: sqlite3.Connection, first: int, upto: int) -> Iterator[Span]:
-    rows = connection.execute(
-        f"{select_rows(connection)} WHERE id BETWEEN ? AND ? ORDER BY id", (first, upto)
-    ).fetchall()
-    runs: list[list[tuple[int, int, bytes, int]]] = []  # intact rows with consecutive ids
+def _intact_rows(connection: sqlite3.Connection, select: str, first: int, upto: int) -> Iterator[_Row]:
+    """Fetch the rows as one text. Python gives up the GIL for each fetched column, so beside a busy event loop on a
+    slow processor, single rows would hold up the next commit for seconds.
+    """
+    (text,) = connection.execute(
+        f"WITH log (id, last, crc, targets, size) AS ({select} WHERE id BETWEEN ? AND ?)"
+        " SELECT json_group_array(json_array(id, last, crc, hex(targets), size)) FROM log"
+        " WHERE typeof(last) = 'integer' AND last >= 0 AND typeof(crc) = 'integer'",
+        (first, upto),
+    ).fetchone()
+    for id, last, targets_crc, targets_hex, size in sorted(json.loads(text)):
+        targets = bytes.fromhex(targets_hex)
+        if targets and crc32(targets) == targets_crc:
+            yield _Row(id, last, targets, size)
+
+
+def _merge(rows: Iterable[_Row]) -> Iterator[Span]:
+    runs: list[list[_Row]] = []  # rows with consecutive ids
     previous_id = None
-    for id, last, targets_crc, targets, size in rows:
-        if not targets or crc32(targets) != targets_crc or not isinstance(last, int) or last < 0:
-            continue
-        if previous_id != id - 1:
+    for row in rows:
+        if previous_id != row.id - 1:
             runs.append([])
-        runs[-1].append((id, last, targets, size))
-        previous_id = id
+        runs[-1].append(row)
+        previous_id = row.id
     for run in runs:
         ids, lasts, target_lists, sizes = zip(*run, strict=True)
         if len(ids) > 1:

@@ -56,7 +56,7 @@ def test_span_has_the_first_time_the_highest_offset_and_the_whole_size(tmp_path)
         assert [span[:5] for span in spans.usable(database, snapshot)] == [(4, 5, 90, 400, sum(snapshot.stored[3:]))]
 
 
-@pytest.mark.parametrize("damage", ["targets_crc = 1", "last = -1"])
+@pytest.mark.parametrize("damage", ["targets_crc = 1", "targets_crc = x'01'", "last = -1", "last = x'03'"])
 def test_span_leaves_out_a_damaged_row(database, damage):
     database.execute(f"UPDATE segment SET {damage} WHERE id = 3")
     spans.write(database, [(1, 3)])
