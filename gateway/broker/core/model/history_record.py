@@ -47,12 +47,15 @@ def pack_sids(sids: list[int]) -> bytes:
 
 
 def birth_records(births: list[KnownBirth]) -> tuple[BirthRecord, ...]:
-    return tuple(
-        [
-            BirthRecord(known.topic, known.birth.offset, known.late, known.birth.ingested_utc, known.birth.payload)
-            for known in births
-        ]
-    )
+    return tuple([_birth_record(known) for known in births])
+
+
+def _birth_record(known: KnownBirth) -> BirthRecord:
+    """Avoid the constructor, which is interpreted. Each message of a flood would hand the GIL to the history's thread
+    there, and a turn of the event loop would take a second on a slow processor.
+    """
+    birth = known.birth
+    return tuple.__new__(BirthRecord, (known.topic, birth.offset, known.late, birth.ingested_utc, birth.payload))
 
 
 def has_original(message: Message) -> bool:
