@@ -17,6 +17,7 @@ from paho.mqtt.client import CallbackAPIVersion, Client
 from gateway.common.installation.pair import SWITCH, read_status
 from gateway.common.system.addresses import PAIR_LINK
 from tests.image.pair.network import BOXES, FLOATING, SERVERS, ip
+from tests.support.process.harness import beside_env
 from tests.support.process.waiting import wait_for
 from tests.system.netspace import Namespace, possible
 
@@ -99,7 +100,9 @@ def running_box(top, letter):
     (top / letter / "fat").mkdir(parents=True)
     (top / letter / "fat/forebay.toml").write_text(CARD.format(letter=letter, floating=FLOATING))
     command = [sys.executable, "-m", "tests.image.pair.namespace_box", top, letter]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0) as box:
+    with subprocess.Popen(
+        command, env=beside_env(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0
+    ) as box:
         reader = threading.Thread(target=show_log)
         reader.start()
         try:
