@@ -4,6 +4,7 @@ The broker starts it as a child process, and stops it by closing its standard in
 """
 
 import asyncio
+import gc
 import logging
 import os
 import signal
@@ -89,7 +90,7 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     tasks: list[asyncio.Task[object]] = [asyncio.create_task(poll.run()), asyncio.create_task(state.saved.last_valid())]
     if companion and settings_faults.is_service():
         tasks.append(asyncio.create_task(Fallback(settings, serving, log, stopping.set).run()))
-    process.collect_rarely()  # or each list of a large plant would start a search through all modules
+    gc.freeze()  # or each list of a large plant would start a search for cycles through all modules
     try:
         await serving.run(stopping)
     finally:

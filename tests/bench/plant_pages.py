@@ -14,6 +14,7 @@ import tempfile
 import threading
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.bench.goals import Goal, judge
 from tests.bench.measuring import interpreted_modules
@@ -25,6 +26,11 @@ from tests.system.small_board.board import SmallBoard
 PAGES = {"the Overview": "/", "Sources": "/sources", "a machine's page": "/source?name=m000"}
 LOAD_S_MAX = 2
 INTERVAL_S, SILENCE = 10, "30s"
+
+
+class Morning(NamedTuple):
+    board: SmallBoard
+    page: Page
 
 
 @contextlib.contextmanager
@@ -46,7 +52,7 @@ def bad_morning(folder, options, root=None):
             board.database.stop()
             traffic.off = {one.name for one in line}
             board.until(lambda: {"output_failing", "source_silent"} <= board.problems().keys(), "the morning is bad")
-            yield board, page
+            yield Morning(board, page)
 
 
 def load_s(page, path, pause_s):
@@ -88,9 +94,9 @@ def cpu_s(board):
 
 def cpu_shares(mornings, seconds):
     """Return the share of a core that each gateway uses, all in the same period."""
-    before = [cpu_s(board) for board, _ in mornings]
+    before = [cpu_s(morning.board) for morning in mornings]
     time.sleep(seconds)
-    return [(cpu_s(board) - used) / seconds for (board, _), used in zip(mornings, before, strict=True)]
+    return [(cpu_s(morning.board) - used) / seconds for morning, used in zip(mornings, before, strict=True)]
 
 
 def overview_shares(mornings, options):
@@ -99,8 +105,8 @@ def overview_shares(mornings, options):
     for _ in range(options.periods):
         closed = cpu_shares(mornings, options.seconds)
         with contextlib.ExitStack() as pages:
-            for _, page in mornings:
-                pages.enter_context(open_overview(page))
+            for morning in mornings:
+                pages.enter_context(open_overview(morning.page))
             opened = cpu_shares(mornings, options.seconds)
         print(json.dumps({"closed": closed, "open": opened}), file=sys.stderr)
         added.append([with_page - without for with_page, without in zip(opened, closed, strict=True)])
@@ -108,20 +114,21 @@ def overview_shares(mornings, options):
 
 
 def measure(folder, options):
-    goals = []
     with contextlib.ExitStack() as gateways:
-        mornings = [gateways.enter_context(bad_morning(folder / "now", options))]
-        _, page = mornings[0]
+        now = gateways.enter_context(bad_morning(folder / "now", options))
         if options.serve:
-            input(f"The pages are at http://{page.host}:{page.port}/. Press Enter to go on.\n")
+            input(f"The pages are at http://{now.page.host}:{now.page.port}/. Press Enter to go on.\n")
+        if options.before:
+            with bad_morning(folder / "before", options, options.before.resolve()) as before:
+                share, earlier_share = overview_shares([now, before], options)
+        else:
+            (share,), earlier_share = overview_shares([now], options), None
+        goals = [Goal("Share of a core that an open Overview adds", share, most=earlier_share)]
         for name, path in PAGES.items():
-            times = [round(load_s(page, path, options.pause), 2) for _ in range(options.rounds)]
+            times = [round(load_s(now.page, path, options.pause), 2) for _ in range(options.rounds)]
             print(json.dumps({"page": name, "load_s": times}), file=sys.stderr)
             goals.append(Goal(f"Seconds to load {name}, median", statistics.median(times), most=LOAD_S_MAX))
-        if options.before:
-            mornings.append(gateways.enter_context(bad_morning(folder / "before", options, options.before.resolve())))
-        share, *earlier = overview_shares(mornings, options)
-    return [*goals, Goal("Share of a core that an open Overview adds", share, most=earlier[0] if earlier else None)]
+    return goals
 
 
 def main():

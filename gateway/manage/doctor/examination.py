@@ -22,7 +22,7 @@ class Examination(NamedTuple):
     misread: "list[Finding]"  # the topics whose samples show harm
 
 
-def examine(gateway: Gateway, with_doctor: bool = False, misread: "list[Finding] | None" = None) -> Examination:
+def examine(gateway: Gateway, with_doctor: bool = False, known_misread: "list[Finding] | None" = None) -> Examination:
     """Return the health, and on request the doctor's whole report, which takes about twice as long.
 
     The broker is told the problems that it cannot find itself, so that they raise alarms. Given the ``misread`` of a
@@ -46,8 +46,7 @@ def examine(gateway: Gateway, with_doctor: bool = False, misread: "list[Finding]
     else:
         findings = found.findings
     problems = list(problems_of(findings))
-    if misread is None:
-        misread = _misread_topics(gateway)
+    misread = _misread_topics(gateway) if known_misread is None else known_misread
     problems += problems_of(misread)
     problems += _of_tables(gateway, current_settings(gateway))
     watched = [known for known in map(from_row, facts["alarms"]) if known is not None]

@@ -33,10 +33,10 @@ def test_watching_is_not_taken_for_a_collector_that_loses_messages(tmp_path):
     with Broker(tmp_path / "data") as broker:
         gateway = Gateway(SettingsOrigins(None, (f"data_dir={broker.data_dir}",)), Caller("test", OPERATOR), print)
         id = values.watch.function(gateway, "#")["id"]
-        verdict, doctor, _ = health.examine(gateway, with_doctor=True)
+        examined = health.examine(gateway, with_doctor=True)
         values.unwatch.function(gateway, id)
-    assert verdict == {"verdict": "ok", "reasons": []}
-    assert [one.code for one in doctor.findings if one.collector] == []
+    assert examined.health == {"verdict": "ok", "reasons": []}
+    assert [one.code for one in examined.doctor.findings if one.collector] == []
 
 
 def test_first_answer_has_the_last_value_of_a_topic_that_is_silent(tmp_path):

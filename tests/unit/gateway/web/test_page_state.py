@@ -171,7 +171,7 @@ async def test_a_larger_plant_renews_its_health_and_sources_less_often(tmp_path,
         assert [asked.count(name) for name in ("health", "source_facts", "sparkplug_online")] == [renewals] * 2 + [20]
 
 
-async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_a_form_is_sent(tmp_path, monkeypatch):
+async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_the_settings_change(tmp_path, monkeypatch):
     sample = {"topic": "line/oven", "options": "true", "arrived": 1_772_445_600_000, "synchronised": True}
     harmed = [sample | {"payload": base64.b64encode(b'{"temp":19.5,"quality":192}').decode()}]
 
@@ -180,7 +180,7 @@ async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_a_form_is
         rig.answers["value_samples"] = samples
         return any("line/oven" in reason["text"] for reason in (await rig.site.judged()).reasons)
 
-    async with Rig(tmp_path) as rig:
+    async with Rig(tmp_path, config="") as rig:
         all_answers(rig)
         (await rig.site.poll.fresh())["status"]["sessions"]["total"] = 3000
         assert await is_reported(0, harmed)
@@ -188,3 +188,5 @@ async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_a_form_is
         assert not await is_reported(60, [])
         rig.site.forget()
         assert await is_reported(61, harmed)
+        rig.config.write_text("# edited outside the browser\n")
+        assert not await is_reported(75, [])
