@@ -51,8 +51,8 @@ def birth_records(births: list[KnownBirth]) -> tuple[BirthRecord, ...]:
 
 
 def _birth_record(known: KnownBirth) -> BirthRecord:
-    """Avoid the constructor, which is interpreted. Each message of a flood would hand the GIL to the history's thread
-    there, and a turn of the event loop would take a second on a slow processor.
+    """Build the record without its constructor, which is interpreted. Each message of a flood would hand the GIL to
+    the history's thread there, and a turn of the event loop would take a second on a slow processor.
     """
     birth = known.birth
     return tuple.__new__(BirthRecord, (known.topic, birth.offset, known.late, birth.ingested_utc, birth.payload))

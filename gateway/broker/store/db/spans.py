@@ -76,8 +76,11 @@ def write(connection: sqlite3.Connection, ranges: Iterable[tuple[int, int]]) -> 
 
 
 def _intact_rows(connection: sqlite3.Connection, select: str, first: int, upto: int) -> Iterator[_Row]:
-    """Fetch the rows as one text. Python gives up the GIL for each fetched column, so beside a busy event loop on a
-    slow processor, single rows would hold up the next commit for seconds.
+    """Yield the undamaged rows in the order of their ids.
+
+    They are fetched as one text. Python gives up the GIL for each fetched column, so beside a busy event loop on a
+    slow processor, single rows would hold up the next commit for seconds. JSON cannot hold a blob, so SQL leaves out
+    the rows with a damaged number. Its array has no defined order.
     """
     (text,) = connection.execute(
         f"WITH log (id, last, crc, targets, size) AS ({select} WHERE id BETWEEN ? AND ?)"
