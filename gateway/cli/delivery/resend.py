@@ -195,9 +195,8 @@ def _is_certain(gap: GapRow) -> bool:
 def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
     queues = shown(" and ".join(describe(queue).label for queue in found["queues"]))
     messages = f"messages of {shown(', '.join(found['reread']))}" if "only_topics" in found else "messages"
-    lines = [
-        f"queued {found['messages']} {messages} for {queues}, from {time_of(found['from'])} to {time_of(found['to'])}"
-    ]
+    beginning = time_of(found["from"]) if found["from"] else "the beginning"
+    lines = [f"queued {found['messages']} {messages} for {queues}, from {beginning} to {time_of(found['to'])}"]
     sent_unnamed = found.get("unnamed_as_gaps", 0)
     left_out = (
         (found["pending"], "are still in the queue"),

@@ -74,6 +74,11 @@ def test_risks_of_a_folder_are_accepted_only_by_the_user(monkeypatch, options, t
     assert gateway.sent("resend.from_folder") == [{"folder": "old"} | keys for keys in sent]
 
 
+def test_resend_of_a_whole_folder_names_no_date_as_its_beginning():
+    result = resending(**{"from": 0}).run("resend --from-folder old --yes")
+    assert printed(result)[0].endswith("from the beginning to 00:00:09.000Z")
+
+
 def test_script_is_warned_of_a_risk_but_not_asked():
     result = resending(["duplicates"]).run("resend db --since 2h")
     assert (result.code, result.err.strip()) == (0, "forebay: duplicates")
