@@ -42,6 +42,7 @@ def test_login_returns_to_the_requested_page_and_logout_ends_the_session(strange
     stranger.get_by_label("Password").fill(PASSWORD)
     stranger.get_by_role("button", name="Log in").click()
     stranger.get_by_role("heading", name="Sessions").wait_for()
+    stranger.wait_for_load_state()  # until then, the stylesheet may not have hidden the menu
     if (menu := stranger.get_by_role("button", name="Menu")).is_visible():
         menu.click()
     stranger.get_by_role("button", name=re.compile("Log out")).click()
