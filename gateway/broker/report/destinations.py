@@ -15,6 +15,7 @@ from gateway.broker.features.outcome_port import REVOKED, OutcomePort, Subscribe
 from gateway.broker.machines import sources
 from gateway.broker.report.records import Key, Step
 from gateway.broker.report.state import RESUBSCRIBE_MS, Destination, OpenGap, Taken, pack
+from gateway.common.auth.policy import HEALTH_ID
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import DEAD_LETTERS, SERVICE, SPARKPLUG_HOST, kind_of
 from gateway.common.base.store_batch import ORPHAN_PREFIX
@@ -127,7 +128,7 @@ class Destinations:
     def check(self, sid: int, now: int, has_traffic: bool = False) -> None:
         """Compare a destination with its session, and open or close its gaps."""
         found = self._port.subscriber(sid)
-        if found is None or kind_of(found.name) == DEAD_LETTERS or found.name.startswith(ORPHAN_PREFIX):
+        if found is None or not _is_destination(found.name) or found.name.startswith(ORPHAN_PREFIX):
             return
         destination = self.by_sid.get(sid)
         if destination is None and not found.filters and not has_traffic:
@@ -274,7 +275,7 @@ class Destinations:
     def find_ended(self, ended: Ended) -> None:
         """Register a session that has ended before it was seen, so that its losses have a destination."""
         filters = [filter for filter in ended.filters if not filter.startswith(SHARE)]
-        if ended.sid not in self.by_sid and filters and kind_of(ended.name) != DEAD_LETTERS:
+        if ended.sid not in self.by_sid and filters and _is_destination(ended.name):
             self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms, False), filters)
 
     def end(self, ended: Ended, appended: int) -> None:
@@ -472,6 +473,11 @@ def _follow_subscriptions(destination: Destination, found: Subscriber, now: int)
     former = sorted((own for own in taken if own.last), key=lambda own: own.last)
     destination.taken = former[-FORMER_MAX:] + [own for own in taken if not own.last]
     return [filter for filter, _ in present]
+
+
+def _is_destination(client_id: str) -> bool:
+    """Nobody expects messages from the dead letters, or from the session of an update's health check."""
+    return kind_of(client_id) != DEAD_LETTERS and client_id != HEALTH_ID
 
 
 def _restrictions(found: Subscriber) -> dict[str, str]:

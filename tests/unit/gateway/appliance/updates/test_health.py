@@ -1,8 +1,11 @@
 """The health check against a real broker."""
 
 import contextlib
+import json
 import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -33,6 +36,17 @@ def test_running_gateway_passes_the_health_check(tmp_path: Path) -> None:
         assert wire.expect(mqtt.PUBLISH)["payload"] == b"seen"  # and nothing of the round trips before
         assert [row["client_id"] for row in ask(control(data), {"cmd": "sessions"})] == ["collector"]
         assert ask(control(data), {"cmd": "status"})["store"]["commits"] > 0
+
+
+def test_health_check_is_no_destination_of_the_report(tmp_path: Path) -> None:
+    """Otherwise the time between two updates would be a gap, and raise an alarm."""
+    data = tmp_path / "data"
+    with Broker(data):
+        for _ in range(2):
+            round_trip(control(data))
+        command = [sys.executable, "-m", "gateway", "report", "--json", "--data-dir", data]
+        report = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout)
+    assert (report["destinations"], report["gaps"]) == ([], [])
 
 
 def test_acl_and_users_do_not_block_the_health_check(tmp_path: Path) -> None:
