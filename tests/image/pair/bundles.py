@@ -13,7 +13,9 @@ from tests.image.agent import HANDOVER
 from tests.image.bundles import ABOUT, NOW, REPO
 
 # `forebay run` exits at once, whoever starts it, and the trial does not wait long for it.
+# The overlay's changes need a file system of their own, because switch_root empties the initrd.
 BROKER_FAILS = """
+mount -t tmpfs fault /run
 packages=$(echo /root/opt/forebay/lib/python3*/site-packages)
 over $packages $packages packages
 echo 'import os, sys; "run" in sys.orig_argv and os._exit(1)' >$packages/fault.pth

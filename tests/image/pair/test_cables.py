@@ -12,7 +12,7 @@ from tests.image.pair.plant import FILLER
 from tests.image.pair.progress import check_for, wait_until
 
 pytestmark = pytest.mark.timeout(3600)
-INTO_THE_RESCUE_S = 5
+INTO_THE_RESCUE_S = 1  # the compiled image needs about 3 s for it
 
 
 class Traffic:
@@ -120,14 +120,18 @@ def test_3_both_sides_of_a_split_are_delivered(plant):
     assert plant.active() is winner
 
 
-def test_3_rescue_survives_a_power_failure(plant):
-    traffic = Traffic(plant, "rescue")
+@pytest.mark.parametrize("moment", ["during", "after"])
+def test_3_rescue_survives_a_power_failure(plant, moment):
+    traffic = Traffic(plant, f"rescue-{moment}")
     with traffic.running():
         split(plant, traffic)
     reconnect(plant)
     winner = wait_for_winner(plant)
-    time.sleep(INTO_THE_RESCUE_S)
-    assert winner.state() == SPLIT, "the rescue ended before the power could fail"
+    if moment == "during":
+        time.sleep(INTO_THE_RESCUE_S)
+        assert winner.state() == SPLIT, "the rescue ended before the power could fail"
+    else:
+        wait_until("the rescue has ended", lambda: winner.state() != SPLIT, every_s=0.5)
     for box in plant.boxes.values():
         box.power_off()
     for box in plant.boxes.values():
