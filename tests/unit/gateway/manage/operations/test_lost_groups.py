@@ -7,6 +7,7 @@ import pytest
 from gateway.common.errors import UsageError
 from gateway.manage.operations import groups, pauses, sources
 from tests.support.aged.table_rig import Plant
+from tests.support.sparkplug import spb_bytes as spb
 
 LINE = ["plug1", "plug2", "plug3"]
 
@@ -90,3 +91,40 @@ def test_the_alarm_of_a_dead_line_survives_a_restart(plant):
     plant.restart()
     time.sleep(10)
     assert states(plant) == ["silent"] * 3
+
+
+def test_a_line_that_is_switched_off_for_the_night_is_missed_once_its_shift_begins(plant):
+    day_s = 86_400
+    plant.gateway.machine.skip(day_s - plant.gateway.machine.utc_ms // 1000 % day_s + 5 * 3600)  # until 05:00
+    for name in LINE:
+        plant.call(sources.set_, name, working_hours="mon-sun 06:00-22:00 UTC")
+    plant.wires = connect(plant, LINE)
+    cut(plant, LINE, 600)
+    assert "silent" not in states(plant)
+    plant.gateway.machine.skip(3600)
+    time.sleep(70)
+    assert states(plant) == ["silent"] * 3
+
+
+def test_a_line_of_sparkplug_nodes_is_missed_after_their_deaths(tmp_path):
+    with Plant(tmp_path, "db") as plant:
+        be_born(plant, LINE)
+        plant.call(groups.set_, [f"plant/{name}" for name in LINE], "Line 2")
+        nodes = be_born(plant, LINE)
+        for name, node in nodes.items():
+            node.publish(f"spBv1.0/plant/NDEATH/{name}", spb.ndeath(0))
+        time.sleep(30)
+        assert "is silent" not in plant.gateway.run("status", None).out
+        time.sleep(60)
+        assert "Line 2 is silent: all 3 machines" in plant.gateway.run("status", None).out
+        be_born(plant, LINE)
+        assert "is silent" not in plant.gateway.run("status", None).out
+
+
+def be_born(plant, names):
+    nodes = {name: plant.gateway.wire(name) for name in names}
+    for name, node in nodes.items():
+        birth = spb.nbirth(0, 0, plant.gateway.machine.utc_ms, spb.metric("Power", 1, 1))
+        node.publish(f"spBv1.0/plant/NBIRTH/{name}", birth)
+    time.sleep(12)
+    return nodes
