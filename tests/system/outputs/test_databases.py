@@ -10,7 +10,7 @@ import trustme
 from tests.support.aged.fixtures import AGED, NEW
 from tests.support.peers.databases import PASSWORD, USER, Influx, Postgres, Row
 from tests.support.sparkplug import messages as sparkplug
-from tests.system.outputs.site import DEAD_LETTERS, SESSION
+from tests.system.outputs.site import SESSION
 from tests.system.outputs.stored_values import ODD_NAME, ODD_TEXT, T, store, values_in, wait_for_mark
 
 only_influxdb = pytest.mark.parametrize("database", [Influx], indirect=True)
@@ -85,15 +85,16 @@ def test_the_queue_waits_while_nothing_is_accepted(site, database):
     site.publish([("plant/a", {"speed": 1.5, "timestamp": T})])
     site.drains()
     why = "type conflict" if database.type == "influxdb" else "no_booleans"
-    assert why in site.run(f"queue peek '{DEAD_LETTERS}' --json").out
+    assert why in site.run("queue peek --refused history --json").out
 
     if database.type == "influxdb":
         database.query("DROP MEASUREMENT history_values")
     else:
         database.query("ALTER TABLE forebay_values_data DROP CONSTRAINT no_booleans")
-    site.run(f"queue requeue '{DEAD_LETTERS}'")
+    site.run("queue requeue history")
     site.until(lambda: Row("plant/a", "running", T, True) in database.rows(), "the dead letter is stored")
     site.drains()
+    assert database.rows().count(Row("plant/a", "running", T, True)) == 1
     site.run("output remove history")
     assert SESSION not in [session["client_id"] for session in site.ask("sessions")]
     assert PASSWORD not in site.broker.log() + (site.folder / "data/audit.log").read_text()
