@@ -10,7 +10,7 @@ import trustme
 from tests.support.aged.fixtures import AGED, NEW
 from tests.support.peers.databases import PASSWORD, USER, Influx, Postgres, Row
 from tests.support.sparkplug import messages as sparkplug
-from tests.system.outputs.site import SESSION
+from tests.system.outputs.site import DEAD_LETTERS, SESSION
 from tests.system.outputs.stored_values import ODD_NAME, ODD_TEXT, T, store, values_in, wait_for_mark
 
 only_influxdb = pytest.mark.parametrize("database", [Influx], indirect=True)
@@ -86,12 +86,14 @@ def test_the_queue_waits_while_nothing_is_accepted(site, database):
     site.drains()
     why = "type conflict" if database.type == "influxdb" else "no_booleans"
     assert why in site.run("queue peek --refused history --json").out
+    assert why in site.run(f"queue peek '{DEAD_LETTERS}' --json").out
 
     if database.type == "influxdb":
         database.query("DROP MEASUREMENT history_values")
+        site.run(f"queue requeue '{DEAD_LETTERS}'")  # the queue's id works as well as the output's name
     else:
         database.query("ALTER TABLE forebay_values_data DROP CONSTRAINT no_booleans")
-    site.run("queue requeue history")
+        site.run("queue requeue history")
     site.until(lambda: Row("plant/a", "running", T, True) in database.rows(), "the dead letter is stored")
     site.drains()
     assert database.rows().count(Row("plant/a", "running", T, True)) == 1
