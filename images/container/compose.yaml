@@ -6,7 +6,7 @@ x-logging: &logging
 
 services:
   forebay:
-    image: forebay:0.9.0
+    image: forebay:0.10.0
     hostname: forebay
     restart: always
     logging: *logging
