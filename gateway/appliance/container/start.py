@@ -117,7 +117,7 @@ def remember(places: Places, given: str) -> list[str]:
         return hosts
     with contextlib.suppress(FileNotFoundError):
         return path.read_text().split()
-    # A volume of 0.3.0 has the names only in its certificate. The renewal keeps former addresses itself.
+    # An old volume has the names only in its certificate. The renewal keeps former addresses itself.
     own = renewal.machine_names(hostname(places), ())
     return [host for host in renewal.automatic_hosts(places.data / "ca") if host not in own and not is_address(host)]
 

@@ -1,7 +1,7 @@
 """Create the signing keys on request, and find them for a build.
 
 A gateway takes updates only from the CA of its image, so a build never replaces lost keys by new ones.
-The keys are in ``lasting_folder()``. Up to 0.6.0 they were beside the images, in a folder that the system cleans up.
+The keys are in ``lasting_folder()``. Old builds left theirs beside the images, in a folder that gets cleaned up.
 """
 
 import os
@@ -57,7 +57,7 @@ def find_signing(option: Path | None, images: Path, tell: Callable[[str], None])
 
 
 def old_signing(images: Path) -> Signing | None:
-    """Return the keys that a build of 0.6.0 or earlier has left beside the images."""
+    """Return the keys that an old build has left beside the images."""
     folder = images / "signing"
     try:
         signing = open_signing(folder)

@@ -39,6 +39,7 @@ class Heartbeat(NamedTuple):
     clock_ms: int
     clock_is_valid: bool
     broker_answers: bool = True
+    is_on_trial: bool = False
 
     def as_peer(self) -> Peer:
         condition = Condition(self.has_address, self.has_cable, not self.failure, was_mirror=self.equal_at_ms > 0)

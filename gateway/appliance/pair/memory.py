@@ -14,7 +14,6 @@ class Memory(NamedTuple):
     volume_id: str = ""  # the pair's identity; "" until it has a volume
     equal_at_ms: int = 0  # UTC: both disks have the messages that arrived earlier; 0 on a spare
     served_alone: bool = False
-    peer_is_settled: bool = True  # it last ran the same, confirmed version
     peer_hostname: str = ""
 
 

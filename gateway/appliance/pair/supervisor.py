@@ -15,6 +15,7 @@ from gateway.appliance.pair.box import Box, say
 from gateway.appliance.pair.heartbeat import INTERVAL_S, Heartbeat, Heartbeats, bound_socket
 from gateway.appliance.pair.jobs import Job
 from gateway.appliance.pair.rules import Action, Disk, Mirror, Phase, Rules, View
+from gateway.appliance.updates.update_history import release_numbers
 from gateway.common.installation import pair as files
 from gateway.common.installation.slots import SWITCHING, TRIAL
 from gateway.common.status.pair import PairStatus
@@ -65,7 +66,6 @@ class Supervisor:
 
     def run(self, keep_alive: Callable[[], None]) -> None:
         """Return after ``end``, when the gateway is handed over."""
-        self._set_gates()
         while not self._has_ended(time.monotonic()):
             self._step(time.monotonic())
             keep_alive()
@@ -112,6 +112,7 @@ class Supervisor:
         self._heartbeats.receive(own, now)
         other = self._heartbeats.heard_since(now - SILENT_S)
         self._remember(mirror, own, other)
+        self._set_settings_gate(now)
         if action := rules.step(self._view(mirror, own, other), now):
             self._begin(action, other, now)
 
@@ -155,6 +156,7 @@ class Supervisor:
             clock_ms=time.time_ns() // 1_000_000,
             clock_is_valid=box.has_valid_clock(),
             broker_answers=box.broker_answers(),
+            is_on_trial=(box.root / TRIAL).exists(),
         )
 
     def _view(self, mirror: Mirror, own: Heartbeat, other: Heartbeat | None) -> View:
@@ -174,15 +176,12 @@ class Supervisor:
                 self._box.join()
             known = known._replace(
                 volume_id=known.volume_id or other.volume_id,
-                peer_is_settled=other.version == own.version and not other.may_change_version,
                 peer_hostname=other.hostname,
             )
         is_mirrored = mirror.is_equal and other is not None and Phase.SERVING in (own.phase, other.phase)
         if is_mirrored or own.clock_ms < known.equal_at_ms:  # a clock that is behind gives new messages earlier times
             known = known._replace(equal_at_ms=own.clock_ms)
-        before, self._memory = self._memory, known
-        if known.peer_is_settled != before.peer_is_settled:
-            self._set_gates()
+        self._memory = known
 
         if mirror.is_equal and 0 <= known.equal_at_ms - self._saved.equal_at_ms < SAVE_MS:
             known = known._replace(equal_at_ms=self._saved.equal_at_ms)  # an earlier time only makes a rescue longer
@@ -197,12 +196,15 @@ class Supervisor:
         if self._saving is None and known != self._saved:
             self._saved, self._saving = known, Job(partial(memory.save, self._box.folder, known))
 
-    def _set_gates(self) -> None:
-        """Keep new formats and settings out of the volume unless both boxes can read them."""
-        if self._memory.peer_is_settled:
-            (self._box.root / files.UNSETTLED).unlink(missing_ok=True)
-        else:
+    def _set_settings_gate(self, now: float) -> None:
+        """Keep the settings as they are while an older version may take over. A box that stays silent cannot."""
+        other = self._heartbeats.heard_since(now - 60 * files.UNSETTLED_MINUTES)
+        is_older = other is not None and release_numbers(other.version) < release_numbers(self._version)
+        is_on_trial = other is not None and other.is_on_trial
+        if is_older or is_on_trial:
             (self._box.root / files.UNSETTLED).touch()
+        else:
+            (self._box.root / files.UNSETTLED).unlink(missing_ok=True)
 
     def _begin(self, action: Action, other: Heartbeat | None, now: float) -> None:
         box = self._box

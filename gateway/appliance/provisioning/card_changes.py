@@ -29,6 +29,7 @@ Record = dict[str, dict[str, str]]
 """item -> key -> digest of its value"""
 Step = Callable[[str, Callable[[], None]], bool]
 """Runs a named step, reports its error, and returns whether it succeeded."""
+HOST_ITEMS: Final = ("hostname", "network", "wifi", "pair")  # of the box; the other items are of the gateway
 _SETTINGS: Final = "settings"
 _WITH: Final = {"tls.crl": "tls.client_ca"}  # without its list, a CA would admit revoked clients
 _RETYPE: Final = message(
@@ -57,7 +58,7 @@ def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
     yield from ((label(_SETTINGS, key), {key: value}) for key, value in card.settings.items())
     yield from ((label("uplink", row["name"]), row) for row in card.uplinks)
     yield from ((label("output", row["name"]), row) for row in card.outputs)
-    for preset in card.collectors:  # without unset options, so that an earlier release's card does not count as edited
+    for preset in card.collectors:  # without unset options, so that a new option does not make a card count as edited
         values = dataclasses.asdict(preset)
         del values["options"]
         yield label("collector", preset.name), {**values, **preset.options}

@@ -26,9 +26,7 @@ def carry_over(places: Places, hashes: Mapping[str, str]) -> None:
 
 
 def recover_admins(places: Places) -> None:
-    """Restore the admins that an earlier version wrote to the default password file, if the active password file has no
-    admin.
-    """
+    """Restore the admins that were left in the default password file, if the active password file has no admin."""
     access, default = Access(places.access), places.data / "passwd"
     # The setup user is the temporary login of a gateway without an admin, and does not count as one.
     if places.users != default and setup_code.is_needed(Passwords(places.users), access):

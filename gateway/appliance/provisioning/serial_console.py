@@ -1,7 +1,7 @@
 """Decide which serial port, if any, gets the console. A serial port belongs to the plant unless the card asks for it.
 
-The card's choice is stored, so that the console can still show why a later edit of the card is invalid. A gateway from
-before 0.7.0 has no stored choice, and keeps the console that it had. A port that an input uses never gets the console.
+The card's choice is stored, so that the console can still show why a later edit of the card is invalid. A gateway
+without a stored choice keeps the console that it had. A port that an input uses never gets the console.
 """
 
 import contextlib

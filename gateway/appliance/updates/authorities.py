@@ -1,7 +1,7 @@
 """The certificate authorities (CAs) whose updates a gateway installs.
 
 The running image has one CA built in. An admin can add others, which are stored on the data partition and so outlast
-updates. Versions before 0.7.0 never read that file, and trust only the CA of their image.
+updates.
 """
 
 from pathlib import Path

@@ -194,10 +194,7 @@ def distrust(
 def lock(cli: Invocation, yes: YesOption = False, *, root: RootOption = ROOT) -> None:
     """Lock the list of trusted CAs, so that an intruder cannot add one. Only the setup file or root can unlock it."""
     if not yes:
-        ask(
-            "Only the setup file or root can lift the lock. "
-            "It also prevents a rollback to a version before 0.8.0. Lock?"
-        )
+        ask("Only the setup file or root can lift the lock. Lock?")
     if (remote := chosen_remote()) is not None:
         remote.call(updates.lock)
     else:

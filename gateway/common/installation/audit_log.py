@@ -99,7 +99,7 @@ def _last_entries(path: Path, count: int) -> list[AuditEntry]:
 def _parse(line: bytes) -> AuditEntry:
     damaged = AuditEntry(time_ms=None, author="", role="", address="", operation="damaged entry", details="", result=OK)
     try:
-        entry = damaged | cast(AuditEntry, dict(json.loads(line)))  # before 0.5.0, an entry had no result
+        entry = damaged | cast(AuditEntry, dict(json.loads(line)))  # an old entry has no result
     except (ValueError, TypeError):
         return damaged
     return entry if isinstance(entry["time_ms"], int) else entry | {"time_ms": None}

@@ -10,12 +10,12 @@ from typing import Final, final
 
 from gateway.common.installation.facts import Facts, about, read
 from gateway.common.installation.fat_lock import fat_lock
-from gateway.common.installation.pair import UNSETTLED
 
 SLOTS: Final = ("a", "b")
 BOOT_ENV: Final = "run/forebay-boot.env"  # the boot disk, its slots and the data partition, as the initramfs found them
 TRIAL: Final = "run/forebay-trial"  # created by the initramfs; the machine reboots unless it is removed in time
-SWITCHING: Final = "run/forebay-switching"  # another version boots next, so the store must keep its format
+SWITCHING: Final = "run/forebay-switching"  # another version boots next
+REFUSED: Final = "run/forebay-refused"  # the version on trial must not touch the data; the units that write it check
 ABOUT: Final = "usr/lib/forebay/image.json"
 
 
@@ -118,8 +118,3 @@ def _remount(boot: Path, how: str) -> None:
     done = subprocess.run(["mount", "-o", f"remount,{how}", boot], capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"{boot}: cannot be made {how}: {' '.join(done.stderr.split())}")
-
-
-def may_switch(root: Path) -> bool:
-    """Tell whether the next boot or takeover may start another version, which must be able to open the store."""
-    return any((root / marker).exists() for marker in (TRIAL, SWITCHING, UNSETTLED))

@@ -4,7 +4,7 @@ from gateway.appliance.pair import memory
 
 
 def test_memory_outlasts_a_boot(tmp_path):
-    known = memory.Memory("volume", 5, served_alone=True, peer_is_settled=False, peer_hostname="right")
+    known = memory.Memory("volume", 5, served_alone=True, peer_hostname="right")
     memory.save(tmp_path, known)
     assert memory.load(tmp_path) == known
 

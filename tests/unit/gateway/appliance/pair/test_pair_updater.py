@@ -20,6 +20,7 @@ def steps(tmp_path, monkeypatch):
         monkeypatch.setattr(updater, name, mock.MagicMock())
     steps = updater.Updates.return_value
     steps.where = appliance(machine_root(tmp_path))
+    steps.status.return_value = {"other": {"can_boot": True, "version": "1.1.0"}}
     return steps
 
 
@@ -83,7 +84,4 @@ def test_standby_trusts_the_same_cas(tmp_path, monkeypatch):
         added = updater_for(active).trust((authority(tmp_path / "keys") / "ca.crt").read_bytes())
         assert updater_for(standby).trusted() == [added]
         updater_for(active).distrust(added["fingerprint"])
-        assert updater_for(standby).trusted() == []
-        pair["other"]["version"] = "0.6.0"  # it does not know the request
-        updater_for(active).trust((tmp_path / "keys/ca.crt").read_bytes())
         assert updater_for(standby).trusted() == []

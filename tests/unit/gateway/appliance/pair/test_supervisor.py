@@ -8,7 +8,8 @@ import pytest
 from gateway.appliance.pair import election, heartbeat, memory, supervisor
 from gateway.appliance.pair.box import Box
 from gateway.appliance.pair.jobs import Result
-from gateway.common.installation.pair import RUNTIME, SWITCH, UNSETTLED, read_status
+from gateway.common.installation import settings_gate
+from gateway.common.installation.pair import RUNTIME, SWITCH, read_status
 from tests.unit.gateway.appliance.pair.samples import EQUAL, SECTION, loopback_ends
 
 
@@ -142,11 +143,40 @@ def test_box_that_cannot_stop_reboots(pair):
     assert pair.a.reboot.called
 
 
-def test_trial_of_the_standby_closes_the_gates(pair):
-    assert not (pair.a.root / UNSETTLED).exists()
+@pytest.mark.parametrize(
+    ("version", "marker", "is_frozen"),
+    [
+        ("0.6.0", None, False),
+        ("0.6.0", supervisor.SWITCHING, False),
+        ("0.10.0", None, False),
+        ("0.6.0", supervisor.TRIAL, True),
+        ("0.10.0", supervisor.TRIAL, True),
+        ("0.5.0", None, True),
+    ],
+)
+def test_settings_are_frozen_only_for_a_standby_that_is_older_or_on_trial(pair, version, marker, is_frozen):
+    pair.supervisors["b"]._version = version
+    if marker:
+        (pair.b.root / marker).touch()
+    pair.run()
+    assert (settings_gate.refusal(pair.a.root) is not None) == is_frozen
+
+
+def test_standby_that_dies_in_an_update_freezes_the_settings_only_for_a_while(pair):
+    active, standby = pair.supervisors.values()
     (pair.b.root / supervisor.TRIAL).touch()
     pair.run()
-    assert (pair.a.root / UNSETTLED).exists()
+    active._step(pair.now + 1)  # it reads the last heartbeat
+    active._step(pair.now + 9 * 60)
+    assert "switch it off, and repeat the change after 10 minutes" in settings_gate.refusal(pair.a.root)
+    pair.now += 11 * 60
+    active._step(pair.now)
+    assert settings_gate.refusal(pair.a.root) is None
+
+    (pair.b.root / supervisor.TRIAL).unlink()
+    standby._version = "0.5.0"
+    pair.run()
+    assert settings_gate.refusal(pair.a.root), "the box is back, and has rolled back"
 
 
 def test_only_the_box_that_joins_skips_its_card(pair):

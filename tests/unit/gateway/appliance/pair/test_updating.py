@@ -48,10 +48,9 @@ def test_absent_or_updated_standby_is_skipped(beat):
     assert not requests.request.called
 
 
-@pytest.mark.parametrize(("version", "error"), [("0.5.0", "cannot run a pair"), ("0.7.0", "cannot take over")])
-def test_old_release_and_unready_standby_are_refused(version, error):
-    with standby(STANDBY._replace(has_cable=False)), pytest.raises(OSError, match=error):
-        install(version)
+def test_unready_standby_is_refused():
+    with standby(STANDBY._replace(has_cable=False)), pytest.raises(OSError, match="cannot take over"):
+        install()
 
 
 @pytest.mark.parametrize(

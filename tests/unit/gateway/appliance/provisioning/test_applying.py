@@ -8,8 +8,9 @@ from gateway.appliance.provisioning.effects import Places, hostname
 from gateway.appliance.provisioning.fat import remounted
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
-from gateway.common.installation import audit_log
+from gateway.common.installation import audit_log, settings_gate
 from gateway.common.installation.facts import CARD_ERRORS
+from gateway.common.installation.slots import SWITCHING, TRIAL
 from gateway.common.settings.groups.collector import DELIVERY_KEYS
 from gateway.common.settings.table import SettingsOrigins, load
 from tests.unit.gateway.appliance.provisioning.booting import NOW_MS, STAMP, card, start
@@ -49,6 +50,46 @@ def test_password_of_a_refused_setting_stays_on_the_card(places: Places) -> None
     text = '[settings]\nalarm.smtp_password = "of-the-mail"\n'
     assert start(places, text).errors
     assert card(places) == text
+
+
+def test_card_edits_wait_with_their_passwords_until_an_update_is_confirmed(
+    places: Places, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert not start(places, 'hostname = "line-4"\n').errors
+    monkeypatch.setattr(settings_gate, "ROOT", tmp_path)
+    (tmp_path / "run").mkdir()
+    (tmp_path / TRIAL).touch()
+    assert not start(places).errors, "an unchanged card is no error"
+    before = places.settings.read_text()
+    text = """hostname = "line-5"
+[settings]
+alarms.smtp_password = "secret-of-mail"
+[[user]]
+name = "plc"
+password = "secret-of-plc"
+[[uplink]]
+name = "cloud"
+addresses = ["mqtt://127.0.0.1:9"]
+user = "gateway"
+password = "secret-of-cloud"
+rules = [{ direction = "out", filter = "line/#" }]
+[[collector]]
+product = "telegraf"
+name = "historian"
+topics = ["line/#"]
+password = "secret-of-historian"
+"""
+    for edit in (text, None):  # a trial may boot several times
+        (error,) = start(places, edit).errors
+        assert "uplink cloud" in error and "restart the gateway after the confirmation" in error
+        assert (places.settings.read_text(), card(places), hostname(places)) == (before, text, "line-5")
+
+    (tmp_path / TRIAL).rename(tmp_path / SWITCHING)
+    assert not start(places).errors and not has_card_errors(places.fat)
+    assert "secret-of" not in card(places)
+    assert "secret-of-mail" in places.settings.read_text() and "secret-of-cloud" in places.settings.read_text()
+    assert all(Passwords(places.users).verify(name, f"secret-of-{name}".encode()) for name in ("plc", "historian"))
+    assert not start(places).applied
 
 
 def test_password_stays_on_the_card_if_storage_is_not_persistent(places: Places) -> None:

@@ -10,7 +10,7 @@ from gateway.appliance.pair import channel, status, updating
 from gateway.appliance.pair.updater import PairUpdater
 from gateway.appliance.provisioning.applying import apply
 from gateway.appliance.updates import authorities, publisher_lock
-from gateway.appliance.updates.update_history import Pending, UpdateHistory, Version
+from gateway.appliance.updates.update_history import Pending, UpdateHistory
 from gateway.appliance.updates.updater import UpdateError, Updater
 from gateway.common.installation.slots import appliance
 from gateway.common.util.times import utc_ms
@@ -65,21 +65,16 @@ def test_damaged_state_counts_as_locked(root):
     assert is_locked(root)
 
 
-@pytest.mark.parametrize(
-    ("previous", "is_allowed"), [("0.7.0", False), (None, False), ("0.8.0", True), ("0.10.1", True)]
-)
-def test_rollback_needs_a_version_that_enforces_the_lock(root, previous, is_allowed):
+def test_rollback_to_an_unknown_version_needs_the_lock_lifted(root):
     (root / "boot/loader/entries/b.conf").write_text(ENTRY.replace("/a/", "/b/"))
     shutil.copytree(root / "boot/a", root / "boot/b")
-    UpdateHistory(appliance(root).state_dir, {"b": Version(previous, 99, 1)} if previous else {}).write()
     updater = Updater(root)
     updater.lock_publishers()
+    with pytest.raises(UpdateError, match="signers of updates are locked"):
+        updater.rollback(1)
+    assert updater.status()["pending"] is None
+    updater.unlock_publishers()
     with mock.patch("os.sync", autospec=True):
-        if not is_allowed:
-            with pytest.raises(UpdateError, match="ignore the lock"):
-                updater.rollback(1)
-            assert updater.status()["pending"] is None
-            updater.unlock_publishers()
         updater.rollback(1)
     assert updater.status()["pending"]["slot"] == "b"
 
@@ -112,7 +107,7 @@ def test_pair_locks_both_boxes_and_an_unlocked_box_cannot_add_to_a_locked_one(ro
     standby, active = machine_root(tmp_path / "standby"), PairUpdater(root)
     first, second = ((authority(tmp_path / name) / "ca.crt").read_bytes() for name in ("first", "second"))
     Updater(root).trust(first)  # while the standby was away
-    with paired_with(standby, STANDBY._replace(version="0.8.0")):
+    with paired_with(standby, STANDBY):
         active.lock_publishers()
         assert is_locked(root) and is_locked(standby)
         updating.store_authorities_on_standby(authorities.stored_pem(appliance(root)))  # as each update does
@@ -122,10 +117,7 @@ def test_pair_locks_both_boxes_and_an_unlocked_box_cannot_add_to_a_locked_one(ro
     assert len(active.trusted()) == 1 and Updater(standby).trusted() == active.trusted()
 
 
-@pytest.mark.parametrize(
-    ("beat", "cause"), [(None, "both boxes"), (STANDBY._replace(version="0.7.0"), "update it first")]
-)
-def test_pair_is_not_locked_by_half(root, tmp_path, beat, cause):
-    with paired_with(tmp_path, beat), pytest.raises(UpdateError, match=cause):
+def test_pair_is_not_locked_by_half(root, tmp_path):
+    with paired_with(tmp_path, None), pytest.raises(UpdateError, match="both boxes"):
         PairUpdater(root).lock_publishers()
     assert not is_locked(root)

@@ -18,6 +18,7 @@ def steps(tmp_path, monkeypatch):
         monkeypatch.setattr(updater, name, MagicMock())
     steps = updater.Updates.return_value
     steps.where = appliance(machine_root(tmp_path))
+    steps.status.return_value = {"other": {"can_boot": True, "version": "1.1.0"}}
     return steps
 
 
@@ -36,15 +37,15 @@ def test_trial_needs_the_network_unless_it_is_a_requested_rollback(gateway, step
     updater.network_check.wait_for_network = lambda root, folder, boot_id, seconds: f"no network since {boot_id}"
     (tmp_path / TRIAL).touch()
     assert gateway.confirm(0).reason == reason
-    assert (tmp_path / TRIAL).exists() == bool(reason), "formats must not change before a rollback"
+    assert (tmp_path / TRIAL).exists() == bool(reason), "settings must not change before a rollback"
 
 
-def test_formats_are_frozen_by_an_installation_and_a_refusal_changes_nothing(gateway, steps, tmp_path):
+def test_an_installation_is_noted_and_a_refusal_changes_nothing(gateway, steps, tmp_path):
     steps.roll_back.side_effect = LoaderError("empty")
-    for is_frozen in (False, True):
+    for is_noted in (False, True):
         with pytest.raises(updater.UpdateError, match="empty"):
             gateway.rollback()
-        assert (tmp_path / SWITCHING).exists() == is_frozen
+        assert (tmp_path / SWITCHING).exists() == is_noted
         gateway.install(str(tmp_path / "new.raucb"), False, print)
     updater.network_check.remember.assert_called_with(tmp_path, steps.where.state_dir, "first")
 
