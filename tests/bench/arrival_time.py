@@ -1,10 +1,9 @@
-"""Measure what the arrival time costs in stored bytes and in the core: ``python -m tests.bench.arrival_time``."""
+"""Measure what dated messages cost in stored bytes and in the core: ``python -m tests.bench.arrival_time``."""
 
 import random
 from time import perf_counter_ns
 from typing import Final
 
-from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.store.db.compression import Compressor
 from gateway.broker.store.db.segment_row import segment_row
@@ -20,19 +19,18 @@ UTC_MS: Final = 1_767_225_600_000
 MESSAGES: Final = 5000
 
 
-def offline_rig(timed: bool) -> Rig:
+def offline_rig() -> Rig:
     r = rig()
     r.router.port(StatePort).set_utc(UTC_MS, True, r.now)
-    r.router.port(ArrivalPort).set_stored(timed)
     r.subscriber("taker", "plant/#", 1, True)
     r.leave("taker")
     r.commit()
     return r
 
 
-def stored_bytes(timed: bool, per_commit: int, interval_ms: int) -> float:
+def stored_bytes(per_commit: int, interval_ms: int) -> float:
     """Return the bytes on disk per message, for bare numbers from 20 topics."""
-    r, chance, compressor, total = offline_rig(timed), random.Random(1), Compressor(), 0
+    r, chance, compressor, total = offline_rig(), random.Random(1), Compressor(), 0
     r.connect("giver", False)
     for number in range(MESSAGES):
         r.now += chance.randint(0, 2 * interval_ms)
@@ -41,13 +39,13 @@ def stored_bytes(timed: bool, per_commit: int, interval_ms: int) -> float:
         if number % per_commit == per_commit - 1:
             batch = r.commit()
             assert batch is not None
-            total += segment_row(1, batch.segment_last, batch.targets, batch.records, compressor, True).stored_bytes()
+            total += segment_row(1, batch.segment_last, batch.targets, batch.records, compressor).stored_bytes()
     return total / MESSAGES
 
 
-def store_ns(timed: bool) -> float:
+def store_ns() -> float:
     """Time a publish to an offline collector, with its share of the commit."""
-    r = offline_rig(timed)
+    r = offline_rig()
     frames = r.publisher("giver", b"plant/line1", 1, bytes(64), COUNT)
     found = []
     for _ in range(ROUNDS):
@@ -75,11 +73,10 @@ def deliver_ns(stamp: Stamp) -> float:
 
 
 def main() -> None:
-    print(f"{'without':>9}{'with':>9}")
     for per_commit, interval_ms in ((1, 1000), (10, 2), (100, 1), (1000, 1)):
-        sizes = "".join(f"{stored_bytes(timed, per_commit, interval_ms):9.1f}" for timed in (False, True))
-        print(f"{sizes}  stored bytes per message, {per_commit} per commit")
-    print(f"{store_ns(False):9,.0f}{store_ns(True):9,.0f}  ns to queue and commit a message")
+        print(f"{stored_bytes(per_commit, interval_ms):18.1f}  stored bytes per message, {per_commit} per commit")
+    print(f"{store_ns():18,.0f}  ns to queue and commit a message")
+    print(f"{'without':>9}{'with':>9}")
     print(f"{deliver_ns(NO_STAMP):9,.0f}{deliver_ns(Stamp(PAYLOAD)):9,.0f}  ns to deliver ten fields (--timestamp)")
     for place, form in ((JSON_VALUES, "JSON"), (LINE_VALUES, "Telegraf")):
         converted = deliver_ns(with_values(NO_STAMP, DEFAULTS, place))

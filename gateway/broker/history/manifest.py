@@ -18,6 +18,8 @@ from gateway.broker.store.admin.history_files import ENDING, MANIFEST
 
 _BYTES_MAX: Final = 4 << 20
 _NAME_DIGITS: Final = 18
+# After a rollback, a manifest without these fields would count as damaged, and the history might be turned off.
+_UNUSED_FIELDS: Final = {"is_default": True, "keeps_legacy": False}
 
 
 class FileEntry(NamedTuple):
@@ -31,14 +33,12 @@ class FileEntry(NamedTuple):
 @dataclass
 class Manifest:
     store_id: str = ""  # the store has the same, so that a restored one of another gateway is noticed
-    is_default: bool = False  # the history is on without a setting
     is_on: bool = False
     is_running: bool = False  # messages may be waiting in RAM
     saved_at: int = 0  # UTC ms
     end: int = 0  # each message below this offset is in a file, in ``unmoved``, or given up
     unmoved: list[tuple[int, int]] = field(default_factory=list)  # ranges of offsets that only the log has
-    legacy_end: int = 0  # below this offset, the log has the history of release 0.5.0
-    keeps_legacy: bool = False  # that release may still return, so its history stays in the log
+    legacy_end: int = 0  # below this offset, each message of the log is history, whatever its topic
     coverage: str = ""  # Coverage.pack()
     clock: str = ""  # ArrivalClock.pack()
     files: list[FileEntry] = field(default_factory=list)
@@ -49,7 +49,7 @@ class Manifest:
         return clock
 
     def pack(self) -> bytes:
-        content = index.to_json({"version": VERSION, **vars(self)})
+        content = index.to_json({"version": VERSION, **_UNUSED_FIELDS, **vars(self)})
         return b"%08x\n%b" % (crc32(content), content)
 
 
@@ -70,14 +70,12 @@ def _manifest_from(stored: Any) -> Manifest:
     number = index.number
     return Manifest(
         store_id=str(stored["store_id"]),
-        is_default=bool(stored["is_default"]),
         is_on=bool(stored["is_on"]),
         is_running=bool(stored["is_running"]),
         saved_at=number(stored["saved_at"]),
         end=number(stored["end"]),
         unmoved=index.pairs_from(stored["unmoved"]),
         legacy_end=number(stored["legacy_end"]),
-        keeps_legacy=bool(stored["keeps_legacy"]),
         coverage=str(stored["coverage"]),
         clock=str(stored["clock"]),
         files=[

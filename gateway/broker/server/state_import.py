@@ -17,6 +17,7 @@ from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.limits import Limits
 from gateway.common.settings.table import Settings
 from gateway.common.system import container, process
@@ -69,6 +70,7 @@ class _Import:
         self._store = Store(
             settings.data_dir / DATABASE,
             min_free_bytes=settings.store_min_free_bytes,
+            upgrade=bring_forward,
             on_done=lambda _number, error: self._results.put(error),
             on_read=lambda _token, _rows: None,
         )

@@ -9,8 +9,8 @@ STOPPED: Final = "stopped"  # it is on, but new messages are not kept at present
 UNUSED: Final = "unused"  # it is on, but no declared destination has a queue in the store
 RETAINED_LOG: Final = "retained_log"  # application_log.keep_bytes is set, and takes its place
 
-# Why history begins where it does, has a hole, or has stopped. These words are stored. Only release 0.5.0
-# gave WEAR, FORMAT and STUCK.
+# Why history begins where it does, has a hole, or has stopped. These words are stored. WEAR, FORMAT and
+# STUCK occur only in old records.
 NEW: Final = "new"
 QUOTA: Final = "quota"
 DISK: Final = "disk"
@@ -48,7 +48,6 @@ Hole = TypedDict("Hole", {"from": int, "to": int, "cause": str})  # UTC ms
 
 class HistoryStatus(TypedDict):
     state: str
-    offered: bool  # it is off only because an earlier release created the store
     bytes: int  # on disk; the store's ``used_bytes`` leaves them out
     since: int | None  # UTC ms of its oldest message; None = it is empty
     reach_s: int | None
@@ -56,7 +55,6 @@ class HistoryStatus(TypedDict):
     stopped_by: str | None
     holes: list[Hole]  # periods of which it may lack messages
     erasing: bool
-    without: list[str]  # empty; in release 0.5.0, the collectors that read from NATS or Kafka
     moving: NotRequired[bool]  # some of it is still in the queue's log
     cut_short: NotRequired[bool]  # it is full, and has deleted messages within ``wanted_s``
     wanted_s: NotRequired[int | None]  # application_log.keep_age

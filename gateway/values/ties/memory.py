@@ -114,7 +114,7 @@ class TieMemory:
         self.sources: dict[str, Source] = {}  # the one that has been silent for the longest time comes first
         self.reservations = Reservations(series_max)
         self.member_lists = MemberLists(list_bytes_max)
-        self.inherited: dict[int, Series] = {}  # from the file of 0.6.0, by digest, until their sources send
+        self.inherited: dict[int, Series] = {}  # known only by their digests, until their sources send
         self.unknown_until: int = 0  # a source that is not remembered may have sent readings up to this time
         self.lost_until: int = 0  # the same for a series; 0 if no series was ever forgotten
         self.reading_count: int = 0

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.limits import Limits
 from gateway.common.base.store_batch import Batch
 from gateway.common.system import process
@@ -32,7 +33,7 @@ class Meter:
         self.done = asyncio.Event()
         self.spinning = False
         self.turns = 0
-        self.store = Store(path, on_done=self._on_done, on_read=lambda _token, _rows: None)
+        self.store = Store(path, upgrade=bring_forward, on_done=self._on_done, on_read=lambda _token, _rows: None)
         self.store.open()
         self.store.start()
         self.flood = Rig(Limits())

@@ -45,12 +45,9 @@ class Risk(NamedTuple):
     is_last: bool = False  # it holds the latest commit
 
 
-def populate(broker: Broker, small: bool = False) -> Sent:
-    """Store small commits, large commits of small messages, large messages, and every other kind of row.
-
-    ``small`` stores fewer of each, and no message above the new format's bound on the loss.
-    """
-    sent = Sent({name: [] for name in QUEUES}, set(), 14 if small else 40)
+def populate(broker: Broker) -> Sent:
+    """Store small commits, large commits of small messages, large messages, and every other kind of row."""
+    sent = Sent({name: [] for name in QUEUES}, set(), 40)
     for name, topic_filter in QUEUES.items():
         leave_behind(broker, topic_filter, name)
     chance = random.Random(1)
@@ -68,9 +65,9 @@ def populate(broker: Broker, small: bool = False) -> Sent:
         plc.publish("spBv1.0/g/NBIRTH/e", spb_bytes.nbirth(0, 0, 1_700_000_000_000, spb_bytes.metric("m", alias=1)))
         for turn in range(sent.delayed):
             if turn == sent.delayed // 2:  # all later commits are small, so some of each kind stay in the journal
-                for _ in range(1 if small else 4):
+                for _ in range(4):
                     queue("plant/a", *(reading(n) * 8 for n in range(100)))
-                    queue("plant/a", bytes(20_000 if small else 300_000))
+                    queue("plant/a", bytes(300_000))
                 queue("plant/a", chance.randbytes(30_000))
             queue("plant/a", reading(turn))
             queue("plant/alarm", *map(reading, range(turn % 3 + 1)))

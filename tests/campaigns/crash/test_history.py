@@ -29,7 +29,7 @@ CUTS = int(os.environ.get("FOREBAY_CUTS", "5"))
 FAILS = int(os.environ.get("FOREBAY_FAILS", "4"))
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 OLD, NEW = 40, 20
-SETTINGS = declaring() | {"store.max_bytes": "4MiB", "store.format": "compressed"}  # which confirms the update at once
+SETTINGS = declaring() | {"store.max_bytes": "4MiB"}
 
 
 def payload(number):
@@ -54,7 +54,7 @@ def base(tmp_path_factory):
 def virtual_gateway(folder):
     (folder / "forebay.toml").write_text(f"""\
 data_dir = "{folder / "data"}"
-store = {{ max_bytes = "4MiB", format = "compressed" }}
+store = {{ max_bytes = "4MiB" }}
 collector = {declaring()["collector"]}
 """)
     return VirtualGateway(folder, time.time_ns() // 10**6 + 100_000)

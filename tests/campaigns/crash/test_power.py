@@ -109,7 +109,7 @@ def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_pat
     """
     base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
     backlog = [payload("old", number) for number in range(20)]
-    with Broker(base, {"store.format": "compatible"}) as broker:
+    with Broker(base) as broker:
         with join(broker.port, "old") as wire:
             wire.subscribe("old", qos=1)
         with Wire.connect(broker.port, "p") as wire:
@@ -118,7 +118,7 @@ def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_pat
         assert broker.sigterm() == 0
     downgrade(base / DATABASE, release)
     shutil.copytree(base, data)
-    with Broker(data, {"store.format": "compressed"}, env=shim_env(data, log=log), preload=[shim]) as broker:
+    with Broker(data, env=shim_env(data, log=log), preload=[shim]) as broker:
         traffic = Traffic(broker)
         traffic.run(1)
         broker.kill9()

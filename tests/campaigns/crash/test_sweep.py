@@ -88,18 +88,14 @@ def check(broker: Broker, sent: Sent, risk: Risk, bounded: bool) -> None:
 
 
 @pytest.mark.timeout(7200 if BLOCKS == "all" else 600)
-@pytest.mark.parametrize("format", ["auto", "compatible"])
 @pytest.mark.parametrize("stop", ["sigterm", "kill9"])
-def test_destroyed_block_loses_only_the_messages_stored_in_it(tmp_path: Path, stop: str, format: str) -> None:
+def test_destroyed_block_loses_only_the_messages_stored_in_it(tmp_path: Path, stop: str) -> None:
     base, chance = tmp_path / "base", random.Random(SEED)
     # The store must hold only the test's messages, so the gateway publishes none of its own.
-    settings = {"store.format": format, "sys_interval": 0, "alarms.topic": ""}
-    if format == "auto":
-        settings |= declaring(*QUEUES) | {"application_log.history": "256KiB"}
+    settings = declaring(*QUEUES) | {"sys_interval": 0, "alarms.topic": "", "application_log.history": "256KiB"}
     with Broker(base, settings) as broker:
-        if format == "auto":
-            fill_history(broker, 8000)
-        sent = populate(broker, small=format == "compatible")  # which needs many more blocks for the same data
+        fill_history(broker, 8000)
+        sent = populate(broker)
         wait_for(lambda: status(broker)["queue"]["messages"] == sum(map(len, sent.queues.values())), "all are queued")
         getattr(broker, stop)()
     (base / "control.sock").unlink(missing_ok=True)

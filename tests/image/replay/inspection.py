@@ -17,6 +17,7 @@ from gateway.appliance.updates.systemd_boot import FOLDER, SystemdBoot
 from gateway.broker.store.db.connection import DATABASE, connect
 from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.broker.store.startup import Startup
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.auth.passwords import Passwords
 from gateway.common.settings.table import SettingsOrigins, load
 from tests.image.replay.recording import CARD, COLLECTOR, MARKER, PASSWORD, USER, Story
@@ -174,7 +175,8 @@ def _open_store(path: Path) -> Store:
     if not path.exists():
         return Store(set(), False, False)
     is_checkpointed = path.stat().st_size > 1 << 20
-    snapshot, connection, _ = Startup(path, lambda: connect(path, "os", 1 << 20)).open(keep_pending=False)
+    startup = Startup(path, lambda: connect(path, "os", 1 << 20), bring_forward)
+    snapshot, connection, _ = startup.open(keep_pending=False)
     connection.close()
     assert not snapshot.damage, f"the store is damaged: {snapshot.damage}"
     sessions = {session[0] for session in snapshot.sessions if session[1] == COLLECTOR}

@@ -35,7 +35,7 @@ class ReportRig:
 
     def __init__(self, **limits):
         self.b = b = broker(**limits)
-        b.utc_offset_ms, b.era, b.stores_times, b.started = YEAR_2026_MS, "boot-1 1", True, self._started
+        b.utc_offset_ms, b.era, b.started = YEAR_2026_MS, "boot-1 1", self._started
         self.synchronised = self.unsynced = False
         self.damage, self.witness = [], None
         self.restart()

@@ -14,7 +14,7 @@ class Site:
     def __init__(self, place=LINE_VALUES, utc=T0, **limits):
         stamp = with_values(NO_STAMP, DEFAULTS, place, True)
         self.broker = b = broker(declared=[Collector("historian", "historian", (), stamp=stamp)], **limits)
-        b.utc_offset_ms, b.era, b.stores_times = utc - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = utc - b.now, "boot 1"
         self.restart()
         collector = connect(b, "historian", expiry=10**6)
         for filter in ("plant/#", "spBv1.0/g/#"):

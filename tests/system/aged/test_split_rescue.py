@@ -12,7 +12,6 @@ import pytest
 
 from gateway.appliance.pair import stores
 from gateway.appliance.pair.stores import RescueError
-from gateway.broker.server import format_gate
 from gateway.broker.services.mapping.clock_wait import ClockWait
 from gateway.broker.store.admin.restore import restore
 from gateway.common.installation import pair
@@ -357,13 +356,12 @@ def send_values(gateway, first):
     time.sleep(5)
 
 
-@pytest.mark.parametrize(("age", "mishap"), [(AGED, None), (NEW, "other name"), (NEW, "update")])
+@pytest.mark.parametrize(("age", "mishap"), [(AGED, None), (NEW, "other name")])
 def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, monkeypatch, mishap):
     output = output_to(postgresql)
     with virtual_outputs():
         split = split_after(gateway_folder, lambda gateway: send_values(gateway, 100), output)
         monkeypatch.setattr(pair, "is_member", lambda root=None: True)
-        monkeypatch.setattr(format_gate, "may_switch", lambda root: mishap == "update")
         with split.run(split.loser) as gateway:
             send_values(gateway, 200)
             gateway.run("output pause db")

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.broker.net.control_client import ask
 from gateway.broker.services.alarms import faults
-from gateway.common.system.commit_pacer import KEY_ALLOWANCE, KEY_NEW_STORE
+from gateway.common.system.commit_pacer import KEY_ALLOWANCE
 from gateway.manage.doctor import pacing
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
@@ -58,8 +58,10 @@ def test_commit_pacing_is_reported_and_suspended_during_a_collector_outage(tmp_p
         leave_behind(broker, "queued")
         assert broker.sigterm() == 0
     query(data / "forebay.db", "UPDATE meta SET value = ? WHERE key = ?", -(10**12), KEY_ALLOWANCE)
-    query(data / "forebay.db", "DELETE FROM meta WHERE key = ?", KEY_NEW_STORE)  # as in a store of 0.5.0
-    with Broker(data, {"board": "pi-4"}) as broker, Wire.connect(broker.port, "plc") as plc:
+    with (
+        Broker(data, {"board": "pi-4", "store.share_commits": "false"}) as broker,
+        Wire.connect(broker.port, "plc") as plc,
+    ):
         publish(plc, 3)
         wait_for(lambda: "wear allowance is spent" in broker.log(), "a log line")
         assert "pac" in output_of(broker, "status")

@@ -233,7 +233,7 @@ def test_id_that_a_stray_birth_has_taken_can_be_reclaimed(tmp_path, forebay):
 
 def test_requeued_values_keep_their_time_and_the_newest_becomes_current(tmp_path, forebay):
     row = ROW.removesuffix("}") + ", max_metrics=1}"
-    with Broker(tmp_path / "data", {"mapping": f"[{row}]", "store.format": "compatible"}) as broker:
+    with Broker(tmp_path / "data", {"mapping": f"[{row}]"}) as broker:
         with collector(broker) as wire, Wire.connect(broker.port) as plc:
             wire.subscribe("spBv1.0/#", qos=1)
             for count, payload in enumerate((b'{"x": 1}', b'{"y": 1}', b'{"y": 2}')):

@@ -20,7 +20,7 @@ from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.common.base.store_batch import Batch
 from tests.support.process.waiting import wait_for
 from tests.unit.gateway.broker.store.opened import Opened
-from tests.unit.gateway.broker.store.plant import compressing, readings, retained
+from tests.unit.gateway.broker.store.plant import journaled, readings, retained
 from tests.unit.gateway.broker.store.segments import segment
 
 IDS = list(range(1, 13))
@@ -103,7 +103,7 @@ def burst_at_each_read_of_a_start_after_a_crash(path: Path) -> None:
 @scenario
 def burst_in_the_compressed_format(path: Path) -> None:
     ids = range(1, 31)
-    with closing(compressing(Opened(path, durability="os"))) as one:
+    with closing(journaled(Opened(path, durability="os"))) as one:
         for each in (*(readings(id, 2) for id in ids), retained(0, range(5))):
             assert one.commit(each) is None
         saved = shutil.copytree(path.parent, path.parent.with_name("crashed"))

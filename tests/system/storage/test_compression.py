@@ -12,7 +12,7 @@ from tests.support.process.harness import Broker
 from tests.support.process.waiting import wait_for
 from tests.system.disks import MIB, collector, drain, leave_behind, number_of, session_drops, status
 from tests.unit.gateway.broker.store.opened import Opened
-from tests.unit.gateway.broker.store.plant import compressing, query, reading, readings
+from tests.unit.gateway.broker.store.plant import journaled, query, reading, readings
 
 
 def publish(wire: Wire, topic: str, payloads: list[bytes]) -> None:
@@ -48,7 +48,7 @@ def test_the_quota_and_fair_shares_count_compressed_bytes_on_disk(tmp_path: Path
 
 def test_long_run_of_log_rows_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path) -> None:
     path = tmp_path / "data/forebay.db"
-    with closing(compressing(Opened(path, durability="os"))) as store:
+    with closing(journaled(Opened(path, durability="os"))) as store:
         last = Batch(0)
         last.spans = [(1, 1100)]
         for batch in (*map(readings, range(1, 1101)), last):

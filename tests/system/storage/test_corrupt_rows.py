@@ -12,13 +12,14 @@ from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.system.disks import collector, drain, leave_behind, number_of, numbered, status
+from tests.unit.gateway.broker.store.plant import decompress_rows
 
 COUNT = 40
 
 
 @pytest.fixture(scope="module")
 def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    settings = {"store.commit_interval_ms": 100, "store.format": "compatible"}  # the cases search for plain text
+    settings = {"store.commit_interval_ms": 100}
     with Broker(tmp_path_factory.mktemp("saved") / "data", settings) as broker:
         leave_behind(broker, "plant/#")
         with Wire.connect(broker.port, "p") as publisher:
@@ -30,6 +31,7 @@ def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
             for _ in range(COUNT + 3):
                 publisher.expect(mqtt.PUBACK)
         assert broker.sigterm() == 0
+    decompress_rows(broker.data_dir / "forebay.db")  # the cases search for plain text
     return broker.data_dir / "forebay.db"
 
 

@@ -184,9 +184,9 @@ def skip_target(reader: Reader) -> i64:
     return 0
 
 
-def pack_message(message: Message, timed: bool = False) -> bytes:
+def pack_message(message: Message) -> bytes:
     """Serialize a message as ``flags, [deadline], [ingest time, ingest flags], [arrived], topic, props, payload``, for
-    a log record, a retained message or a will. ``timed`` permits the arrival time.
+    a log record, a retained message or a will.
     """
     flags: i64 = (
         message.qos
@@ -203,10 +203,8 @@ def pack_message(message: Message, timed: bool = False) -> bytes:
     has_props = True
     if clock == UNDATED:
         flags |= UNSURE
-    elif (
-        timed
-        and NO_TIME < clock < UNDATED
-        and not (message.ingested_utc == message.arrived_utc and clock == _clock_of(message.ingest_flags))
+    elif NO_TIME < clock < UNDATED and not (
+        message.ingested_utc == message.arrived_utc and clock == _clock_of(message.ingest_flags)
     ):
         flags |= TIMED
         age: i64 = message.arrived_utc - SHORT_EPOCH_MS
@@ -368,11 +366,9 @@ def unpack_will(data: bytes) -> tuple[Will, int]:
     return Will(message.topic, message.payload, message.qos, message.retain, message.props, expiry, delay), at
 
 
-def pack_delayed(
-    at: i64, client_id: str, message: Message, publisher: Identity | None = None, timed: bool = False
-) -> bytes:
+def pack_delayed(at: i64, client_id: str, message: Message, publisher: Identity | None = None) -> bytes:
     """Serialize a delayed message. ``at`` is when it is due, in monotonic ms; ``client_id`` is its publisher's."""
-    return u64(at) + field(client_id.encode()) + pack_message(message, timed) + pack_publisher(publisher)
+    return u64(at) + field(client_id.encode()) + pack_message(message) + pack_publisher(publisher)
 
 
 def unpack_delayed(data: bytes) -> tuple[int, str, Message]:

@@ -2,19 +2,34 @@
 
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker.store.db.totals import DAMAGE_FOUND
+from gateway.common.system.clock import KEY_WALL_MS
 from gateway.common.util.files import lock_now, rename_durably
 
 FOLDER: Final = "history"
 RESTORED: Final = "history.restored"  # a restore writes here, so that two histories are never mixed
 MANIFEST: Final = "manifest"
 ENDING: Final = ".fbh"
-KEY_LEGACY_STAMP: Final = "history.wall_ms"  # equal to the clock stamp while the log has the history of release 0.5.0
+
+# Rows of ``meta`` that describe a history of the old format, which is in the queue's log.
+KEY_LEGACY_STAMP: Final = "history.wall_ms"  # equal to the clock stamp while they are valid
+KEY_LEGACY_COVERAGE: Final = "history.coverage"
+
+
+def has_logged_history(meta: Mapping[str, int | str]) -> bool:
+    return bool(meta.get(KEY_LEGACY_STAMP)) and meta[KEY_LEGACY_STAMP] == meta.get(KEY_WALL_MS)
+
+
+def logged_coverage(meta: Mapping[str, int | str]) -> str:
+    """Return what a history in the log covers, or "" if that is unknown."""
+    is_known = has_logged_history(meta) and not meta.get(DAMAGE_FOUND)
+    return str(meta.get(KEY_LEGACY_COVERAGE, "")) if is_known else ""
 
 
 @contextmanager

@@ -45,16 +45,14 @@ class SegmentRow(NamedTuple):
         return len(self.targets) + len(self.records) + len(self.checksums or b"") + (self.padding or 0)
 
 
-def segment_row(
-    id: int, last: int, targets: bytes, records: bytes, compressor: Compressor | None = None, padded: bool = False
-) -> SegmentRow:
-    packed = None if compressor is None else compressor.compress(records)
+def segment_row(id: int, last: int, targets: bytes, records: bytes, compressor: Compressor) -> SegmentRow:
+    packed = compressor.compress(records)
     if packed is None:
         packed, checksums = records, record_checksums(records)
     else:  # with a single message, corruption costs no more than it does in a plain row
         checksums = None if int.from_bytes(records[:8], "big") == last else parity_of(packed)
-    row = SegmentRow(id, last, crc32(targets), crc32(packed), targets, packed, checksums, 0 if padded else None)
-    return _padded(row, len(records)) if padded else row
+    row = SegmentRow(id, last, crc32(targets), crc32(packed), targets, packed, checksums, 0)
+    return _padded(row, len(records))
 
 
 def deliveries(targets: bytes) -> int:

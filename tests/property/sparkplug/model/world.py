@@ -36,7 +36,6 @@ BIRTH_WAIT_MS = 300_000  # at least, as documented
 def _templates(more):
     settings = SETTINGS | dict(more)
     broker = MemoryBroker(settings)
-    broker.stores_times = bool(more)
     return broker, load(SettingsOrigins(sets=tuple(f"{k}={v}" for k, v in settings.items())), {})
 
 

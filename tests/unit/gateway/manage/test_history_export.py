@@ -20,7 +20,7 @@ from tests.support.history_files import write_history
 
 START = 1_700_000_000_000
 END = START + 60_000
-WHOLE = {"state": "on", "since": START, "holes": [], "stopped_by": None, "without": []}
+WHOLE = {"state": "on", "since": START, "holes": [], "stopped_by": None}
 LOCAL = Caller("root", "admin")
 
 

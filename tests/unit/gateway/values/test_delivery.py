@@ -20,7 +20,7 @@ def queued(place, *payloads, topic="line/oven", **limits):
     b = broker(
         declared=[Collector("historian", "historian", (), stamp=with_values(NO_STAMP, DEFAULTS, place))], **limits
     )
-    b.utc_offset_ms, b.era, b.stores_times = T - b.now, "boot 1", True
+    b.utc_offset_ms, b.era = T - b.now, "boot 1"
     b.crash()
     collector = connect(b, "historian", expiry=10**6)
     collector.subscribe("#", qos=1)

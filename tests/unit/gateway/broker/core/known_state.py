@@ -35,7 +35,6 @@ def assert_items(row, **expected):
 def started(**limits):
     """Return a broker at START that has a synchronised clock, and takes notes for the completeness report."""
     b = broker(**{"sys_interval_ms": 0, **limits})
-    b.stores_times = True
     b.crash()  # to start with these limits
     b.router.port(StatePort).set_utc(START_UTC, True, START)
     b.router.core.outcomes.on = True

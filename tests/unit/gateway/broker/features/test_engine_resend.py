@@ -25,7 +25,7 @@ class Plant:
     def __init__(self, exact_times):
         self.b = b = with_engine(up=False)
         b.limits.declared = [Collector(NAME, NAME, ("plant/#",), stamp=line_values(DEFAULTS, NAME, exact_times))]
-        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
         b.crash()
         port_of(b).configure(True, ["plant/#"], b.now)
         come_up(b)

@@ -7,7 +7,7 @@ from gateway.broker.history.manifest import FileEntry, Manifest, files_in, path_
 from gateway.broker.store.admin.history_files import MANIFEST
 
 
-@pytest.mark.parametrize("flag", ["is_default", "is_on", "is_running", "keeps_legacy"])
+@pytest.mark.parametrize("flag", ["is_on", "is_running"])
 def test_every_field_returns_unless_a_byte_has_changed(tmp_path, flag):
     written = Manifest("id", saved_at=1, end=2, unmoved=[(3, 4)], legacy_end=5, coverage="a", clock="b", **{flag: True})
     written.files = [FileEntry(6, 7, 8, [Moment(9, 10, 11)], True)]
@@ -15,6 +15,10 @@ def test_every_field_returns_unless_a_byte_has_changed(tmp_path, flag):
     assert read_manifest(tmp_path) == written
     (tmp_path / MANIFEST).write_bytes(written.pack().replace(b'"end":2', b'"end":3'))
     assert read_manifest(tmp_path) is None
+
+
+def test_manifest_has_the_fields_that_a_rollback_needs():
+    assert b'"is_default":true,"keeps_legacy":false' in Manifest().pack()
 
 
 def test_foreign_files_are_not_history(tmp_path):

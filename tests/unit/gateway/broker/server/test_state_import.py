@@ -11,6 +11,7 @@ from gateway.broker.features.builtin import FEATURES
 from gateway.broker.server import state_import
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.settings.table import Settings
 from gateway.common.system import container
 from gateway.common.util.log import Log
@@ -36,7 +37,7 @@ def run(folder: Path, **more: int) -> None:
 
 def state(folder: Path) -> tuple[bool, dict[str, int]]:
     """Return whether the import is due, and the length of each queue."""
-    with contextlib.closing(Store(folder / DATABASE, on_done=print, on_read=print)) as store:
+    with contextlib.closing(Store(folder / DATABASE, upgrade=bring_forward, on_done=print, on_read=print)) as store:
         snapshot = store.open()
         router = Router(Settings().limits(), snapshot, 1, 1, FEATURES)
         router.finish_load(store.read_now(router.needed_segments()), 1)

@@ -26,7 +26,6 @@ QUEUES = ["historian", output_id("db"), uplink_id("cloud")]
 ANSWERS = {
     "has_history": True,
     "lacks_history": False,
-    "keeps_times": True,
     "users_of": [],
     "sessions_of": [],
     "reads_engine": False,
@@ -73,7 +72,6 @@ def unfinished(age_ms):
         ({"has_history": False}, {}, "nothing to resend"),
         ({"lacks_history": True}, {}, "not added as a destination"),
         ({"held": True}, {}, "safe mode"),
-        ({"keeps_times": False}, {}, "lose their times"),
         ({"users_of": ["ann", "press"]}, {}, "press has the role device"),
         ({}, {"until": "2h"}, "ends before"),
         ({}, {"destination": "nobody"}, "no destination"),
@@ -117,13 +115,9 @@ async def test_an_unfinished_resend_continues_once_safe_mode_has_ended():
     assert ask(resends, "resend_progress")["messages"] == 7
 
 
-@pytest.mark.parametrize(
-    ("row", "keeps_times"),
-    [(unfinished(RESUME_MS), True), (unfinished(0), False), (b"[", True)],
-    ids=["old", "earlier format", "damaged"],
-)
-async def test_a_resend_that_cannot_continue_is_deleted_with_a_warning(row, keeps_times):
-    resends = started(row=row, keeps_times=keeps_times)
+@pytest.mark.parametrize("row", [unfinished(RESUME_MS), b"["], ids=["old", "damaged"])
+async def test_a_resend_that_cannot_continue_is_deleted_with_a_warning(row):
+    resends = started(row=row)
     assert ask(resends, "resend_progress") is None
     resends.context.log.warning.assert_called_once()
     assert resends.context.turn.router.port(StatePort).keep.call_args.args[:2] == (ROW_KEY, None)

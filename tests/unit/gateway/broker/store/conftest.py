@@ -1,5 +1,6 @@
 """Fixtures that open stores, and close any that a test leaves open."""
 
+import errno
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -7,6 +8,7 @@ from typing import Any
 import pytest
 
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker.store.db.journal import Journal
 from tests.unit.gateway.broker.store.opened import Opened
 
 
@@ -28,6 +30,16 @@ def opened(path: Path) -> Iterator[Callable[..., Opened]]:
     yield open_it
     for one in all_of_them:
         one.close()
+
+
+@pytest.fixture
+def direct_commits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave no room for the journal, so that each commit goes straight to SQLite."""
+
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(Journal, "open", refuse)
 
 
 @pytest.fixture

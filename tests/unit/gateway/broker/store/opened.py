@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.store_batch import Batch, Snapshot
 
 WAIT_S = 60.0
@@ -18,6 +19,7 @@ class Opened:
         self.found: queue.Queue[tuple[int, list[tuple[int, bytes]]]] = queue.Queue()
         self.store = Store(
             path,
+            upgrade=bring_forward,
             on_done=lambda number, reason: self.done.put((number, reason)),
             on_read=lambda token, segments: self.found.put((token, segments)),
             **options,

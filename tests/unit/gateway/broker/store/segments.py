@@ -1,7 +1,9 @@
 """Builds batches with well-formed segments."""
 
 import sqlite3
+from zlib import crc32
 
+from gateway.broker.core.log.checksums import record_checksums
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.record_format import (
     TargetSet,
@@ -12,7 +14,7 @@ from gateway.broker.core.model.record_format import (
     pack_target,
 )
 from gateway.broker.store.db import write_batch
-from gateway.broker.store.db.segment_row import segment_row
+from gateway.broker.store.db.segment_row import SegmentRow
 from gateway.common.base.store_batch import Batch
 
 
@@ -32,10 +34,13 @@ def segment(id: int, payloads: list[bytes], step: int = 1, topic: bytes = b"t") 
     return batch
 
 
+def plain_row(id: int, last: int, targets: bytes, records: bytes, padding: int | None = None) -> SegmentRow:
+    """Return a row that is not compressed. Without padding, it is a row of format 3."""
+    return SegmentRow(id, last, crc32(targets), crc32(records), targets, records, record_checksums(records), padding)
+
+
 def write_plain(connection: sqlite3.Connection, batch: Batch) -> None:
     """Write a batch with plain rows, on a prepared connection."""
     first = [(batch.segment_id, batch.segment_last, batch.targets, batch.records)] if batch.segment_id else []
-    rows, compacted = (
-        [segment_row(*row) for row in sorted(some)] for some in (first + batch.more_rows, batch.compacted)
-    )
+    rows, compacted = ([plain_row(*row) for row in sorted(some)] for some in (first + batch.more_rows, batch.compacted))
     write_batch.write(connection, batch, rows, compacted, deletes=True)

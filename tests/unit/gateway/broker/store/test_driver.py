@@ -15,6 +15,7 @@ from gateway.broker.store.driver import GATHER_MS_MAX, RETRY_MS, STAMP_ALONE, ST
 from gateway.broker.store.failure import Failure, Fatal
 from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.limits import Limits
 from gateway.common.system.clock import KEY_BOOT_ID, KEY_GATEWAY_MS, boottime_ms
 from gateway.common.util.log import Log
@@ -34,6 +35,7 @@ class DriverRig:
         self.pump = StoreDriver(self.now, Log(self.text))
         self.store = Store(
             folder / "test.db",
+            upgrade=bring_forward,
             min_free_bytes=min_free_bytes,
             on_done=self.pump.on_done,
             on_read=self.pump.on_read,

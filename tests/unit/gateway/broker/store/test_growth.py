@@ -1,5 +1,6 @@
 """The store's files stay bounded with long-running readers, under steady commits, and in the quarantine folder."""
 
+import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -23,14 +24,14 @@ pytestmark = pytest.mark.slow
 def one(opened) -> Opened:
     store = opened(durability="os")
     for id in range(1, 101):
-        batch = segment(id, [bytes(100_000)])
+        batch = segment(id, [os.urandom(100_000)])
         batch.sessions = [(1, "collector", 0, 60, 0)]
         assert store.commit(batch) is None
     return store
 
 
 def churn(one: Opened, id: int) -> str | None:
-    batch = segment(id, [bytes(2 * MIB)])
+    batch = segment(id, [os.urandom(2 * MIB)])
     batch.dead_segments = [id - 1]
     return one.commit(batch)
 
@@ -42,6 +43,7 @@ def test_paused_export_does_not_block_wal_checkpoints(one: Opened, path: Path) -
     assert len(list(export)) == 99
 
 
+@pytest.mark.usefixtures("direct_commits")
 def test_slow_backup_is_consistent_and_does_not_block_wal_checkpoints(one: Opened, path: Path) -> None:
     ids = iter(range(200, 999))
 
@@ -73,6 +75,7 @@ def test_database_file_shrinks_even_if_the_store_is_never_idle(
     monkeypatch.setattr(writer, "IDLE_S", 3600)
     batch = Batch(1)
     batch.dead_segments = list(range(1, 101))
+    batch.freed = 10_000_000
     wait_for(lambda: one.commit(batch) is None and path.stat().st_size < 5 * MIB, "it stays large")
 
 

@@ -29,7 +29,7 @@ from tests.unit.gateway.broker.store.small_log import small_log
 def rig(tmp_path):
     path = tmp_path / DATABASE
     with small_log(path, {KEY_MIN_READER: JOURNALED}) as database:
-        committer = Committer(database, path, False, Replay(Pending(), Position(), []))
+        committer = Committer(path, False, Replay(Pending(), Position(), []))
         db = WriteConnection(database, lambda: connect(path, "os", 0), path, committer)
         space = DiskSpace(db, 0, ReserveFile(tmp_path / "spare"))
         commits = Commits(db, space)

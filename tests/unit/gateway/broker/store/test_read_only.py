@@ -11,6 +11,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.migrations import KEY_MIN_READER, SCHEMA
 from gateway.broker.store.read_only import UNREADABLE, ReadOnlyStore, read_only_reason
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.store_batch import Batch
 from tests.unit.gateway.broker.store.segments import segment
 from tests.unit.gateway.broker.store.small_log import small_log
@@ -33,7 +34,7 @@ class Told:
 
 def filled(path: Path) -> None:
     told = Told()
-    store = Store(path, on_done=told.on_done, on_read=told.on_read)
+    store = Store(path, upgrade=bring_forward, on_done=told.on_done, on_read=told.on_read)
     store.open()
     store.start()
     batch = Batch(1)

@@ -15,11 +15,12 @@ from gateway.broker.store.db.dictionaries import LiveDictionaries
 from gateway.broker.store.db.pending import Pending
 from gateway.broker.store.reader import SegmentReader, WriterLink
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.store_batch import Batch
 from tests.support.process.waiting import wait_for
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.pages import overwrite, pages_of
-from tests.unit.gateway.broker.store.plant import compressing, query, readings
+from tests.unit.gateway.broker.store.plant import journaled, query, readings
 from tests.unit.gateway.broker.store.small_log import small_log
 
 Open = Callable[..., Opened]
@@ -35,7 +36,7 @@ def test_records_are_returned_in_the_requested_order(opened: Open, path: Path) -
     assert one.read(300, 100, 999) == [(300, records[300]), (100, records[100]), (999, b"")]
     assert one.store.stats().damaged == 0
     one.close()
-    again = Store(path, on_done=lambda *_: None, on_read=lambda *_: None)
+    again = Store(path, upgrade=bring_forward, on_done=lambda *_: None, on_read=lambda *_: None)
     again.open()
     assert again.read_now([200]) == [(200, records[200])]
     again.close()
@@ -57,17 +58,18 @@ def test_damaged_segment_is_read_as_empty_and_counted_and_others_are_intact(open
     assert one.store.stats().damaged == 1
 
 
+@pytest.mark.usefixtures("direct_commits")
 def test_broken_page_chain_loses_one_segment_and_its_deletion_needs_a_salvage(
     opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    one = opened()
-    for number in (1, 2, 3):
+    one, records = opened(), {number: os.urandom(50_000) for number in (1, 2, 3)}
+    for number in records:
         batch = Batch(number)
         batch.segment_id = batch.segment_last = number
-        batch.records = bytes([number]) * 50_000
+        batch.records = records[number]
         assert one.commit(batch) is None
     one.close()
-    page = path.read_bytes().index(b"\x02" * 4000) // 4096
+    page = path.read_bytes().index(records[2][20_000:20_016]) // 4096
     with path.open("r+b") as file:
         file.seek(page * 4096)
         file.write(b"\xff" * 4096)
@@ -76,7 +78,7 @@ def test_broken_page_chain_loses_one_segment_and_its_deletion_needs_a_salvage(
     monkeypatch.setattr(startup, "_CHECK_BYTES", 0)
     one = opened()
     assert one.snapshot.damage == []  # with a large file, a start does not walk the records
-    assert one.read(1, 2, 3) == [(1, b"\x01" * 50_000), (2, b""), (3, b"\x03" * 50_000)]
+    assert one.read(1, 2, 3) == [(1, records[1]), (2, b""), (3, records[3])]
     assert one.store.stats().damaged == 1
     batch = Batch(4)
     batch.dead_segments, batch.meta = [2], {"kept": 1}
@@ -87,7 +89,7 @@ def test_broken_page_chain_loses_one_segment_and_its_deletion_needs_a_salvage(
     one = opened()
     assert any("damaged-" in line for line in one.snapshot.damage)
     assert [segment for segment, _, _ in one.snapshot.segments] == [1, 2, 3]
-    assert one.read(1, 2, 3) == [(1, b"\x01" * 50_000), (2, b""), (3, b"\x03" * 50_000)]
+    assert one.read(1, 2, 3) == [(1, records[1]), (2, b""), (3, records[3])]
     assert one.commit(batch) is None
     one.close()
     assert opened().snapshot.damage == []
@@ -98,7 +100,7 @@ ROWS = [(id, readings(id, 2).records) for id in IDS]
 
 
 def filled(opened: Open) -> Opened:
-    one = compressing(opened(durability="os"))
+    one = journaled(opened(durability="os"))
     for id in IDS:
         assert one.commit(readings(id, 2)) is None
     return one
@@ -118,15 +120,22 @@ def test_rows_behind_a_destroyed_index_page_are_kept_for_a_salvage(
     assert opened().read(*IDS) == ROWS
 
 
-def test_destroyed_dictionary_index_loses_no_message(opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("tables", [["dictionary"], ["dictionary", "dictionary_copy"]])
+def test_destroyed_dictionary_index_loses_no_message(
+    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, tables: list[str]
+) -> None:
     filled(opened).close()
-    query(path, "INSERT INTO dictionary VALUES (5000, 0, zeroblob(3000), x''), (5001, 0, zeroblob(3000), x'')")
-    overwrite(path, *pages_of(path, "dictionary", "interior"), bytes(4096))
+    for table in tables:
+        query(path, f"INSERT INTO {table} VALUES (5000, 0, zeroblob(3000), x''), (5001, 0, zeroblob(3000), x'')")
+    for [page] in [pages_of(path, table, "interior") for table in tables]:
+        overwrite(path, page, bytes(4096))
     monkeypatch.setattr(startup, "_CHECK_BYTES", 0)
     one = opened()
-    assert one.read(200) == [(200, None)] and one.store.damage()
-    one.close()
-    assert opened().read(*IDS) == ROWS
+    if "dictionary_copy" in tables:
+        assert one.read(200) == [(200, None)] and one.store.damage()
+        one.close()
+        one = opened()
+    assert one.read(*IDS) == ROWS
 
 
 def test_damaged_compression_dictionary_is_rewritten_from_ram(opened: Open, path: Path) -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from gateway.broker.store.db.connection import StoreError
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.base.store_batch import Batch
 from tests.unit.gateway.broker.store.batches import full_batch
 from tests.unit.gateway.broker.store.opened import Opened
@@ -84,6 +85,7 @@ import os, sys, threading
 from pathlib import Path
 from gateway.common.base.store_batch import Batch
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 
 def submit(number):
     batch = Batch(number)
@@ -98,7 +100,7 @@ def on_done(number, reason):
     os.write(1, b"%d\\n" % number)
     submit(number + 1)
 
-store = Store(Path(sys.argv[1]), on_done=on_done, on_read=lambda token, segments: None)
+store = Store(Path(sys.argv[1]), upgrade=bring_forward, on_done=on_done, on_read=lambda token, segments: None)
 store.open()
 store.start()
 submit(1)
@@ -139,7 +141,7 @@ def test_second_broker_is_refused_with_the_pid_of_the_first(opened: Open, path: 
 def test_unusable_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for path in (tmp_path / "file" / "forebay.db", Path("/proc/forebay.db")):
-        store = Store(path, on_done=lambda *_: None, on_read=lambda *_: None)
+        store = Store(path, upgrade=bring_forward, on_done=lambda *_: None, on_read=lambda *_: None)
         with pytest.raises(StoreError) as error:
             store.open()
         assert "\n" not in str(error.value)

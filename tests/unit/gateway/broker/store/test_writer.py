@@ -29,20 +29,21 @@ Open = Callable[..., Opened]
 
 
 FULL = """
-import resource, sys, queue
+import os, resource, sys, queue
 from pathlib import Path
 from gateway.common.base.store_batch import Batch
 from gateway.broker.store.sqlite import Store
+from gateway.broker.upgrade.steps import bring_forward
 
 done = queue.Queue()
-store = Store(Path(sys.argv[1]), on_done=lambda number, reason: done.put((number, reason)), on_read=lambda *_: None)
+store = Store(Path(sys.argv[1]), upgrade=bring_forward, on_done=lambda *result: done.put(result), on_read=print)
 store.open()
 store.start()
 
 def commit(number, size):
     batch = Batch(number)
     batch.segment_id = batch.segment_last = number
-    batch.records = b"r" * size
+    batch.records = os.urandom(size)
     batch.meta = {"number": number}
     store.submit(batch)
     return done.get(timeout=60)
@@ -84,6 +85,7 @@ def test_commits_fail_if_the_database_file_is_deleted(opened: Open, path: Path, 
 
 
 @needs_root
+@pytest.mark.usefixtures("direct_commits")
 def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) -> None:
     """The disk turns read-only during and between commits, while open files stay writable."""
     opened().close()
@@ -97,7 +99,7 @@ def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) 
 
     connection = connect(path, "fsync", 1 << 20)
     answers: queue.Queue[tuple[int, str | None]] = queue.Queue()
-    committer = Committer(connection, path, True, Replay(Pending(), Position(), []))
+    committer = Committer(path, True, Replay(Pending(), Position(), []))
     writer = Writer(
         connection,
         lambda: connect(path, "fsync", 1 << 20),
@@ -107,8 +109,8 @@ def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) 
         ReserveFile(path.with_name("spare")),
         lambda number, reason: answers.put((number, reason)),
     )
-    connection.set_trace_callback(force)
     writer.start()
+    writer.call(lambda: connection.set_trace_callback(force))
     try:
         for number, said in (
             (1, f"database gone: {folder} became read-only in the middle of a commit"),
@@ -159,6 +161,7 @@ def test_drained_database_file_shrinks_and_the_wal_stays_small(opened: Open, pat
     assert 32_000_000 < stats.bytes_written < 100_000_000
     batch = Batch(33)
     batch.dead_segments = list(range(1, 33))
+    batch.freed = 32_000_000
     assert one.commit(batch) is None
     deadline = time.monotonic() + WAIT_S
     while path.stat().st_size > 6_000_000 and time.monotonic() < deadline:
@@ -199,12 +202,13 @@ def test_writer_thread_runs_callbacks(opened: Open) -> None:
     assert store.commit(full_batch(1)) is None
 
 
+@pytest.mark.usefixtures("direct_commits")
 def test_compaction_frees_pages_and_used_bytes_are_current_when_it_completes(opened: Callable[..., Opened]) -> None:
     one = opened(durability="os")
     for number in range(1, 101):
         batch = Batch(number)
         batch.segment_id = batch.segment_last = number
-        batch.records, batch.measure = bytes(3000), True
+        batch.records, batch.measure = os.urandom(3000), True
         assert one.commit(batch) is None
     before = one.store.used_bytes()
     batch = Batch(101)
@@ -215,12 +219,13 @@ def test_compaction_frees_pages_and_used_bytes_are_current_when_it_completes(ope
     assert one.read(1, 2) == [(1, b"small"), (2, b"")]
 
 
+@pytest.mark.usefixtures("direct_commits")
 def test_deferred_deletes_do_not_count_against_the_quota(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     one = opened(durability="os")
     for number in (1, 2):
         batch = Batch(number)
         batch.segment_id = batch.segment_last = number
-        batch.records, batch.measure = bytes(100_000), True
+        batch.records, batch.measure = os.urandom(100_000), True
         assert one.commit(batch) is None
     before, commit = one.store.used_bytes(), write_batch.write
 

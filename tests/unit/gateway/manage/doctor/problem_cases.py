@@ -47,7 +47,7 @@ FORECAST = {
     "cause": "late_receiver",
     "client_id": "telegraf",
 }
-HISTORY = {"state": "on", "offered": False, "stopped_by": None, "limited_by": "quota", "reach_s": 60, "wanted_s": 600}
+HISTORY = {"state": "on", "stopped_by": None, "limited_by": "quota", "reach_s": 60, "wanted_s": 600}
 REPLAY = {"uplink": None, "primary_host": "scada", "backlog": 1, "state": "live", "dead_letters": 0, "stand_in": True}
 RULE = CollectorRule("historian", "historian", "other", ("line/#",))
 LAPTOP = SimpleNamespace(name="-laptop", user="", collector=False, may_be_ignored=True, is_removed=False)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.manage.doctor.store import check, history, old_copies
+from gateway.manage.doctor.store import check, old_copies
 from tests.unit.gateway.manage.doctor.problem_rig import STORE
 
 FILLING = STORE | {
@@ -36,11 +36,6 @@ def test_state_of_the_store(change, codes):
 def test_limited_share_is_reported_from_nine_tenths(used, most, count):
     shares = STORE["shares"] | {"retained_ram": {"used_bytes": used, "max_bytes": most}}
     assert len(list(check(STORE | {"shares": shares}))) == count
-
-
-@pytest.mark.parametrize("offered", [True, False])
-def test_history_is_advised_only_if_the_store_offers_it(offered):
-    assert [found.code for found in history({"history": {"offered": offered}})] == ["history_off"] * offered
 
 
 def test_all_old_copies_are_added_up_and_the_newest_named():

@@ -30,7 +30,7 @@ class ProductRig:
 
     def __init__(self, collector, **limits):
         self.b = b = broker(declared=[collector], max_inflight=1000, **limits)
-        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
         b.crash()
         b.limits.users.passwords = {"historian"}
         b.router.reload(b.limits, b.now)

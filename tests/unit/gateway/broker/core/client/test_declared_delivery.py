@@ -364,7 +364,6 @@ def test_messages_keep_their_age_when_they_are_set_aside():
         return {age // 60_000 for age in ages}
 
     plant = DeclaredCollectorRig()
-    plant.b.stores_times = True
     plant.b.crash()
     for topic in ("line/b", "line/c", "line/d"):
         plant.publish(topic, qos=1, count=2)

@@ -5,7 +5,6 @@ import pytest
 from gateway.broker.core.client.policy import collector_stamp, has_trusted_user
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.permissions import rule_of
-from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.common.base.acl import Realm
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNRECORDED, UNVERIFIED, Users
 from gateway.common.base.limits import ClientRule, Collector, Limits
@@ -90,7 +89,6 @@ def test_client_rules_do_not_apply_to_non_persistent_sessions() -> None:
 )
 def test_only_late_messages_without_any_time_count_as_misdated(stamp, waited_ms, count):
     rig = DeclaredCollectorRig(NEW._replace(stamp=stamp))
-    rig.b.router.port(ArrivalPort).set_stored(True)
     for body in (b"1", b"", b'{"timestamp": 5}'):
         connect(rig.b, "plc").put("line/a", body)
     rig.b.now += waited_ms

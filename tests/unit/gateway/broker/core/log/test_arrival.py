@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from gateway.broker.core.log import group_commit
 from gateway.broker.core.log.arrival import adopt_time, date_copy, observe, set_waiting_since, waiting_since
 from gateway.broker.core.log.checksums import intact_records, record_checksums
 from gateway.broker.core.model import message
@@ -41,7 +42,7 @@ HOUR_MS = 3_600_000
 
 def site(stamp: Stamp = Stamp(PAYLOAD), **limits) -> MemoryBroker:  # noqa: B008
     b = broker(declared=[Collector("historian*", "historian", (), stamp=stamp)], **limits)
-    b.utc_offset_ms, b.era, b.stores_times = YEAR_2026_MS, "boot 1", True
+    b.utc_offset_ms, b.era = YEAR_2026_MS, "boot 1"
     b.crash()
     return b
 
@@ -306,9 +307,12 @@ def test_compaction_keeps_the_times():
     assert times(b) == sent
 
 
-def test_a_message_stored_without_a_time_gets_an_estimate():
+def test_a_message_stored_without_a_time_gets_an_estimate(monkeypatch):
+    def pack_without_time(m):
+        return pack_message(Message(m.topic, m.payload, m.qos, m.retain))
+
     b = site()
-    b.router.port(ArrivalPort).set_stored(False)
+    monkeypatch.setattr(group_commit, "pack_message", pack_without_time)
     offline(b)
     at = put(b)
     assert entries(b.store.segments[1][2])[0].message.clock_state == message.NO_TIME
@@ -328,7 +332,7 @@ def test_a_message_stored_without_a_time_gets_an_estimate():
 def test_every_time_survives_serialization_and_has_a_checksum(clock, arrived, props, received):
     m = Message(b"t", b"21.5", 1, False, props, 77)
     m.arrived_utc, m.clock_state, m.ingested_utc = arrived, clock, received
-    packed = pack_message(m, True)
+    packed = pack_message(m)
     back = read_message(Reader(packed))
     assert (back.arrived_utc, back.clock_state, back.props, back.payload, back.expires_at) == (
         arrived,
@@ -343,8 +347,9 @@ def test_every_time_survives_serialization_and_has_a_checksum(clock, arrived, pr
 
 def test_the_time_takes_four_bytes():
     m = Message(b"t", b"21.5", 1, False)
+    without_time = pack_message(m)
     m.arrived_utc, m.clock_state = YEAR_2026_MS, message.SYNCHRONISED
-    assert len(pack_message(m, True)) - len(pack_message(m)) == 4
+    assert len(pack_message(m)) - len(without_time) == 4
 
 
 def forwarding(b: MemoryBroker, stamp: Stamp, direction: str = OUT, trusts: bool = False) -> None:

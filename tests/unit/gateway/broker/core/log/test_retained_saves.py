@@ -88,7 +88,6 @@ def test_deleting_a_retained_topic_discards_its_unsaved_value(broker: MemoryBrok
 
 def test_steady_updates_do_not_postpone_the_save():
     core = bare_core(retained_interval_ms=10_000)
-    core.log.store_times(True)
     for ms in (0, 9000):
         retain_unsaved(core, "t", dated_message(START_UTC + ms, expires_at=77), START + ms)
     save_due(core, START + 10_000)

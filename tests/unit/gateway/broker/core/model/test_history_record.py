@@ -2,18 +2,17 @@
 
 from gateway.broker.core.model.history_record import Record, has_original
 from gateway.broker.core.model.provenance import Provenance
-from gateway.broker.core.model.record_format import Reader, pack_message, read_message
+from gateway.broker.core.model.record_format import Reader, read_message
 from gateway.common.base.ingest_properties import EARLIER
 from tests.unit.gateway.broker.core.known_state import START_UTC, assert_fields, dated_message
 
 
-def test_history_keeps_the_provenance_that_the_log_leaves_out():
+def test_history_keeps_the_provenance():
     message = dated_message(is_copy=True)
-    message.set_provenance(Provenance(7, False, True, EARLIER, 5), is_stored=False)
+    message.set_provenance(Provenance(7, False, True, EARLIER, 5))
     stored = read_message(Reader(Record(message, b"", b"", ()).message))
     assert_fields(stored.provenance, offset=7, retained=False, late=True, origin=EARLIER, since=5)
     assert_fields(stored, arrived_utc=START_UTC, props=b"")
-    assert_fields(read_message(Reader(pack_message(message))), provenance=None, size=message.size)
 
 
 def test_copy_of_a_qos_0_message_has_no_original():

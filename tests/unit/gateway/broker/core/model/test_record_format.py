@@ -178,7 +178,7 @@ def test_wills_and_delayed_messages_keep_their_publisher(realm):
     publisher = Identity("jörg", CERTIFICATE, realm)
     for found in (
         will_publisher(pack_will(Will(b"w", b"", 1, False), 5, publisher)),
-        delayed_publisher(pack_delayed(5, "p", dated_message(), publisher, True)),
+        delayed_publisher(pack_delayed(5, "p", dated_message(), publisher)),
     ):
         assert_fields(found, user="jörg", proof=CERTIFICATE, realm=realm)
 

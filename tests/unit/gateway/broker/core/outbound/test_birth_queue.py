@@ -5,7 +5,6 @@ import pytest
 from gateway.broker.core.model.birth_queue import TOPICS_MAX
 from gateway.broker.core.outbound.birth_queue import COPYING_MAX, IN_PLACE_MS, PAUSE_MS_MIN
 from gateway.broker.core.pressure.eviction import victims
-from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.queue_ages import QueueAges
 from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS, BIRTH_WAIT_MS_MAX, DEVICE_BIRTH_MS
 from gateway.common.base.limits import Collector
@@ -27,7 +26,7 @@ class Plant:
     def __init__(self):
         stamp = with_values(NO_STAMP, DEFAULTS, LINE_VALUES, True)
         self.broker = b = broker(declared=[Collector("historian", "historian", (), stamp=stamp)])
-        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
         self.restart()
 
     def restart(self):
@@ -92,10 +91,8 @@ def test_birth_that_follows_at_once_keeps_the_order_and_needs_no_copy(plant):
     assert plant.session.birth_queue is None
 
 
-@pytest.mark.parametrize("is_confirmed", [True, False])
 @pytest.mark.parametrize("aliases", [{"a": 2, "b": 3}, {"a": 3, "b": 2}])
-def test_after_a_restart_only_births_that_agree_name_the_buffer(plant, aliases, is_confirmed):
-    plant.broker.router.port(ArrivalPort).set_provenance_stored(is_confirmed)
+def test_after_a_restart_only_births_that_agree_name_the_buffer(plant, aliases):
     node = plant.node()
     buffered = node.buffer(2)
     assert plant.values() + plant.values(60_000) == []

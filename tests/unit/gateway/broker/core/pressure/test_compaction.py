@@ -15,7 +15,7 @@ from tests.unit.gateway.broker.core.known_state import bare_core, persistent_ses
 @pytest.mark.parametrize(("filter", "priorities"), [("rare", []), ("rare", [("rare", 9)]), ("$share/g/rare", [])])
 def test_rewritten_message_keeps_its_time_and_its_delivery_options(filter, priorities):
     b = broker(store_bytes_max=200_000, mqueue_priorities=priorities)
-    b.stores_times, b.era = True, "boot 1"
+    b.era = "boot 1"
     b.crash()
     offline(b, "busy", "bulk")
     slow = connect(b, "slow")

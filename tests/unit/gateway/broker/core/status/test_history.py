@@ -29,7 +29,6 @@ def test_history_that_is_stopped_and_too_short():
     core.quota.history_bytes = 40
     assert status(core, START) == {
         "state": "stopped",
-        "offered": False,
         "bytes": 540,
         "since": START_UTC - 60_000,
         "reach_s": 60,
@@ -37,7 +36,6 @@ def test_history_that_is_stopped_and_too_short():
         "stopped_by": "disk",
         "holes": [{"from": START_UTC - 9, "to": START_UTC - 5, "cause": "damage"}],
         "erasing": False,
-        "without": [],
         "moving": True,
         "cut_short": True,
         "wanted_s": 61,
@@ -48,21 +46,20 @@ def test_history_that_is_stopped_and_too_short():
 
 
 @pytest.mark.parametrize(
-    ("limits", "on", "client_id", "state", "offered"),
+    ("limits", "on", "client_id", "state"),
     [
-        ({}, False, "$uplink/up", "off", True),
-        ({}, False, "laptop", "off", False),
-        ({"history_bytes": 0}, False, "$uplink/up", "off", False),
-        ({"log_keep_bytes": 1}, False, "$uplink/up", "retained_log", False),
-        ({}, True, "laptop", "unused", False),
-        ({}, True, "$uplink/up", "on", False),
+        ({}, False, "$uplink/up", "off"),
+        ({"history_bytes": 0}, False, "$uplink/up", "off"),
+        ({"log_keep_bytes": 1}, False, "$uplink/up", "retained_log"),
+        ({}, True, "laptop", "unused"),
+        ({}, True, "$uplink/up", "on"),
     ],
 )
-def test_history_is_offered_only_where_it_is_useful_and_undecided(limits, on, client_id, state, offered):
+def test_state_tells_why_nothing_is_kept(limits, on, client_id, state):
     core = bare_core(**limits)
     persistent_session(core, client_id)
     with_fields(core.log.history, is_attached=True, on=on)
-    assert_items(status(core, START), state=state, offered=offered)
+    assert_items(status(core, START), state=state)
 
 
 def test_erasure_shows_while_the_files_are_deleted():

@@ -25,7 +25,7 @@ WAVE = json.dumps({"wave": [1] * 5000}).encode()
 
 def plant(place, qos=1, clean=False):
     b = broker(declared=[Collector("historian", "historian", (), stamp=with_values(NO_STAMP, DEFAULTS, place))])
-    b.utc_offset_ms, b.era, b.stores_times = T - b.now, "boot 1", True
+    b.utc_offset_ms, b.era = T - b.now, "boot 1"
     b.crash()
     collector = connect(b, "historian", clean=clean, expiry=0 if clean else 10**6)
     collector.subscribe("#", qos=qos)

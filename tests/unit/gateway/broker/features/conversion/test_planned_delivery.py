@@ -17,7 +17,7 @@ from tests.support.sparkplug.value_rig import install
 def start(as_fields):
     stamp = line_values(DEFAULTS, "db", True, as_fields)
     b = broker(declared=[Collector("db", "db", ("#",), stamp=stamp, queue_qos0=True)])
-    b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+    b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
     b.crash()
     install(b)
     collector = connect(b, "db", username="db", expiry=10**6)

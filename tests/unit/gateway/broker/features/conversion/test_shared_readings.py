@@ -39,7 +39,7 @@ MESSAGES = [
 def plant(*names):
     acl = Acl([Rule(True, READ | WRITE, "#"), Rule(False, READ, "uns/g/e/_/a", client_id="denied")], [], {})
     b = broker(declared=[Collector(name, "", (), stamp=STAMPS[name]) for name in names], acl=acl)
-    b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+    b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
     b.crash()
     install(b)
     collectors = {name: connect(b, name, expiry=10**6) for name in names}

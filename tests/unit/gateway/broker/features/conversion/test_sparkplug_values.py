@@ -62,7 +62,7 @@ class NamedValuesRig:
     def __init__(self, place=LINE_VALUES, sparkplug=True, filters=("#",), **limits):
         stamp = with_values(NO_STAMP, DEFAULTS, place, sparkplug)
         self.b = b = broker(declared=[Collector("historian", "historian", (), stamp=stamp)], **limits)
-        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
         self.restart()
         collector = connect(b, "historian", expiry=10**6)
         for filter in filters:

@@ -31,7 +31,7 @@ LINES = line_values(DEFAULTS, "db", True)
 def start(stamp=LINES, table=TABLE, filter="m/2/#", series="m/1", **limits):
     sources = SourceOptions([], [tag_set_of(filter, series, read_source_tags(table))] if table else [])
     b = broker(declared=[Collector("db", "db", ("#",), stamp=stamp)], source_options=sources, **limits)
-    b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+    b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
     b.crash()
     install(b)
     collector = connect(b, "db", username="db", expiry=10**6)

@@ -38,7 +38,7 @@ def declared(is_exact):
 class Plant:
     def __init__(self, is_exact=True, **limits):
         self.b = b = broker(declared=declared(is_exact), **limits)
-        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
         self.restart()
         collector = self.collector()
         collector.subscribe("#", qos=1)

@@ -583,7 +583,6 @@ def test_returning_device_replaces_those_of_ever_new_topics():
 
 def test_new_fields_of_a_large_device_store_only_their_names_and_survive_a_restart():
     rig = MapperRig()
-    rig.mapper.lists_changes = True
     rig.put("a", fields("old", 200))
     saved = dict(rig.stored)
     rig.put("a", {"x": 1, "old1": 0.5}, at=10)
@@ -731,14 +730,12 @@ def test_forgetting_is_limited_to_one_device_and_first_publishes_waiting_values(
     assert rig.mapper.metric_counts == {"m": 2}
 
 
-@pytest.mark.parametrize("lists_changes", [False, True])
-def test_lists_of_changes_are_written_only_if_allowed_and_deleted_only_when_released(lists_changes):
+def test_lists_of_changes_are_deleted_only_when_released():
     rig = MapperRig()
-    rig.mapper.lists_changes = lists_changes
     for document in (fields("old", 101), {"x": 1}, {"y": 1}):
         rig.put("a", document)
     rig.mapper.released(2)
-    assert list(rig.stored)[1:] == ["mapping change 3"] * lists_changes
+    assert list(rig.stored)[1:] == ["mapping change 3"]
 
 
 def test_whole_float_keeps_an_integer_metric_and_a_negative_fraction_changes_it():

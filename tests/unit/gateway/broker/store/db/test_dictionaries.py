@@ -8,7 +8,7 @@ from tests.unit.gateway.broker.store.small_log import small_log
 
 def test_only_later_small_rows_use_a_dictionary_that_is_safely_stored(tmp_path):
     plain, live = Compressor(), LiveDictionaries()
-    writer = DictionaryWriter(plain, live, twice=True)
+    writer = DictionaryWriter(plain, live)
     with small_log(tmp_path / DATABASE) as database:
         for id in range(20, 0, -1):
             writer.sample(id, b"temperature" * 20)

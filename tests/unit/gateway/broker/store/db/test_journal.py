@@ -27,6 +27,7 @@ from gateway.broker.store.db.journal import (
     read_position,
     write_position,
 )
+from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.broker.store.stats import WriteMeter
@@ -300,7 +301,8 @@ def test_damaged_page_of_another_table_loses_no_message(store: Opened, path: Pat
     query(copy, "PRAGMA wal_checkpoint(TRUNCATE)")
     overwrite(copy, pages_of(copy, table, "leaf")[-1], bytes(PAGE))
     with closing(Opened(copy)) as after:
-        assert after.read(*ids) == [(id, readings(id).records) for id in ids] and after.store.format() == 5
+        assert after.read(*ids) == [(id, readings(id).records) for id in ids]
+        assert after.snapshot.meta[KEY_MIN_READER] == JOURNALED
         assert "set aside" in after.snapshot.damage[0] and not damaged(after.snapshot)
 
 

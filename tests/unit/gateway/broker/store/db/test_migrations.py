@@ -10,7 +10,7 @@ from sqlite_utils import Database
 from gateway.broker.store.db import migrations
 from gateway.broker.store.db.connection import StoreError
 from gateway.broker.store.db.lock import DirectoryLock
-from gateway.broker.store.db.migrations import KEY_MIN_READER, KEY_SCHEMA, SCHEMA, create, migrate, versions
+from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER, KEY_SCHEMA, SCHEMA, create, migrate, versions
 from gateway.common.base.store_batch import Batch
 from tests.unit.gateway.broker.store.opened import Opened
 
@@ -26,7 +26,7 @@ def set_versions(path: Path, schema: int, min_reader: int) -> None:
 
 
 def test_a_new_database_has_every_table_and_its_version(opened: Open, path: Path) -> None:
-    assert opened().snapshot.meta == {KEY_SCHEMA: SCHEMA, KEY_MIN_READER: 3}
+    assert opened().snapshot.meta == {KEY_SCHEMA: SCHEMA, KEY_MIN_READER: JOURNALED}
     db = Database(sqlite3.connect(path))
     assert set(db.table_names()) == {
         "meta",
@@ -52,6 +52,7 @@ def test_a_new_database_has_every_table_and_its_version(opened: Open, path: Path
     db.close()
 
 
+@pytest.mark.usefixtures("direct_commits")  # each start stores the id of its new journal
 def test_a_second_start_migrates_nothing(opened: Open, path: Path) -> None:
     opened().close()
     before = path.read_bytes()
@@ -111,7 +112,7 @@ def test_precreated_database_opens_without_a_migration(
 ) -> None:
     create(path)
     monkeypatch.setattr(migrations, "MIGRATIONS", [])
-    assert opened().snapshot.meta == {KEY_SCHEMA: SCHEMA, KEY_MIN_READER: 3}
+    assert opened().snapshot.meta == {KEY_SCHEMA: SCHEMA, KEY_MIN_READER: JOURNALED}
 
 
 def test_create_leaves_an_existing_database_alone(path: Path) -> None:

@@ -3,10 +3,9 @@
 import pytest
 
 from gateway.broker.store.db.pending import Pending
-from gateway.broker.store.db.segment_row import segment_row
 from gateway.common.base.store_batch import Batch, Snapshot
 from tests.support.core.memory import DictStore
-from tests.unit.gateway.broker.store.segments import segment
+from tests.unit.gateway.broker.store.segments import plain_row, segment
 
 STORED = {
     "sessions": [(1, "press", 0, 60, 0), (2, "oven", 0, 60, 0)],
@@ -75,7 +74,7 @@ def test_a_replaced_value_counts_once_against_the_disk(table, key):
 
 
 def test_row_that_never_reaches_sqlite_takes_and_frees_nothing():
-    pending, row = Pending(), segment_row(7, 7, b"", segment(7, [b"x"]).records)
+    pending, row = Pending(), plain_row(7, 7, b"", segment(7, [b"x"]).records)
     pending.add(batch_of(1, {"spans": [(1, 5)]}), [row])
     deleting = batch_of(2, {"dead_segments": [6, 7]})
     deleting.freed = row.stored_bytes() + 500

@@ -16,9 +16,9 @@ from gateway.broker.core.model.record_format import (
     pack_target,
 )
 from gateway.broker.store.db.migrations import migrate
-from gateway.broker.store.db.segment_row import segment_row
 from gateway.broker.store.db.totals import KEY_LOG_END
 from gateway.broker.store.salvage.row_scan import TABLES, RowCopier
+from tests.unit.gateway.broker.store.segments import plain_row
 
 # The third row has been compacted, and the fourth is history, which is written later than its neighbours.
 OFFSETS = {1: [1, 2, 3], 2: [4, 5, 6], 3: [10, 14, 19], 4: [7, 9], 5: [20, 21], 6: [22, 25]}
@@ -35,7 +35,7 @@ def row_of(id: int, offsets: list[int]) -> tuple:
         target_set.messages += 1
         previous = offset
     targets = pack_segment_targets([target_set], offsets[0], 0, 0)
-    return segment_row(id, previous, targets, pack_segment_records([target_set], offsets[0], pieces))[:6]
+    return plain_row(id, previous, targets, pack_segment_records([target_set], offsets[0], pieces))[:6]
 
 
 def lasts_after_salvage(damage: str) -> dict[int, int]:

@@ -27,13 +27,18 @@ SESSIONS = 700
 SEGMENTS = 200
 
 
+def records_of(number: int) -> bytes:
+    """Return three pages that do not compress."""
+    return random.Random(number).randbytes(12_000)
+
+
 def filled(opened: Open) -> Snapshot:
     """Fill a database until every table has several pages, and return its contents."""
     one = opened(durability="os")
     for number in range(1, SEGMENTS + 1):
         batch = Batch(number)
         batch.segment_id, batch.segment_last = number * 10, number * 10 + 9
-        batch.targets, batch.records = number.to_bytes(4, "big") * 20, number.to_bytes(4, "big") * 3000
+        batch.targets, batch.records = number.to_bytes(4, "big") * 20, records_of(number)
         if number == 1:
             batch.sessions = [(sid, f"client-{sid:04}", 0, 60, 0) for sid in range(1, SESSIONS + 1)]
             batch.cursors = {sid: sid.to_bytes(4, "big") * 50 for sid in range(1, SESSIONS + 1)}
@@ -132,9 +137,7 @@ def test_zeroed_first_page_loses_no_rows(opened: Open, path: Path) -> None:
     one = opened()
     assert_nothing_invented(before, one.snapshot)
     assert total(one.snapshot) == total(before)
-    assert all(
-        records == (segment // 10).to_bytes(4, "big") * 3000 for segment, records in one.read(*range(10, 2001, 10))
-    )
+    assert all(records == records_of(segment // 10) for segment, records in one.read(*range(10, 2001, 10)))
 
 
 def test_truncated_file_keeps_the_rows_before_the_truncation(opened: Open, path: Path) -> None:
@@ -249,20 +252,20 @@ def test_store_starts_after_random_pages_are_overwritten(opened: Open, path: Pat
     assert one.snapshot.damage
     assert total(one.snapshot) > total(before) * 0.5
     for segment, records in one.read(*[segment for segment, _, _ in one.snapshot.segments]):
-        assert records in (b"", (segment // 10).to_bytes(4, "big") * 3000)
+        assert records in (b"", records_of(segment // 10))
     assert len(asides(path)) == 1
 
 
 def test_segments_with_lost_records_keep_their_target_lists(opened: Open, path: Path) -> None:
     before = filled(opened)
     data = path.read_bytes()
-    page = data.index((77).to_bytes(4, "big") * 900) // PAGE + 1  # an overflow page of segment 770
+    page = data.index(records_of(77)[-100:]) // PAGE + 1  # an overflow page of segment 770
     overwrite(path, page, bytes(PAGE))
     os.truncate(path, len(data) - PAGE)  # and a reason to salvage
     one = opened()
     assert (770, 779, (77).to_bytes(4, "big") * 20) in one.snapshot.segments
     assert_nothing_invented(before, one.snapshot)
-    assert one.read(770, 780) == [(770, b""), (780, (78).to_bytes(4, "big") * 3000)]
+    assert one.read(770, 780) == [(770, b""), (780, records_of(78))]
     assert one.store.stats().damaged == 1
 
 
@@ -290,6 +293,7 @@ def test_write_ahead_log_of_an_emptied_database_is_set_aside(opened: Open, path:
     assert (path.parent / asides(path)[0]).read_bytes() == wal
 
 
+@pytest.mark.usefixtures("direct_commits")
 def test_torn_write_ahead_log_keeps_the_commits_before_the_torn_write(opened: Open, path: Path) -> None:
     one = opened()
     sizes = []

@@ -21,7 +21,7 @@ from tests.unit.gateway.broker.store.pages import PAGE, overwrite
 from tests.unit.gateway.broker.store.plant import on_disk, query, readings, retained, segment
 from tests.unit.gateway.broker.store.small_log import small_log
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("direct_commits")]
 
 IDS = range(1, 41)
 
@@ -76,14 +76,13 @@ def test_newest_rows_are_counted_when_their_page_is_outdated(opened: Callable[..
     one = opened(durability="os")
     for id in (1, 2, 3):
         assert one.commit(segment(id, [b"value"])) is None
-    end = beside(path, "-wal").stat().st_size
     for stamp in (4, 5):
         batch = Batch(stamp)
         batch.meta = {KEY_STAMP: stamp, KEY_WALL_MS: stamp}
         assert one.commit(batch) is None
     copy = shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
     log = bytearray(beside(copy, "-wal").read_bytes())
-    log[end - 1] ^= 0xFF
+    log[log.rindex(segment(3, [b"value"]).records)] ^= 0xFF
     beside(copy, "-wal").write_bytes(log)
     with closing(Opened(copy, durability="os")) as one:
         assert one.read(3) == [(3, b"")]
