@@ -1,4 +1,4 @@
-"""The import path of ``gateway.client.sqlite_outbox`` in earlier releases."""
+"""The documented import path of ``gateway.client.sqlite_outbox``."""
 
 from gateway.client.sqlite_outbox import OutboxError, SqliteOutbox
 

@@ -116,9 +116,7 @@ class Operation(Generic[P, R]):
         return self.function.__annotations__["return"] is Download
 
     def arguments(self, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
-        """Map the arguments of a call to their parameter names. Defaults are left out, so that an older gateway need
-        not know a new option.
-        """
+        """Map the arguments of a call to their parameter names. Defaults are left out."""
         given = {**dict(zip(self.parameters, args, strict=False)), **kwargs}
         return {name: value for name, value in given.items() if value != self.parameters[name].default}
 

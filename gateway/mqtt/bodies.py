@@ -96,7 +96,7 @@ def read_will(reader: Reader, version: int, flags: int) -> packets.Will:
 
 
 def read_connack(reader: Reader, version: int, strict: bool = True) -> packets.Connack:
-    """Unless ``strict``, an MQTT 5.0 client also understands how an older broker refuses that version."""
+    """Unless ``strict``, an MQTT 5.0 client also understands how a broker of MQTT 3 refuses that version."""
     flags: int = reader.u8()
     if version == V31:
         flags = 0  # the byte is not used in 3.1

@@ -28,7 +28,7 @@ from gateway.values.scalars import apply_options, number_in, value_of
 from gateway.values.structure import Walker
 from gateway.values.times import Clock
 
-# Begins the payload of a poll whose timestamps may be wrong. An empty object is no value, also for earlier releases.
+# Begins the payload of a poll whose timestamps may be wrong. An empty object is no value.
 CLOCK_UNSET: Final = b'{"clock_unset":{},'
 _BEGINNING_BYTES: Final = 1024
 _NO_STEPS: Final[Iterator[None]] = iter([])

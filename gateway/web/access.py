@@ -57,7 +57,7 @@ def read_key(path: Path, renew: bool = False) -> bytes:
     A new key, as with ``renew``, ends all logins.
     """
     try:
-        if renew or not path.exists() or path.stat().st_size == 0:  # before 0.5.0, a power cut could leave it empty
+        if renew or not path.exists() or path.stat().st_size == 0:  # an empty file has no key to lose
             replace(path, secrets.token_bytes(32))
         key = path.read_bytes()
     except OSError as error:

@@ -372,9 +372,7 @@ def _births(source: SourceCache) -> dict[int, Birth]:
 
 
 def _pack_lineage(source: SourceCache) -> dict[str, Any]:
-    """Serialize the fields that version 0.2.0 lacks: the birth offset and the earlier births of each entry in
-    ``epochs``.
-    """
+    """Serialize the birth offset and the earlier births of each entry in ``epochs``. An old record lacks them."""
     earlier = {
         earlier_birth.offset: earlier_birth for _, birth in source.epochs if birth for earlier_birth in birth.earlier
     }

@@ -203,7 +203,7 @@ class Replay:
         node.progress.last_offset, node.progress.seen_offset = last, seen
         node.progress.counts.total = int(snapshot.get("stored", max(last - safe, 0)))  # an upper bound if it is unknown
         node.downtime.restore(snapshot.get("downtime", {}))
-        if "stored" not in snapshot:  # version 0.2.0 did not reread births
+        if "stored" not in snapshot:  # an old snapshot, whose births cannot be read again
             for source in cache.sources.values():
                 source.skip(safe)
         node.progress.saved()

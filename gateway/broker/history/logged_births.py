@@ -108,7 +108,7 @@ class LoggedBirths:
 
 
 def births_before(folder: Path, offset: int, manifest: Manifest, coverage: Coverage, log: StoredLog) -> LoggedBirths:
-    """Prepare to read the log from an offset. Births of release 0.5.0 may have been moved to the files already."""
+    """Prepare to read the log from an offset. Births below ``legacy_end`` may be in the files already."""
     births = LoggedBirths(log.births, log.clock, [(hole.first, hole.last) for hole in coverage.holes])
     if offset >= manifest.legacy_end:
         return births

@@ -1,6 +1,6 @@
 """Read the history's messages that only the queue's log has, so that they can be written to the files.
 
-Those are the history of release 0.5.0, the queued messages of the last minute before a crash, and a backlog for which
+Those are a history of the old format, the queued messages of the last minute before a crash, and a backlog for which
 the files had no room. The keeper lets the log delete a step's rows once its blocks are synced. If the power fails
 between the two, the next start sees from the blocks' offsets that the step is done.
 """

@@ -1,6 +1,6 @@
 """What the gateway has learnt about each source: its clients, their topics, and which of those nobody collects.
 
-Each source has one row in the store's state table, which earlier releases ignore. Times are UTC ms.
+Each source has one row in the store's state table. Times are UTC ms.
 """
 
 import contextlib

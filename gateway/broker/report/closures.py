@@ -1,7 +1,7 @@
 """What has been done about gaps: an operator has acknowledged them, or a resend has filled them.
 
 A closure lists its gaps as they were at the time, so that a later loss in the same range is open again. Closures have
-rows of their own, which earlier releases ignore.
+rows of their own.
 """
 
 import json

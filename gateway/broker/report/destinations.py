@@ -457,7 +457,7 @@ class Destinations:
 def _follow_subscriptions(destination: Destination, found: Subscriber, now: int) -> list[str]:
     """Note when each subscription begins and ends, and return the new filters.
 
-    An earlier release has only recorded all that there ever were.
+    An old record lists all filters that there ever were, without their times.
     """
     present = dict.fromkeys(part for filter in found.filters for part in permitted(found.rights, filter))
     if len(present) > TAKEN_MAX:

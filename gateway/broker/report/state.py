@@ -448,7 +448,7 @@ class Previous(NamedTuple):
 
     @property
     def never_recorded(self) -> bool:
-        """Whether the store is new, or has only been used by releases without records."""
+        """Whether the store is new, or older than the report's records."""
         return self.witness is None and not self.damaged and KEY_RECORDED not in self.meta
 
     def is_continued_by(self, mark: Mark) -> bool:

@@ -38,7 +38,7 @@ class Mark(NamedTuple):
 
     number: int = 0
     first: int = 0  # UTC ms at which this gateway first recorded
-    inherited: bool = False  # a release without records had run before
+    inherited: bool = False  # the store was in use before the records began
 
 
 class Witness(NamedTuple):

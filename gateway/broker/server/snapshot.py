@@ -82,7 +82,7 @@ class Snapshot:
     duplicate_nodes: dict[str, list[str]] = field(default_factory=dict)  # the two client ids of each such node
     certificates: tuple[CertificateRow, ...] = ()
     settings_faults: tuple[SettingsFault, ...] = ()
-    store: StoreStatus | None = None  # an older gateway sends none
+    store: StoreStatus | None = None
     uplinks: tuple[UplinkStatus, ...] = ()
     replays: tuple[ReplayRow, ...] = ()
     pair: PairStatus | None = None

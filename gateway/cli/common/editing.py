@@ -91,7 +91,7 @@ class Editing(Invocation):
             return None
         try:
             self._run(operation, arguments | {DRY_RUN: True})
-        except UsageError:  # an earlier release has no preview, and any other error will come again
+        except UsageError:  # the change itself will report the error
             return None
         if self.change is None or not self.change["effects"]:
             return None

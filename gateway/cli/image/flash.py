@@ -101,7 +101,7 @@ def _choose_lock(target: Path, is_wanted: bool) -> None:
     """Keep the lock of the image's card only on request, since scripts flash and then run ``update trust``."""
     if is_wanted:
         if not card_writing.has_template_lock(target):
-            raise CardError(f"{target}: written, but not locked: --lock-publishers needs an image of 0.8.0 or later")
+            raise CardError(f"{target}: written, but not locked: this image does not support --lock-publishers")
     elif card_writing.remove_template_lock(target):
         print_error("the signers of updates are not locked: use --lock-publishers, or later forebay update lock")
 

@@ -19,8 +19,8 @@ def delivery_rows(delivery: Delivery) -> Iterator[tuple[str, str]]:
     yield "damaged frames", str(delivery["damaged_frames"])
     if delivery["foreign_frames"]:
         yield "unasked answers", str(delivery["foreign_frames"])
-    if stray_bytes := delivery.get("stray_bytes"):  # an earlier release does not count them
-        yield "stray bytes", str(stray_bytes)
+    if delivery["stray_bytes"]:
+        yield "stray bytes", str(delivery["stray_bytes"])
     if delivery["pause_ms"]:
         yield "learnt pause", f"{delivery['pause_ms']} ms"
     if delivery["connection_type"]:

@@ -11,7 +11,7 @@ from gateway.manage.errors import failure_of
 
 
 def listed_sources(cli: Invocation) -> list[SourceSummary] | None:
-    """Return None for a gateway of an earlier release, or if a damaged file hides them. The health must still show."""
+    """Return None if a damaged file hides them. The health must still show."""
     from gateway.manage.machines import sources  # a healthy status needs none of its imports
 
     try:

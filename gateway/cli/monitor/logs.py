@@ -54,7 +54,7 @@ def audit(
     entries = cli.call(support.audit_log, lines, changes)
     for entry in () if cli.printed_json(entries) else entries:
         author = entry["author"] + (f" from {entry['address']}" if entry["address"] else "")
-        result = entry.get("result", OK)  # a gateway before 0.5.0 has none
+        result = entry["result"]
         operation = entry["operation"] if result == OK else f"{entry['operation']} ({result})"
         typer.echo(shown(f"{time_of(entry['time_ms'])} {author}: {operation} {entry['details']}".rstrip()))
         for line in entry.get("changes", ()):

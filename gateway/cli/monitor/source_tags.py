@@ -75,7 +75,7 @@ def source_tags(
 
 def _print_notes(answer: tags.ChangedTags | tags.TagPage) -> None:
     for note in answer["notes"]:
-        if note in answer.get("warnings", answer["notes"]):  # an earlier release does not tell them apart
+        if note in answer["warnings"]:
             print_error(note)
         else:
             print_note(note)

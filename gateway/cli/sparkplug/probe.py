@@ -91,8 +91,7 @@ def probe(
         _write(result.profile | ({} if out is None else {"name": out.stem}), target)
     if install and not as_json:
         (row,) = gateway.call(nodes.ladder, node)
-        if row.get("answer"):  # a gateway of an earlier release has none
-            typer.echo(f"{shown(row['answer'])}\nnext: {shown(for_target(row['next_step']))}")
+        typer.echo(f"{shown(row['answer'])}\nnext: {shown(for_target(row['next_step']))}")
 
 
 def _tell(line: str) -> None:

@@ -26,13 +26,12 @@ def list_profiles(cli: Invocation) -> None:
     if cli.printed_json(found):
         return
     rows = []
-    # A gateway of an earlier release does not name the evidence.
-    for profile in sorted(found, key=lambda profile: EVIDENCE_KINDS.index(profile.get("evidence", "unknown"))):
+    for profile in sorted(found, key=lambda profile: EVIDENCE_KINDS.index(profile["evidence"])):
         flags = ["yes" if flag else "-" for flag in (profile["qos1_can_be_set"], profile["stores"])]
         rows.append(
             [
                 profile["name"],
-                profile.get("evidence", "-"),
+                profile["evidence"],
                 profile["verdict"],
                 "-" if profile["verdict"] == "unknown" else profile["confidence"],
                 *flags,

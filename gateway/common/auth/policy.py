@@ -27,13 +27,13 @@ USERNAME: Final = "username"
 _KINDS: Final = (ADDRESS, CLIENT_ID, USERNAME)
 _RULES: Final = AclRules()
 _HEALTH: Final = Rule(True, READ | WRITE, HEALTH_TOPIC, client_id=f"{HEALTH_ID}*")
-# A removed user is stored as a deny rule for this role, which nobody has: older versions keep and ignore such a row.
+# A removed user is stored as a deny rule for this role, which nobody has.
 _REMOVED: Final = "removed-user"
-# An admin is stored likewise, as an operator with a marker row: it can still log in after a rollback, and a role that
-# the owner named "admin" in ACL rules grants no management rights.
+# An admin is stored likewise, as an operator with a marker row. So a role that the owner named
+# "admin" in ACL rules grants no management rights.
 _ADMIN: Final = "gateway-admin"
-# A viewer is stored under a role that older versions do not know, with a marker row that denies publishing. After a
-# rollback it can neither log in nor publish, and a role that the owner named "viewer" in ACL rules opens no page.
+# A viewer is stored under a role of its own, with a marker row that denies publishing. So a role that the owner named
+# "viewer" in ACL rules opens no page.
 STORED_VIEWER: Final = VIEW_ONLY
 _VIEWER_READS: Final = Rule(True, READ, "#", role=STORED_VIEWER)
 _VIEWER_WRITES: Final = Rule(False, WRITE, "#", role=STORED_VIEWER)

@@ -12,7 +12,7 @@ Two exist only between gateways:
 - ``forebay-carried-birth``: that birth, if the connection has not had it yet.
 
 A gateway removes them from the messages of every publisher but a trusted gateway that has sent ``SUPPORTS_DECISIONS``.
-Version 0.5.0 does not send that, and would pass on what its own publishers claim. An invalid value counts as absent.
+A gateway that does not send it may pass on what its own publishers claim. An invalid value counts as absent.
 """
 
 from base64 import b64decode, b64encode

@@ -11,7 +11,7 @@ from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.value_options import NO_SOURCES, SourceOptions
 
 GATEWAY_ID: Final = "\0"  # stands for the id of this gateway in ``uplink_status_topics``
-HISTORY_AUTO: Final = -1  # history is on if the store was created with it
+HISTORY_AUTO: Final = -1  # the default: on, unless the log keeps delivered messages
 HISTORY_ON: Final = -2
 NEVER: Final = 0xFFFFFFFF  # a session expiry interval that never ends, seconds
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from gateway.common.base.source_tags import TagRule, TopicTags
 
-FIRST_ROWS: Final = b'["first rows",{}]'  # in the form of an end, which earlier releases can read
+FIRST_ROWS: Final = b'["first rows",{}]'  # it is stored in the form of an end
 
 
 def pack_ends(stored_topic: str, names: dict[str, str]) -> bytes:

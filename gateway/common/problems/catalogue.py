@@ -1904,7 +1904,7 @@ PROBLEMS: Final[Mapping[str, Problem]] = {row.name: row for row in list(globals(
 def from_row(row: Mapping[str, Any]) -> Found | None:
     """Read what ``Found.as_row`` has written; None if the problem is of a later release.
 
-    Earlier releases wrote only the alarm, subject and text, so theirs get the alarm's first row and a general step.
+    An old row has only the alarm, subject and text, so it gets the alarm's first row and a general step.
     """
     problem = PROBLEMS.get(row.get("problem", ""))
     problem = problem or next((known for known in PROBLEMS.values() if known.alarm == row["alarm"]), None)

@@ -38,7 +38,7 @@ class UpdateStatus(StoredHistory):
     on_trial: bool
     boots_next: str  # a slot
     other: OtherSlot
-    publishers_locked: NotRequired[bool]  # since 0.8.0
+    publishers_locked: NotRequired[bool]
 
 
 class UpdateAuthority(TypedDict):

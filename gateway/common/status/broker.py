@@ -1,8 +1,4 @@
-"""The data of ``forebay status``, and the report that the web process polls.
-
-The records of this package describe this release. The CLI and doctor also read those of older gateways, so they use
-``get`` for a key that was added later.
-"""
+"""The data of ``forebay status``, and the report that the web process polls."""
 
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict

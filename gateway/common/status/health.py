@@ -48,6 +48,4 @@ class HealthFacts(TypedDict):
     """The broker's answer to the ``health`` command."""
 
     alarms: list[ProblemRow]  # what the broker's own checks have found, also before its alarm
-    restart_pending: list[str]  # for the commands of earlier releases
-    takes_survey: NotRequired[bool]  # it has the command ``surveyed``
-    source_names: NotRequired[dict[str, str]]  # of the renamed sources, by login
+    source_names: dict[str, str]  # of the renamed sources, by login

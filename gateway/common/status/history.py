@@ -1,6 +1,6 @@
 """The status of the history: the messages that the gateway keeps for a resend or an export."""
 
-from typing import Final, NotRequired, TypedDict
+from typing import Final, TypedDict
 
 # States.
 ON: Final = "on"
@@ -33,7 +33,7 @@ CAUSES: Final = {
     SETTING: "application_log.history or keep_age limits it",
     INDEX: "it has as many files as it can list",
     ERASED: "it was erased",
-    RESET: "it was off, or the data was restored, repaired or used by an earlier release",
+    RESET: "it was off, or the data was restored or repaired",
     WEAR: "the flash wear allowance is nearly spent",
     FORMAT: "the data has an earlier format",
     CRASH: "the gateway did not stop cleanly",
@@ -55,6 +55,6 @@ class HistoryStatus(TypedDict):
     stopped_by: str | None
     holes: list[Hole]  # periods of which it may lack messages
     erasing: bool
-    moving: NotRequired[bool]  # some of it is still in the queue's log
-    cut_short: NotRequired[bool]  # it is full, and has deleted messages within ``wanted_s``
-    wanted_s: NotRequired[int | None]  # application_log.keep_age
+    moving: bool  # some of it is still in the queue's log
+    cut_short: bool  # it is full, and has deleted messages within ``wanted_s``
+    wanted_s: int | None  # application_log.keep_age

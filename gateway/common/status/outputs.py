@@ -56,7 +56,7 @@ class OutputStatus(Writing):
 
 
 def table_file(data_dir: Path, name: str) -> Path:
-    """Return the file in which an output of 0.5.0 has noted that its table or database exists."""
+    """Return the file in which an output without a record has noted that its table or database exists."""
     return data_dir / "outputs" / f"{name}.table"
 
 

@@ -94,5 +94,5 @@ class AbandonedRow(TypedDict):
 class EditProgress(TypedDict):
     done: bool
     messages: int
-    expired: NotRequired[int]  # an earlier release omits it
+    expired: int
     error: str | None

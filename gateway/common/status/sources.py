@@ -47,9 +47,9 @@ class SourceFacts(TypedDict):
     certificates: dict[str, int]  # by user: the end of the one that it has presented, in UTC seconds
     uncollected: list[str]  # topics of the added sources
     nodes: dict[str, bool]  # whether each Sparkplug node is online
-    alarms: list[AlarmRow]  # the problems of the health; an earlier release sends only its active alarms
-    inputs: NotRequired[dict[str, str]]  # the state of each input's connection
-    cut_off: NotRequired[list[str]]  # the ids of the publishers that have lost their connection, and not returned
+    alarms: list[AlarmRow]  # the problems of the health
+    inputs: dict[str, str]  # the state of each input's connection
+    cut_off: list[str]  # the ids of the publishers that have lost their connection, and not returned
 
 
 class PauseRow(TypedDict):

@@ -76,7 +76,7 @@ class Database:
             missing = columns.keys() - messages.columns_dict.keys()
             if missing:
                 raise FileError(f"{self._path}: its table messages has no column {', '.join(sorted(missing))}")
-            for name, kind in {"arrived": int, "clock": str}.items():  # also to the output of an earlier release
+            for name, kind in {"arrived": int, "clock": str}.items():  # an existing file may lack them
                 if name not in messages.columns_dict:
                     messages.add_column(name, kind)
             messages.create_index(["ingest"], unique=True, if_not_exists=True)

@@ -1,6 +1,6 @@
 """The republisher's state file: its bdSeq, and the births needed to decode queued messages.
 
-Acknowledged data that awaits a birth has a file of its own, which version 0.3.0 does not overwrite after a rollback.
+Acknowledged data that awaits a birth has a file of its own.
 """
 
 import json

@@ -27,7 +27,7 @@ class QueuedRow(MessageRow):
     """A line of a queue export."""
 
     position: int
-    arrived: NotRequired[int | None]  # UTC ms; None if unknown, and missing before version 0.3
+    arrived: NotRequired[int | None]  # UTC ms; None if unknown
     clock: NotRequired[str | None]
 
 

@@ -176,7 +176,7 @@ def _join(latest: dict[Hashable, _Event], row: Row, keys: Sequence[Hashable]) ->
 
 
 def by_event(rows: Iterable[R]) -> list[list[R]]:
-    """Group rows in the order of their first. A gateway of an earlier release gives no events, so each is alone."""
+    """Group rows in the order of their first. A row without an event is alone."""
     groups: dict[object, list[R]] = {}
     for number, row in enumerate(rows):
         groups.setdefault(row.get("event", number), []).append(row)

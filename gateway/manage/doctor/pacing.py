@@ -12,7 +12,7 @@ NAMES_SHOWN: Final = 5
 
 
 def check(store: StoreStatus) -> Iterator[Finding]:
-    """Check the ``store`` object of a status report. An older gateway sends no ``pacing``, or only a part of it."""
+    """Check the ``store`` object of a status report."""
     pacing = store.get("pacing")
     if pacing and pacing["limited"] and pacing["interval_ms"]:
         advice = faults.pacing_advice(pacing)

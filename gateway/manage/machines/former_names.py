@@ -1,4 +1,4 @@
-"""Find machines that were not added by the names that they had before 0.8.0: the filters of their topics.
+"""Find machines that were not added by the filters of their topics, which serve as names too.
 
 Such a filter can stand for several machines, which are then one source of the kind ``topics``.
 """

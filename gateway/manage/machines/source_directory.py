@@ -60,6 +60,8 @@ NO_FACTS: Final[SourceFacts] = {
     "uncollected": [],
     "nodes": {},
     "alarms": [],
+    "inputs": {},
+    "cut_off": [],
 }
 
 
@@ -125,7 +127,7 @@ def _masked(source: SourceSummary) -> list[RefusalRow]:
 def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | None:
     """Look a source up by its name, or else by that of its login, input or declaration, or by its label or a client id.
 
-    Machines that were not added are also found by the names of 0.7.0, and declared machines by their filters.
+    A machine is also found by the filter of its topics.
     """
     added_first = sorted(sources, key=lambda source: source["kind"] not in ADDED)
     by_name = (source for source in added_first if source["name"] == name)

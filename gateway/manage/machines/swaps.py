@@ -102,7 +102,7 @@ def former_parts(
 
 
 def implied_formers(parts: Sequence[Part], records: Records) -> list[Part]:
-    """Return the topics of a series that are stored nowhere else. 0.8.0 did not note a replaced device."""
+    """Return the topics of a series that are stored nowhere else. An old record does not note a replaced device."""
     series = [Part(part.stored_filter, "", True) for part in parts if part.series and not part.is_former]
     series = [own for own in series if not any(overlap(own.filter, part.filter) for part in parts)]
     return [own for own in series if not any(other.part.series for other in records.owned_around(own.filter))]

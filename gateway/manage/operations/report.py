@@ -69,7 +69,7 @@ def report(
         gap["id"] = gap_id(gap)
     add_events(gateway, found)
     if found["running"]:
-        with suppress(NoBrokerError, RefusedError):  # it has just stopped, or is of an earlier release
+        with suppress(NoBrokerError, RefusedError):  # it has just stopped
             found["history"] = gateway.ask(commands.history)
     _qualify_proofs(gateway, found)
     _note_forgotten_sessions(gateway, found)

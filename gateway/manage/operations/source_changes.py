@@ -37,7 +37,7 @@ class Retired(Removals):
     input: str | None
     declaration: str | None
     certificates: int  # that are revoked
-    machines: list[str]  # if the name is a filter that stands for several; an earlier release lacks it
+    machines: list[str]  # if the name is a filter that stands for several
 
 
 @operation("POST", "/sources/rename", ADMIN, edits=True)

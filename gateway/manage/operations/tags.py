@@ -5,7 +5,7 @@ import csv
 import functools
 import io
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Annotated, Any, Final, NotRequired, TypedDict
+from typing import Annotated, Any, Final, TypedDict
 
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.errors import UsageError
@@ -54,14 +54,14 @@ class TagPage(TypedDict):
     rows: list[ListedTag]
     others: list[OtherMachine]  # to which the same change can go
     notes: list[str]
-    warnings: NotRequired[list[str]]  # the notes that need action
+    warnings: list[str]  # the notes that need action
 
 
 class ChangedTags(TypedDict):
     sources: list[str]
     is_changed: bool
     notes: list[str]
-    warnings: NotRequired[list[str]]  # the notes that need action
+    warnings: list[str]  # the notes that need action
 
 
 @operation("GET", "/sources/tags", OPERATOR)

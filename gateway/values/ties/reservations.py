@@ -4,8 +4,7 @@ Such a series has a row in the store's state table, which is committed together 
 The row also reserves a block of ties under one time, so that a stopped clock can count on after a crash.
 
 A row's key ends in the series' digest. Its line has the digest, the time, the position in the log, the highest reserved
-tie and a 0, as decimal numbers. Release 0.6.0 keeps lines of this form in rows with serial numbers, and so can count on
-from these rows after a rollback.
+tie and a 0, as decimal numbers. An old row has a serial number as its key, and several such lines.
 """
 
 from collections.abc import Iterable
@@ -48,7 +47,7 @@ class Reservations:
         return rows
 
     def load(self, rows: Iterable[tuple[str, bytes]]) -> None:
-        """Take the stored rows, and skip those with other keys. The rows of 0.6.0 are replaced."""
+        """Take the stored rows, and skip those with other keys. Old rows are replaced."""
         stored = {key: data for key, data in rows if key.startswith(ROW_PREFIX)}
         lines = [line for data in stored.values() for line in _lines_in(data)]
         for reservation, digest in sorted(lines):

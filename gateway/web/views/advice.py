@@ -75,7 +75,7 @@ def step_of(link: Link, fields: Mapping[str, object]) -> str:
     """Return the next step in the terms of the web UI, or "" if the problem has no such text."""
     try:
         step = link.text.format_map(fields)
-    except KeyError:  # an alarm that an earlier release has stored has no fields
+    except KeyError:  # an old record of an alarm has no fields
         return ""
     return step[:1].upper() + step[1:]
 
@@ -84,5 +84,5 @@ def href_of(template: str, subject: str, fields: Mapping[str, object]) -> str:
     values = {"subject": subject, **fields}
     try:
         return template.format_map({name: quote(str(value), safe="") for name, value in values.items()})
-    except KeyError:  # an alarm that an earlier release has stored has no fields
+    except KeyError:  # an old record of an alarm has no fields
         return ""

@@ -1,7 +1,7 @@
 """Store the checksums of the QoS 2 messages that await their PUBREL, to detect a reused packet id after a restart.
 
-The checksums are stored as counter rows, which older versions ignore, in the same commit as the session's list of
-awaited packet ids. Each commit overwrites the rows from the first one on, so later rows may be outdated.
+The checksums are stored as counter rows, in the same commit as the session's list of awaited packet ids.
+Each commit overwrites the rows from the first one on, so later rows may be outdated.
 """
 
 from typing import Final

@@ -3,8 +3,7 @@
 Format: length and CRC-32 of the header, then for each record ``2 * length + flag``, the step of its log offset if the
 flag is set (otherwise 1), and its CRC-32. A record's CRC starts from its log offset, so it covers that too.
 
-The format is stored, and earlier releases read it. The store calls these functions without the core, so they use only
-their arguments.
+The format is stored. The store calls these functions without the core, so they use only their arguments.
 """
 
 from typing import Final

@@ -5,7 +5,7 @@ gap: ``sid after last count corrupt;row ids;settled offsets``.
 
 Read-ahead opens a gap, and read_errors.py retries and closes it. ``backlog.gaps`` maps each row id to its gap, so one
 gap can appear several times. Each row holds a reference to its segment, which keeps it from being deleted: change the
-rows only with ``add_row`` and ``remove_row``, and call ``save`` afterwards. Earlier releases read the record too.
+rows only with ``add_row`` and ``remove_row``, and call ``save`` afterwards. The record is a stored format.
 """
 
 from typing import Final

@@ -4,8 +4,8 @@ A message is stored with its UTC time, and is never rewritten. When an unsynchro
 synchronised, one ``Correction`` covers the log offsets that it has dated.
 
 log/arrival.py detects the steps and adds the corrections, oldest first. ``time_of`` applies them in that order, but not
-to a message that the queue may already have sent: a receiver recognises a duplicate by its time. Earlier releases read
-what ``pack`` returns, so its shape must stay.
+to a message that the queue may already have sent: a receiver recognises a duplicate by its time. The result of
+``pack`` is stored, so its shape must stay.
 """
 
 import json

@@ -35,8 +35,8 @@ PRIORITY_SID_STEP: Final = (
 )
 QOS0_QUEUE: Final = 256  # added to the priority for its QoS 0 queue
 UNSUBSCRIBED_QUEUE: Final = 512  # in place of a priority: the queue of the messages that wait for a subscription
-# Likewise, the queue of the Sparkplug data that waits for a birth. To earlier releases it is the QoS 0 queue of the
-# priority 253, so they deliver its messages after a rollback.
+# Likewise, the queue of the Sparkplug data that waits for a birth. Its stored number equals that of the QoS 0 queue
+# of the priority 253.
 BIRTH_QUEUE: Final = 509
 
 

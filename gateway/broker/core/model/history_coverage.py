@@ -1,7 +1,7 @@
 """Which times the history covers.
 
 A resend takes the history for complete from ``begins`` on, except in the ``holes``. So a hole may be widened or joined
-with another, but is removed only once it lies before ``begins``. Release 0.5.0 reads what ``pack`` returns.
+with another, but is removed only once it lies before ``begins``. The result of ``pack`` is stored.
 """
 
 import json

@@ -3,8 +3,8 @@
 A segment's ``targets`` hold the message counts per queue and are read at every start. Its ``records`` hold the target
 sets again, and the messages. Integers are MQTT variable byte integers, or fixed-width big endian.
 
-These bytes are on users' disks. Every released form must stay readable, and after a rollback an earlier release reads
-what this one wrote. A change to a message's layout must be made in ``pack_message``, ``read_message`` and
+These bytes are on users' disks. Every released form must stay readable, and a change must survive a rollback.
+A change to a message's layout must be made in ``pack_message``, ``read_message`` and
 ``skip_message`` alike. Readers raise Corrupt for invalid data, which callers count as damage.
 """
 
@@ -258,7 +258,7 @@ def read_message(reader: Reader) -> Message:
         if ingest_flags >= TAILS + 2:
             raise Corrupt("unknown ingest flags")
         if ingest_flags >= TAILS:
-            ingest_flags -= 4  # version 0.1.0 stored a repeated QoS 2 will with a late flag of 2
+            ingest_flags -= 4  # an old record of a repeated QoS 2 will has a late flag of 2
         clock = _clock_of(ingest_flags)
     arrived_utc = ingested_utc
     has_props = True
@@ -318,7 +318,7 @@ def skip_message(reader: Reader) -> None:
 
 
 def pack_publisher(publisher: Identity | None) -> bytes:
-    """Serialize the publisher, an optional trailing field of a will or delayed message that older versions ignore."""
+    """Serialize the publisher, an optional trailing field of a will or delayed message."""
     if publisher is None:
         return b""
     realm = number(publisher.realm) if publisher.realm else b""
@@ -513,9 +513,7 @@ class SessionState:
 def pack_user(user: str, auth_method: int) -> bytes:
     """Serialize the user name. ``auth_method`` is encoded as the number of zero digits that pad the field's length.
 
-    Version 0.1.0 would mistake an appended field for ``prior_messages_end``. That version reads a padded length
-    correctly, and drops the padding when it rewrites the row, so an ``auth_method`` never outlives the user name that
-    it was recorded for.
+    A field after the user name would be read as ``prior_messages_end``.
     """
     name = user.encode()
     length = number(len(name))

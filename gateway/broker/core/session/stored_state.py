@@ -1,4 +1,4 @@
-"""Session state that is stored outside the session's own rows, where older versions ignore it.
+"""Session state that is stored outside the session's own rows.
 
 A counter row is a named integer of one session, and is deleted with it. Such rows have the protocol version, the realm,
 ``must_resubscribe``, ``checks_acl_at_delivery``, ``unsubscribed_pass_end`` and the QoS 2 checksums. The rows' names
@@ -112,7 +112,7 @@ def restore_inflight(core: Core, entry: str) -> None:
     backlog = by_sid(core, queue_sid)
     if session is None or backlog is None:
         return
-    # An older version that has run meanwhile has not cleared the row. If the client connected to it, the limit of the
+    # An old store may have an outdated row. If the client has connected since it was written, the limit of the
     # reserved packet ids has moved: the session's row stores ``wanted``, which is loaded as ``end``.
     has_connected_since = session.packet_ids.end != id_end
     is_settled = offset <= backlog.cursor or offset in backlog.settled_ahead

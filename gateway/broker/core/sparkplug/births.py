@@ -423,7 +423,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
 
 
 def _load_unseen(core: Core, key: str, data: bytes, now: i64) -> None:
-    """An earlier release leaves the row as it is, so it counts only if no NBIRTH has followed."""
+    """The row may be outdated, so it counts only if no NBIRTH has followed."""
     node = core.nodes.by_key.get(key[len(UNSEEN_KEY) :])
     source = None if node is None else node.birth_sources.get("")
     if source is None or source.birth_after(int.from_bytes(data, "big")) is not None:

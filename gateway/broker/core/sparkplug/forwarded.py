@@ -6,8 +6,8 @@ Two questions are kept apart:
 - Is it the node's present state? ``ingest.classify`` follows the node as usual, except for history: a resent copy, a
   foreign message, and a backlog of a node that is connected by another way. History changes nothing about the node.
 
-A sender of version 0.5.0 tells only whether a message is late or foreign, and when it arrived. So does an untrusted
-one, whose claims can only turn its own messages into history: they date nothing.
+A sender without decisions tells only whether a message is late or foreign, and when it arrived. So does an untrusted
+sender, whose claims can only turn its own messages into history: they date nothing.
 """
 
 from typing import Final, final

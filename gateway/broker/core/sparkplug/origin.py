@@ -18,7 +18,7 @@ from gateway.broker.core.model.session import Route, Target
 from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN, UNSEEN
 
 _IDENTIFIERS: Final = 268_435_456  # a subscription identifier holds 28 bits, so an offset needs two
-_FOREIGN: Final = [UNSEEN, _IDENTIFIERS - 1, _IDENTIFIERS - 1]  # version 0.4.0 knows only the origins up to REQUEUED
+_FOREIGN: Final = [UNSEEN, _IDENTIFIERS - 1, _IDENTIFIERS - 1]  # FOREIGN is stored as UNSEEN with an impossible offset
 
 
 def with_origin(core: Core, route: Route) -> Route:

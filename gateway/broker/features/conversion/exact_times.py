@@ -58,7 +58,7 @@ class ExactTimes:
         return max(present, min(self.latest_arrival, present + LEAD_MS_MAX))
 
     def configure(self, name: str, is_exact: bool, has_earlier_rows: bool, now_utc: int) -> None:
-        """Take a destination's setting. ``has_earlier_rows``: it has a session, perhaps from an earlier release."""
+        """Take a destination's setting. ``has_earlier_rows``: it has a session already."""
         switches = self._switches.pop(name, None)
         if switches is None:
             switches = [0] if is_exact and not has_earlier_rows else []

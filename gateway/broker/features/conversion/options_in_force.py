@@ -15,7 +15,7 @@ OPTIONS_KEY: Final = "ties.options"  # in meta
 @final
 class OptionsInForce:
     def __init__(self) -> None:
-        self._checksum: str = ""  # of the options; "" if they are not known, as after an update from 0.6.0
+        self._checksum: str = ""  # of the options; "" if they are not known
         self._since: int = 0  # the first log offset that was read with them
         self._destinations_differ: bool = False
 

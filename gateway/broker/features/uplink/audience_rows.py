@@ -11,7 +11,6 @@ from gateway.broker.features.uplink.audience import Audience
 from gateway.broker.features.uplink.progress import Progress
 from gateway.broker.features.uplink.state import uplinks_of
 
-# Older versions ignore the rows that they do not know.
 META_KEY: Final = "uplink.audiences"
 UNHEARD_KEY: Final = "uplink.unheard"
 PERSISTENT_KEY: Final = "uplink.persistent"

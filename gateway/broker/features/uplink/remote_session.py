@@ -27,7 +27,7 @@ from gateway.common.base.limits import NEVER
 from gateway.common.base.uplink_config import Login, rule_for
 from gateway.mqtt.packets import V5
 
-META_KEY: Final = "uplink.sessions"  # older versions ignore this row
+META_KEY: Final = "uplink.sessions"
 
 
 def address_of(login: Login) -> str:
@@ -40,9 +40,8 @@ def sessions_of(core: Core, session: Session, login: Login) -> RemoteSessions:
     if found is None:
         found = RemoteSessions()
         uplinks.sessions[session.sid] = found
-    if (
-        session.user and found.last_address.rpartition(" ")[2] != session.user
-    ):  # an older version made the last connection
+    is_last_connection_noted = found.last_address.rpartition(" ")[2] == session.user
+    if session.user and not is_last_connection_noted:
         found.last_address = f"{login.client_id} {session.user}"
         found.leave_open(found.last_address, [])
     return found

@@ -12,7 +12,7 @@ from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import parse_time
 
 KEY: Final = Key(catalogue.MESSAGES_DROPPED.alarm, "")
-_PERIOD_OF_0_4: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
+_PERIOD_IN_TEXT: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 
 
 @final
@@ -52,7 +52,7 @@ def _period(times: list[int]) -> str:
 def _times_of(alarm: Found) -> list[int]:
     if "times" in alarm.fields:
         return list(alarm.fields["times"])
-    stored = _PERIOD_OF_0_4.search(alarm.text)  # that release stored only the text
+    stored = _PERIOD_IN_TEXT.search(alarm.text)  # an old record has only the text
     try:
         return [] if stored is None else [parse_time(stored[1], 0), parse_time(stored[2], 0)]
     except ValueError:

@@ -1,7 +1,4 @@
-"""The checks that the alarms and doctor share. Each reads one part of the status.
-
-Doctor may have that part from a gateway of an earlier release, which lacks the newer fields.
-"""
+"""The checks that the alarms and doctor share. Each reads one part of the status."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -42,14 +39,12 @@ def of_reads(store: StoreStatus) -> Iterator[Found]:
 
 
 def of_history(store: StoreStatus) -> Iterator[Found]:
-    history = store.get("history")
-    if not history or "wanted_s" not in history:
-        return
+    history = store["history"]
     wanted_s, reach_s, limit = history["wanted_s"], history["reach_s"] or 0, history["limited_by"]
     if stopped_by := history["stopped_by"]:
         if not store["error"]:  # which is a problem of its own
             yield catalogue.HISTORY_STOPPED.found(cause=CAUSES.get(stopped_by, stopped_by))
-    elif wanted_s and history.get("cut_short") and limit in (QUOTA, DISK, SETTING, INDEX):
+    elif wanted_s and history["cut_short"] and limit in (QUOTA, DISK, SETTING, INDEX):
         yield catalogue.HISTORY_SHORT.found(
             reach=span(1000 * reach_s), wanted=span(1000 * wanted_s), cause=CAUSES[limit]
         )

@@ -214,8 +214,6 @@ class Alarms(Service):
         """Return the result of the last check."""
         return {
             "alarms": [found.as_row() for found in self._conditions.problems() if not found.problem.surveyed],
-            "restart_pending": self.context.broker_status()["restart_pending"],
-            "takes_survey": True,
             "source_names": self._conditions.source_names,
         }
 
@@ -483,7 +481,6 @@ class Alarms(Service):
         while True:
             await self._changed.wait()
             self._changed.clear()
-            # Release 0.4.0 reads this too. It ignores the further keys, and the alarms that it does not know.
             active = [found.as_row() for found in self._conditions.active.values()]
             values = {
                 "marks": self._values.marks_to_save(),

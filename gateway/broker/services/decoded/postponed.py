@@ -27,7 +27,7 @@ class Position(NamedTuple):
 
     @property
     def complete_to(self) -> int:
-        """An earlier release continues from this offset, so it repeats messages but skips none."""
+        """A start without the spans continues from this offset, so it repeats messages but skips none."""
         return min([self.published_to, *(after for after, _ in self.spans.values())])
 
     def packed(self) -> bytes | None:
@@ -35,7 +35,7 @@ class Position(NamedTuple):
 
 
 def stored_position(complete_to: int, packed: bytes) -> Position:
-    """Ignore a ``packed`` position that is damaged, or that an earlier release has left behind."""
+    """Ignore a ``packed`` position that is damaged, or outdated."""
     try:
         published_to, spans = json.loads(packed)
         found = Position(int(published_to), {topic: (int(after), int(last)) for topic, (after, last) in spans.items()})

@@ -52,7 +52,7 @@ class SavedSource(TypedDict):
     heard: int
     saved: int
     metrics: list[tuple[str, str, Any, int, str]]  # name, datatype, value, timestamp and owner
-    properties: NotRequired[dict[str, tuple[int, str]]]  # quality and unit by name; earlier releases ignore them
+    properties: NotRequired[dict[str, tuple[int, str]]]  # quality and unit by name
     slack: NotRequired[list[int]]  # in the order of the metrics
     arrived: NotRequired[list[int]]  # likewise
     heard_once: NotRequired[bool]

@@ -1,4 +1,4 @@
-"""Reads the retained log, to which version 0.2.0 appended the retained updates of a commit as one row.
+"""Reads the retained log, in which format 4 has the retained updates of each commit as one row.
 
 Its rows override the ``retained`` table, oldest first, until the upgrade step has merged them into it. A read-only
 store runs no step, so loading applies them too.

@@ -1,8 +1,8 @@
 """Checks the session and subscription rows at start-up, and recovers what it can.
 
-Each row has a checksum; NULL means that an older version wrote it. Two counter rows per session reveal missing rows:
-a checksum of its identity, and the number of its subscriptions. Older versions delete both with the session but do not
-update the number (see totals.py).
+Each row has a checksum; only a row of an old format has NULL. Two counter rows per session reveal missing rows:
+a checksum of its identity, and the number of its subscriptions. In an old store, that number may be outdated (see
+totals.py).
 
 A session is "incomplete" if its row or a subscription was lost, so that its client must subscribe again. If its
 client id is lost too, it gets an "orphan" id, and the core counts its messages as lost.
@@ -44,7 +44,7 @@ def load_sessions(connection: sqlite3.Connection, snapshot: Snapshot, repairs: R
     """Fill in sessions and subscriptions; the snapshot already has meta, counters and cursors."""
     identities = _take_counters(snapshot, IDENTITY)
     expected = _take_counters(snapshot, SUBSCRIPTIONS)
-    ours = totals_valid(snapshot.meta)  # no older version has run since the totals were written
+    ours = totals_valid(snapshot.meta)  # the totals are up to date
     salvaged = snapshot.meta.pop(KEY_SALVAGED, None) is not None
     rows, unchecked = _intact_rows(connection, "session", "sid, client_id, kind, expiry_s, deadline", repairs)
     subscriptions, also_unchecked = _intact_rows(

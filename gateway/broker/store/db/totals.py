@@ -1,6 +1,6 @@
 """Totals that are stored with the data, so that rows that disappear with a destroyed page can be counted.
 
-Older versions ignore them and do not update them. They are valid only if this version wrote the latest clock stamp.
+In an old store they may be outdated. They are valid only if they were written together with the latest clock stamp.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from gateway.common.system.clock import KEY_WALL_MS
 KEY_STAMP: Final = "store.stamp"  # in meta: a copy of the clock stamp
 KEY_LOG_END: Final = "store.log_end"  # in meta: the last offset in the message log at that stamp, 0 if it was empty
 KEY_RUNNING: Final = "broker.running"  # in meta: 1 from the first commit to the last; still 1 at a start after a crash
-KEY_RECORDED: Final = "report.stamp"  # in meta: the last clock stamp of a version that records for the report
+KEY_RECORDED: Final = "report.stamp"  # in meta: the last clock stamp at which the report was recorded
 KEY_UNSAVED_MS: Final = "report.unsaved_ms"  # in meta: how long before that stamp the records were last saved
 DAMAGE_FOUND: Final = "store.damage_found"  # in meta: 1 from a start that found damage until the report has recorded it
 ROWS_SID: Final = -1  # counters with this sid hold the row count of the table that they name

@@ -97,7 +97,7 @@ class RowCopier:
         self._lost_rows = 0  # number of lost log rows; each held at least one message
         self._first_reached: int | None = None  # the lowest segment id that the walk found
         self._sessions_damaged = False
-        self._format = 0  # the newest format seen in the rows; older versions must not open the result
+        self._format = 0  # the newest format seen in the rows, which the result must state
         self._deliveries = 0  # number of deliveries in the rows that the log's total covers
         self._older_rows = False  # true if there are rows that the total does not cover
         self._identities: list[Row] = []  # session identities, read from the sessions' index
@@ -198,7 +198,7 @@ class RowCopier:
         [(rows, last, changes, size)] = self._target.execute(
             "SELECT count(*), max(id), avg(changes), avg(length(data) + length(parity)) FROM retained_log"
         )
-        if not rows:  # only version 0.2.0 writes it, and leaves it empty when it stops
+        if not rows:  # only format 4 has rows there, and only after a crash
             crashed = self._target.execute("SELECT 1 FROM meta WHERE key = 'broker.running' AND value = 1").fetchall()
             return int(bool(self._retained_gaps and crashed and self._format == COMPRESSED))
         missing = last - rows

@@ -52,7 +52,7 @@ def hidden_commits(database: Path) -> list[str]:
         except OSError as error:
             raise ReadError(error.errno) from error
 
-    # A second read must confirm the damage, since an older release may be writing the log.
+    # A second read must confirm the damage, since another process may be writing the log.
     if is_served(database.parent) or not (is_damaged() and is_damaged()):
         return []
     return [f"{log.name}: it is damaged, and commits may be missing until the gateway has started and recovered them"]

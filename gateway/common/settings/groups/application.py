@@ -42,8 +42,7 @@ class ApplicationSettings:
         Size(words={"auto": HISTORY_AUTO, "on": HISTORY_ON, "off": 0}),
         "history_bytes",
         "Keep the messages of destinations and added devices for forebay resend, in the room that queues do not "
-        'need. A size limits it; "auto": on for a new gateway, unless keep_bytes is set; an update leaves it as it '
-        "was.",
+        'need. A size limits it; "auto": on, unless keep_bytes is set.',
     )
     application_log_keep_bytes: int = core_setting(
         "application_log.keep_bytes",

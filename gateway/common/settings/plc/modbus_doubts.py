@@ -1,6 +1,6 @@
 """Refuse new Modbus tags that can be read in two ways, and say how to write each of them.
 
-The settings of earlier releases may have such tags, so these checks apply only when somebody gives tags.
+Stored settings may have such tags, so these checks apply only when somebody gives tags.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""What an OPC UA input remembers about its tags. It is apart from ``saved``, where 0.4.0 refuses unknown fields."""
+"""What an OPC UA input remembers about its tags. It has a file of its own, apart from ``saved``."""
 
 import contextlib
 import dataclasses

@@ -197,7 +197,7 @@ def judged(**gateway: Any) -> dict[str, Any]:
         "uplinks": [],
     }
     completeness = {"rows": [], "now": 1_700_000_000_000, "queues": []}
-    return {"doctor": doctor, "health": {"alarms": [], "restart_pending": []}, "completeness": completeness}
+    return {"doctor": doctor, "health": {"alarms": [], "source_names": {}}, "completeness": completeness}
 
 
 async def part(control: Control, server: ControlServer | None = None) -> None:

@@ -108,7 +108,7 @@ async def fill(rig: Rig) -> None:
         "sparkplug_values": values(),
         **judged(),
         "doctor": doctor(),
-        "health": {"alarms": alarms, "restart_pending": []},
+        "health": {"alarms": alarms, "source_names": {}},
         "sessions_by_role": by_role(
             *(session(name(number), subscriptions=filters[:1]) for number in range(MANY)),
             senders=[session(name(MANY + number)) for number in range(MANY)],

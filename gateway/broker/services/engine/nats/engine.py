@@ -1,7 +1,7 @@
 """The NATS JetStream engine: one replicated stream, and one durable pull consumer per application.
 
-Opening an application recreates its consumer. That notifies the previous gateway, and redelivers its inflight messages
-immediately and in order (see consumer.py).
+Opening an application recreates its consumer. That notifies the gateway that had it, and redelivers its inflight
+messages immediately and in order (see consumer.py).
 """
 
 import asyncio

@@ -1,7 +1,5 @@
 """Each core has its own ports and feature state, and the core also works without any feature."""
 
-import importlib
-
 import pytest
 
 from gateway.broker.core.client.declared import Clients
@@ -35,16 +33,3 @@ def test_a_core_without_features_stores_and_delivers_messages(monkeypatch):
     offline(b, "historian", "#")
     fill(b, "line/speed", 3)
     assert collect(b, "historian") == [0, 1, 2]
-
-
-@pytest.mark.parametrize(
-    ("former", "present"),
-    [
-        ("broker.core.uplink.port", "uplink.port"),
-        ("broker.core.model.uplink.state", "uplink.state"),
-        ("broker.core.sparkplug.port", "bridge_port"),
-        ("core.outbound.plain_values", "conversion.plain_values"),
-    ],
-)
-def test_a_former_path_in_the_core_leads_to_the_feature(former, present):
-    assert importlib.import_module(f"gateway.{former}") is importlib.import_module(f"gateway.broker.features.{present}")

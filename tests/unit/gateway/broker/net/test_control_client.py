@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.net.control_client import ask, refusal
-from gateway.broker.net.control_path import NOT_STARTED, ShortPath
+from gateway.broker.net.control_path import NOT_STARTED, NOT_STARTED_CODE, ShortPath
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError
+from gateway.common.messages import message
 
 
 @contextmanager
@@ -66,4 +67,6 @@ def test_path_longer_than_the_socket_address_limit_works(tmp_path: Path) -> None
 
 
 def test_broker_that_cannot_start_is_told_from_a_refusal():
-    assert type(refusal({"error": f"{NOT_STARTED}: why"})) is NotStartedError
+    not_started = message(NOT_STARTED_CODE, NOT_STARTED)
+    assert type(refusal({"error": not_started, "parts": not_started.parts})) is NotStartedError
+    assert type(refusal({"error": NOT_STARTED})) is RefusedError

@@ -194,21 +194,6 @@ def test_message_that_is_always_skipped_becomes_a_dead_letter_and_is_requeued_as
     assert plant.owed(DEAD) == 0
 
 
-@pytest.mark.parametrize("former", ["uns/#", "uns/{group}/#"])
-def test_telegraf_gets_the_same_points_on_the_filters_of_decoded_topics(former):
-    found = []
-    birth = nbirth()
-    for filter in ("spBv1.0/#", former.format(group=birth[0].split("/")[1])):
-        plant = ProductRig(TELEGRAF)
-        plant.device.publish(*birth, qos=0)
-        plant.device.publish(*data(T0 + 1, 1, 77), qos=0)
-        telegraf = Telegraf(plant, filters=[filter])
-        telegraf.run(5)
-        assert all(topic.startswith(filter[:-1]) for topic in telegraf.topics)
-        found.append(telegraf.rows)
-    assert found[0] == found[1] and b"value=77" in found[1][-1]
-
-
 @pytest.mark.parametrize("former_lingers", [False, True])
 def test_new_client_id_with_a_clean_session_gets_the_backlog(former_lingers):
     plant = ProductRig(NEW._replace(client_id="hist-*"))

@@ -6,7 +6,7 @@ from gateway.common.base.value_options import DEFAULTS
 from tests.support.core.core_rig import backlog_of, connect, pretend_usage
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
 from tests.support.core.pressure_rig import MIB, numbers, offline, refuse_messages
-from tests.support.sparkplug.messages import T0, data, dbirth, metric, nbirth
+from tests.support.sparkplug.messages import T0, data, metric, nbirth
 from tests.support.sparkplug.value_rig import install
 from tests.unit.gateway.broker.core.known_state import jump
 
@@ -91,15 +91,6 @@ def test_sparkplug_data_that_was_set_aside_keeps_the_names_of_its_time():
         jump(b, 120_000)
     client.subscribe("spBv1.0/#", qos=1)
     assert b"metric=speed value=7" in client.take().payload
-
-
-def test_decoded_filter_of_a_device_releases_only_that_device():
-    b, client, node = collector_of_sparkplug_values("uns/g/e/d/#")
-    offline(b, "other", "uns/#")
-    for message in (nbirth(), dbirth(T0, 1)):
-        node.put(*message)
-    b.advance(GRACE_MS + 2000)
-    assert [got.topic for got in client.take_all()] == ["uns/g/e/d"]
 
 
 def test_message_that_is_set_aside_during_a_commit_survives_a_failed_write_of_its_copy():

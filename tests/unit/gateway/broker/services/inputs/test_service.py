@@ -172,6 +172,7 @@ async def test_polls_that_end_with_their_process_are_a_gap(rig, end, polls_wait)
 async def test_only_a_removed_input_loses_its_files(rig, tmp_path, change):
     process = await rig.declare()
     files = [tmp_path / FOLDER / f"plc{suffix}" for suffix in (".json", NOTES_SUFFIX)]
+    (tmp_path / FOLDER).mkdir(exist_ok=True)
     for file in files:
         file.touch()
     if change == "stopped":
