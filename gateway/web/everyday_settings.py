@@ -44,7 +44,7 @@ EVERYDAY: Final[Mapping[str, Everyday]] = {
         {"auto": "Everybody, except on the gateway itself", "always": "Everybody"},
     ),
     "store.max_bytes": Everyday(
-        "Disk limit", "The room for the queues and the history, in MiB or GiB, such as 512MiB or 20GiB."
+        "Disk limit", "The room for the queues and the history. Enter auto to follow the disk, or a size such as 20GiB."
     ),
     "store.when_full": Everyday(
         "When the disk limit is reached",

@@ -387,6 +387,11 @@ class Router:
         core.quota.used_bytes = used_bytes
         reclaim.run(core, now)
 
+    def on_free_space(self, free_bytes: int, ram_bytes: int, now: int) -> int:
+        """Take the bytes by which the store could grow, and return the disk limit."""
+        full_store.follow_disk(self.core, free_bytes, ram_bytes, now)
+        return self.core.limits.store_bytes_max
+
     # in: time
 
     def on_tick(self, now: int) -> int:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.client.policy import may_read_engine
 from gateway.broker.core.log.outcomes import is_device
+from gateway.broker.core.log.quota_shares import steady_quota
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.unset_clock import Misdated
@@ -157,7 +158,7 @@ class OutcomePort:
         return self._core.counters.drops(0)
 
     def quota_bytes(self) -> int:
-        return self._core.limits.store_bytes_max
+        return steady_quota(self._core)
 
     def take_cleaned(self) -> dict[str, int]:
         """Return how many queued messages each client id has discarded with a clean start since the last call."""

@@ -16,8 +16,10 @@ from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
 from gateway.broker.store.db.connection import DATABASE, StoreError
+from gateway.broker.store.space import free_bytes
 from gateway.broker.store.sqlite import Store
 from gateway.broker.upgrade.steps import bring_forward
+from gateway.common.base.disk_limit import limit_for
 from gateway.common.base.limits import Limits
 from gateway.common.settings.table import Settings
 from gateway.common.system import container, process
@@ -26,12 +28,15 @@ from gateway.common.util.log import Log
 
 BEGUN_KEY: Final = "import.begun"  # the first session id that an import used
 DONE_KEY: Final = "import.done"  # the size and time of the imported file
-QUOTA_SHARE: Final = 0.8  # of store.max_bytes that may be in use afterwards, so that nothing is evicted at once
+QUOTA_SHARE: Final = 0.8  # of the disk limit that may be in use afterwards, so that nothing is evicted at once
 
 
-def room(settings: Settings) -> int:
-    """Return how many bytes of the store may be in use after an import."""
-    return int(QUOTA_SHARE * settings.store_max_bytes)
+def require_room(settings: Settings, size: int, used: int) -> None:
+    """Raise ImportFileError unless ``size`` bytes fit into a store that has ``used`` bytes."""
+    space = free_bytes(settings.data_dir) + used
+    limit = limit_for(space, container.ram_bytes(), settings.store_min_free_bytes, settings.store_max_bytes)
+    if used + size > QUOTA_SHARE * limit:
+        raise ImportFileError("it does not fit into the store: raise store.max_bytes, or free some disk space")
 
 
 def is_due(path: Path, meta: Mapping[str, int | str], log: Log) -> bool:
@@ -78,8 +83,7 @@ class _Import:
     def run(self, limits: Limits, log: Log) -> None:
         snapshot = self._store.open()
         used = 0 if BEGUN_KEY in snapshot.meta else self._store.used_bytes()
-        if self._path.stat().st_size > room(self._settings) - used:
-            raise ImportFileError("it does not fit into the store: raise store.max_bytes")
+        require_room(self._settings, self._path.stat().st_size, used)
         spare = container.spare_memory()
         mosquitto_db.require_memory(self._path.stat().st_size, spare)
         version, database = _version(self._path), mosquitto_db.parse(self._path.read_bytes(), spare)

@@ -1,4 +1,4 @@
-"""Measure the store and its file system, and refuse messages that would take reserved space.
+"""Measure the store and its file system, and refuse messages that would leave no room for deletes.
 
 "Spare" is a reserve file, which is deleted when the disk is full. ``_db.wal_held`` is the size of a write-ahead log
 that a reader keeps from being checkpointed.
@@ -93,6 +93,7 @@ class DiskSpace:
         self.free_pages = 0
         self.gauge_error = ""
         self._wal_bytes_max = _WAL_BYTES_LEAST
+        self._has_old_copies = True  # until a search finds none
         self.gauge()
 
     def set_quota(self, quota_bytes: int) -> None:
@@ -106,13 +107,14 @@ class DiskSpace:
                 return Failure(
                     f"write-ahead log full: another program keeps a read transaction open on {self._db.path}"
                 )
+        if _room(figures) < self.min_free_bytes and self._has_old_copies:
+            self._has_old_copies = space.make_room(Path(self._db.directory), self.min_free_bytes, "messages")
         size = len(batch.records) + len(batch.targets)
         for _id, _last, _targets, records in batch.more_rows:
             size += len(records)
-        least = max(self.min_free_bytes, _ROOM_BYTES)
-        if _room(figures) < least + _NEARLY_FULL_BYTES:
+        if _room(figures) < _NEARLY_FULL_BYTES:
             self._db.meter.read()  # the last reading may miss some small commits
-        if _room(figures) - 2 * (size + self._db.committer.pending.bytes) - self._db.wal_bytes() >= least:
+        if _room(figures) - 2 * (size + self._db.committer.pending.bytes) - self._db.wal_bytes() >= _ROOM_BYTES:
             return None
         if self._db.committer.pending.commits:
             flush()
@@ -121,11 +123,11 @@ class DiskSpace:
         in_log = max(0, size - file_bytes(self._db.wal))
         in_file = max(0, size + self._db.wal_bytes() - self.gauge() * PAGE_BYTES)
         left = self.free_bytes - in_log - in_file
-        if left >= least:
+        if left >= _ROOM_BYTES or not (in_log or in_file):
             return None
-        if space.make_room(Path(self._db.directory), self.free_bytes + least - left, "messages"):
+        if space.make_room(Path(self._db.directory), self.free_bytes + _ROOM_BYTES - left, "messages"):
             return self.refusal(batch, os.statvfs(self._db.directory), flush)
-        return Failure(f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free")
+        return Failure(f"disk full: {max(left, 0)} bytes would be left, at least {_ROOM_BYTES} must stay free")
 
     def gauge(self) -> int:
         """Refresh the disk usage figures, and return the number of free pages in the file."""
@@ -134,7 +136,7 @@ class DiskSpace:
         free = 0
         try:
             self.free_bytes = _room(os.statvfs(self._db.directory))
-            self.spare.restore(self.free_bytes, max(self.min_free_bytes, _ROOM_BYTES))
+            self.spare.restore(self.free_bytes, _ROOM_BYTES)
             if self._db.connection is not None:
                 with reading():
                     pages, free = self._db.connection.execute(

@@ -37,7 +37,7 @@ class Room(NamedTuple):
 
     data_dir: Path
     min_free_bytes: int = 0
-    quota_bytes: int = 0
+    quota_bytes: int = 0  # 0 if the disk limit follows the disk, which keeps room for a salvage by itself
 
     def require(self, folder: Path, peak: int, lasting: int = 0) -> None:
         """Raise NoRoomError unless ``folder`` has room for an operation that uses ``peak`` bytes and keeps ``lasting``

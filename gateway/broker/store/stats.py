@@ -59,6 +59,7 @@ class StoreStats:
         self.used_bytes = 0  # bytes of the database pages in use
         self.file_bytes = 0  # file sizes of the database, write-ahead log and journal together
         self.free_bytes = 0  # bytes of the file system that are available to this user
+        self.reusable_bytes = 0  # of the database's free pages
         self.file_system = ""  # type of the data folder's file system, such as "ext4"
         self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
         self.start_damage: list[str] = []  # the first lines about what start-up found damaged or missing

@@ -17,6 +17,7 @@ from gateway.cli.common.terminal import print_error, stdout, table
 from gateway.cli.config.edit import print_outcome
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.common.auth.passwords import AuthError
+from gateway.common.base.disk_limit import BUNDLE_BYTES
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.installation.memory_need import Plc, inputs_bytes
 from gateway.common.settings.groups.board import ACCEPTED_LIFE_YEARS
@@ -51,7 +52,6 @@ from gateway.manage.operations import config as configuration
 from gateway.manage.operations import sessions as session_list
 
 _SIZE: Final = Size(1)
-_BUNDLE_BYTES: Final = 768 << 20  # that the default quota sets aside, mostly for an update
 _PAYLOAD: Final = 100.0
 _SPARKPLUG_PAYLOAD: Final = 1250.0  # 30 named metrics
 _PLC_TAGS: Final = 200
@@ -290,17 +290,19 @@ def _estimated_tags(payload: float, plc_tags: float, notes: dict[str, str]) -> i
 
 
 def _write(cli: Editing, sized: Sized, status: Status | None) -> None:
-    """Save the recommended settings, and warn if they do not fit or lower the quota."""
-    gateway = cli.gateway
+    """Save the recommended settings, but never lower the disk limit."""
     quota = status["store"]["max_bytes"] if status else 0
-    if not status and isinstance(gateway, Local):
-        quota = gateway.gateway.settings.store_max_bytes
-    saved = cli.call(configuration.change, dict(sized.settings))
-    undo = for_target("to undo it: forebay config rollback")
+    if not status and isinstance(cli.gateway, Local):
+        quota = cli.gateway.gateway.settings.store_max_bytes
+    settings = dict(sized.settings)
+    if sized.quota <= quota:
+        settings.pop("store.max_bytes", None)
+    elif quota:
+        settings["store.max_bytes"] = f"{sized.quota >> 20}MiB"
+    saved = cli.call(configuration.change, settings)
     if not sized.fits:
+        undo = for_target("to undo it: forebay config rollback")
         print_error(f"the settings were saved although the load does not fit; {undo}")
-    if sized.quota < quota:
-        print_error(f"store.max_bytes was lowered from {shown_size(quota)} to {shown_size(sized.quota)}; {undo}")
     print_outcome(saved, err=cli.as_json)
 
 
@@ -449,11 +451,11 @@ def _warnings(load: Load, board: Board, sized: Sized, accepted_years: int) -> li
         cost = (
             "With a full queue, a salvage, a restore or a local backup has no room for its second copy of the "
             "database, and an update bundle may not fit."
-            if left < sized.quota + _BUNDLE_BYTES
+            if left < sized.quota + BUNDLE_BYTES
             else "With a full queue, less room is left for backups and updates, and a salvage takes longer."
         )
         found.append(
-            f"The disk limit of {shown_size(sized.quota)} exceeds the appliance default of "
+            f"The disk limit of {shown_size(sized.quota)} exceeds the default of "
             f"{shown_size(sized.default_quota)} and leaves {shown_size(left)} free. {cost} "
             "Use a larger disk or plan for a shorter outage."
         )
@@ -495,7 +497,7 @@ def _lines(
         ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
         ("processor", f"{100 * processor.share:.0f}% used by {processor.busiest}; {speed_origin}"),
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
-        ("appliance disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
+        ("disk limit", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
         ("RAM", f"{shown_size(round(sized.ram))} for the broker, plus 60 MiB for each database"),
         ("  for PLCs", plcs_ram if load.plcs else "none; count them with --plcs"),
@@ -507,7 +509,7 @@ def _lines(
         ("  destinations online", worn(sized.flash_year_online)),
         ("  destinations offline", worn(sized.flash_year_away)),
         (f"  offline {load.away_days:g} days", worn(sized.flash_year)),
-        ("history", f"reaches back {span(sized.history_s * 1000)} in the appliance disk limit"),
+        ("history", f"reaches back {span(sized.history_s * 1000)} in the default disk limit"),
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),

@@ -21,7 +21,7 @@ the health counts its gap. Causes that stand together share the lines below them
 _GUIDES: Final = {  # a section of the user's guide, and the codes that it explains
     "what-happens.md#the-database-is-down": ("collector_offline", "uplink_offline"),
     "what-happens.md#the-gateway-loses-power": ("gateway_was_down",),
-    "what-happens.md#the-disk-is-full": ("buffer_filling", "store_full", "disk_budget", "disk_free"),
+    "what-happens.md#the-disk-is-full": ("buffer_filling", "store_full", "disk_budget"),
     "what-happens.md#a-device-reboots": ("source_silent",),
     "what-happens.md#a-devices-clock-is-wrong": ("device_clock", "device_clock_stopped", "input_clock"),
     "what-happens.md#the-gateways-clock-is-wrong": ("clock_was_wrong",),

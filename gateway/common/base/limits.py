@@ -138,7 +138,8 @@ class Limits:
         self.bridge_elide_single: bool = True  # QoS 0 for a single session may reach it before the disk
         self.bridge_death_time: bool = False  # date an NDEATH will by its publication
         self.command_expiry_ms: int = 30_000  # NCMD and DCMD wait this long for their node; 0 = no limit
-        self.store_bytes_max: int = 1024 * MIB
+        self.store_bytes_max: int = 0  # the owner's; pressure/full_store.py replaces it with the limit in force
+        self.store_min_free_bytes: int = 64 * MIB
         self.when_full: str = "drop_oldest"  # or "block"
         self.declared: list[Collector] = []
         self.collectors: list[str] = []  # client id patterns of the declared collectors

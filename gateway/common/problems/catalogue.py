@@ -321,10 +321,11 @@ STORE_FULL: Final = _surveyed(
     name="store_full",
     level=FAILING,
     message="the queues have reached the disk limit: {outcome}",
-    step="connect {queues}, or raise store.max_bytes",
-    general_step="connect the destination with the longest queue (`forebay sessions list`), or raise `store.max_bytes`",
+    step="connect {queues}, free some disk space, or raise store.max_bytes",
+    general_step="connect the destination with the longest queue (`forebay sessions list`), free some disk space, "
+    "or raise `store.max_bytes`",
     begins="the store is full, so publishers are paused or the oldest messages are evicted",
-    ends="when the queues drain, or the limit is raised",
+    ends="when the queues drain, or the limit rises",
     link=Link("Raise the limit", "/settings/storage", _RAISE_LIMIT),
     diagnosis=Diagnosis('store.when_full is "{when_full}"'),
 )
@@ -1410,29 +1411,17 @@ DEVICE_LIMIT: Final = _surveyed(
 DISK_BUDGET: Final = _surveyed(
     name="disk_budget",
     message="the disk limit of {limit} is too small for an outage of {outage}",
-    step='store.max_bytes = "{wanted}"',
-    general_step="run `forebay config set store.max_bytes=SIZE`, with more than the longest outage needs",
+    step="{fix}",
+    general_step="run `forebay config set store.max_bytes=SIZE`, with more than the longest outage needs; if the disk "
+    "lacks that room, free some space or use a larger disk",
     begins="the quota would be full before an outage is over, at the rate without the 15 busiest minutes"
     ", but at 20 messages/s or more only 20 minutes after a start",
-    ends="when the setting is changed, or the rate falls",
+    ends="when there is enough room, or the rate falls",
     link=_setting("store.max_bytes"),
     diagnosis=Diagnosis(
         "{per_s} messages/s of {size:.0f} bytes reach the disk limit in {lasts}; then publishers are "
         "paused or the oldest messages are deleted (store.when_full). This is the rate of up to a day, "
         "whereas the status uses only the recent traffic",
-        loses=(AWAY_TOO_LONG,),
-        only_while=_SHORT_OUTAGES,
-    ),
-)
-DISK_FREE: Final = _surveyed(
-    name="disk_free",
-    message="only {free} are free on the gateway's disk",
-    step="data_dir on a larger disk",
-    general_step="free some space, or move the data folder to a larger disk",
-    begins="the disk would be full before an outage is over",
-    ends="when there is enough room, or the rate falls",
-    diagnosis=Diagnosis(
-        "{per_s} messages/s of {size:.0f} bytes fill them in {lasts}, before the disk limit is reached",
         loses=(AWAY_TOO_LONG,),
         only_while=_SHORT_OUTAGES,
     ),

@@ -44,6 +44,11 @@ def memory_limit(cgroup: Path = CGROUP) -> int:
     return 0
 
 
+def ram_bytes() -> int:
+    """Return the RAM of the container, or else of the machine."""
+    return memory_limit() or os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
 def memory_fault(limit: int) -> str:
     """Return why a memory limit is too low, or ""."""
     if not 0 < limit < LIMIT_BYTES_MIN:

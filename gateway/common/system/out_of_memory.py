@@ -6,7 +6,6 @@ keeps the score that it was started with.
 
 import contextlib
 import errno
-import os
 import socket
 import sys
 import time
@@ -14,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from gateway.common.errors import RefusedError
-from gateway.common.system.container import memory_limit
+from gateway.common.system.container import ram_bytes
 
 CHORE: Final = 1000  # an export, doctor or the health survey, which can simply be repeated
 WEB: Final = 750
@@ -33,8 +32,7 @@ def set_score(score: int) -> None:
 
 
 def exports_at_once() -> int:
-    ram_bytes = memory_limit() or os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return max(ram_bytes // RAM_PER_EXPORT, 1)
+    return max(ram_bytes() // RAM_PER_EXPORT, 1)
 
 
 @contextlib.contextmanager

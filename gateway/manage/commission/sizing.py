@@ -11,9 +11,9 @@ import math
 from dataclasses import dataclass, replace
 from typing import Final, final
 
+from gateway.common.base.disk_limit import default_limit
 from gateway.common.system.boards import Board
 from gateway.common.system.commit_pacer import RESERVE_SHARE
-from gateway.common.system.partition_quota import quota_for
 
 PAGE: Final = 4096
 FRAME: Final = PAGE + 24  # a page in the write-ahead log
@@ -64,7 +64,6 @@ SESSION_RAM: Final = 2_500
 WINDOW_RAM: Final = 2 * 1_048_576  # read ahead for a collector that drains
 
 HISTORY_GAIN: Final = 1.25  # an exponent, so that data which does not compress gains nothing
-HISTORY_DISK_PARTS: Final = 2
 HISTORY_SYNC_BYTES_S: Final = 200  # for one sync a minute
 
 YEAR_S: Final = 365 * 86_400
@@ -122,12 +121,12 @@ class Sized:
     ram: float
     drain_s: float | None  # None = never
     longest_s: float  # outage that the board's disk holds
-    default_quota: int  # of an appliance with the board's disk
+    default_quota: int  # with the board's disk
     default_s: float  # outage that it holds
     unpaced_s: float  # of an outage, until publishers are paced; all of it with shared commits
     history_s: float  # how far history reaches back in the default quota, while the queues are empty
     history_written_s: float  # what history adds to ``written_s_online``
-    quota: int  # the recommended store.max_bytes
+    quota: int  # the disk limit that the outage needs
     settings: dict[str, object]
     fits: bool
 
@@ -219,6 +218,8 @@ def size(load: Load, board: Board, measured_s: float | None = None) -> Sized:
     disk = used_s * load.outage_s
     budget = disk * ROOM + 4 * MIB
     quota_mib = max(64, math.ceil(budget / MIB))
+    default_quota = default_limit(board.disk_bytes, board.ram_bytes)
+    larger_limit = {"store.max_bytes": f"{quota_mib}MiB"} if quota_mib * MIB > default_quota else {}
     spare = load.drain - load.rate
     flash = year * board.amplification
     flash_of_history = YEAR_S * history_written_s * board.amplification
@@ -239,14 +240,14 @@ def size(load: Load, board: Board, measured_s: float | None = None) -> Sized:
         ram=ram_bytes(load, together),
         drain_s=load.rate * load.outage_s / spare if spare > 0 else None,
         longest_s=(board.disk_bytes / ROOM) / used_s,
-        default_quota=quota_for(board.disk_bytes),
-        default_s=quota_for(board.disk_bytes) / used_s,
+        default_quota=default_quota,
+        default_s=default_quota / used_s,
         unpaced_s=unpaced_s,
-        history_s=min(quota_for(board.disk_bytes), board.disk_bytes / HISTORY_DISK_PARTS) / history_bytes_s,
+        history_s=default_quota / history_bytes_s,
         history_written_s=history_written_s,
         quota=quota_mib * MIB,
         settings={
-            "store.max_bytes": f"{quota_mib}MiB",
+            **larger_limit,
             "mqtt.max_waiting_bytes": f"{board.ram_bytes // 8 // MIB}MiB",
         },
         fits=budget <= board.disk_bytes and has_ram and load.processor_share <= 1,

@@ -194,13 +194,12 @@ def _harmless_tls_listeners(old: Settings, values: Mapping[str, Any]) -> list[st
 def _check_database(gateway: Gateway, new: Settings, data: bytes, spare: int) -> str:
     """Refuse a database that the next start would refuse or ignore, and otherwise describe its content."""
     from gateway.broker.imports.mosquitto_state import sessions_of  # these load the core
-    from gateway.broker.server.state_import import room
+    from gateway.broker.server.state_import import require_room
 
     try:
         if gateway.ask(commands.has_import):
             raise ImportFileError("this gateway has already imported a database, and can do so only once")
-        if len(data) > room(new) - gateway.ask(commands.status)["store"]["used_bytes"]:
-            raise ImportFileError("it does not fit into the store: raise store.max_bytes")
+        require_room(new, len(data), gateway.ask(commands.status)["store"]["used_bytes"])
         database = mosquitto_db.parse(data, spare)
         names = sessions_of(database, new)
         for row in gateway.ask(commands.sessions):

@@ -17,7 +17,12 @@ HISTORY: Final = "application_log.history"
 PATH: Final = "/settings/storage"
 DISCARD: Final = Field("discard", "Delete the messages that no longer fit", SWITCH, is_saved=False)
 _SETTINGS: Final = (
-    Field("store.max_bytes", "Disk space for queues", hint="Such as 4GiB.", required=True),
+    Field(
+        "store.max_bytes",
+        "Disk space for queues",
+        hint="auto, or a size such as 4GiB.",
+        required=True,
+    ),
     Field(
         "store.when_full",
         "When it is full",

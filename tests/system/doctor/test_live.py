@@ -20,7 +20,7 @@ from tests.support.process.waiting import wait_for
 from tests.system.disks import MIB, fill, small_disk
 from tests.system.doctor.drivers import Paho
 
-AGES_S = 3000 * 365 * 86_400  # in which any rate fills any disk, but not the budget
+AGES_S = 3000 * 365 * 86_400  # in which any rate fills any disk
 DEVICE = "mqtt.persistent-session.device.persisted-messages"
 CROOKED = {
     "mqtt.max_inflight": 2,
@@ -103,10 +103,10 @@ def test_doctor_reports_unmatched_topics_and_an_unsynchronised_clock(crooked: Br
 
 
 def test_doctor_reports_a_disk_smaller_than_the_quota(crooked: Broker) -> None:
-    wait_for(lambda: "disk_free" in findings(crooked, AGES_S), "a rate")
-    (found,) = findings(crooked, AGES_S)["disk_free"]
-    assert found["setting"] == "data_dir on a larger disk"
-    assert "disk_free" not in findings(crooked)
+    wait_for(lambda: "disk_budget" in findings(crooked, AGES_S), "a rate")
+    (found,) = findings(crooked, AGES_S)["disk_budget"]
+    assert found["setting"] == "free some space, or put data_dir on a larger disk"
+    assert "disk_budget" not in findings(crooked)
 
 
 def test_doctor_reports_silent_connections(crooked: Broker) -> None:

@@ -36,7 +36,7 @@ def disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def serving(disk: Path, log: Path, **settings: object) -> Broker:
-    told = {"store.min_free_bytes": 0, "store.error_hold_s": "60s"}
+    told = {"store.min_free_bytes": 0, "store.error_hold_s": "60s", "store.when_full": "block"}
     told |= {name.replace("_", ".", 1): value for name, value in settings.items()}
     broker = Broker(disk / "data", told)
     broker.log_file = log  # the disk is no place for it
@@ -63,7 +63,8 @@ def test_publishers_wait_for_disk_space_while_other_traffic_continues(
             publisher.publish("t/q", numbered(stuck + 1, PAYLOAD_BYTES), 1)
             publisher.ping()
             publisher.expect_nothing(1.5)
-            assert "full" in status(broker)["store"]["error"]
+            store = status(broker)["store"]
+            assert store["full"] or "full" in store["error"]
             with Wire.connect(broker.port, "other", version) as other:
                 other.publish("live", b"0")
                 live.expect(mqtt.PUBLISH, payload=b"0")
@@ -179,8 +180,8 @@ def test_min_free_bytes_is_left_for_other_programs(disk: Path, tmp_path: Path) -
         leave_behind(broker)
         with Wire.connect(broker.port, "p", 5) as publisher:
             stuck = stuck_at(broker, publisher)
-            assert kept <= free_bytes(disk) < kept + 3 * MIB
-            assert "full" in status(broker)["store"]["error"]
+            assert kept <= free_bytes(disk)
+            assert status(broker)["store"]["full"]
             with collector(broker, 1) as wire:
                 taken = [number_of(one) for one in drain(broker, wire)]
                 publisher.wait_for(mqtt.PUBACK, code=0)

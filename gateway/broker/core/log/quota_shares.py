@@ -22,8 +22,13 @@ from gateway.mqtt.packets import Connect
 SESSION_BYTES: Final = 128  # disk space of a session's cursor, counters and checksums
 
 
+def steady_quota(core: Core) -> i64:
+    """Return a quota that does not shrink when another program fills the disk."""
+    return max(core.limits.store_bytes_max, core.quota.disk.highest)
+
+
 def share_bytes(core: Core, share_32nds: i64) -> i64:
-    return share_of(core.limits.store_bytes_max, share_32nds)
+    return share_of(steady_quota(core), share_32nds)
 
 
 def accept_current_usage(core: Core) -> None:

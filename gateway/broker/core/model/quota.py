@@ -1,6 +1,6 @@
 """The disk quota: how full the store is, and the shares of what is stored outside the message log.
 
-The quota is ``store.max_bytes``. This module only holds the numbers: log/quota_shares.py enforces the shares, and
+The quota is the disk limit. This module only holds the numbers: log/quota_shares.py enforces the shares, and
 core/pressure acts on ``Quota.fill``. Segments that are held for the history give way to queues, so they
 must not count towards the fill. Nothing here is stored, except ``evicting``.
 """
@@ -10,6 +10,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.message import Segment
+from gateway.common.base.disk_limit import DiskLimit
 
 # shares of the quota, in 32nds
 RETAINED: Final = 20
@@ -64,6 +65,7 @@ class Quota:
     """The state of the disk quota. Times are in monotonic ms."""
 
     def __init__(self) -> None:
+        self.disk = DiskLimit()
         self.used_bytes: i64 = 0  # size of the store, as the store last measured it
         self.log_bytes: i64 = 0  # disk space of the log
         self.history_bytes: i64 = 0  # the part of ``log_bytes`` that gives way to queues

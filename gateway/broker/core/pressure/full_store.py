@@ -5,8 +5,8 @@ and after ``push_back_ms`` sets ``quota.evicting``, unless the policy is to bloc
 messages. Eviction stays on until the store has had room for a while, so that publishers are not paused again each time
 it fills. Change it only through ``_set_evicting``, which stores it.
 
-``quota.fill`` leaves out the history of delivered messages, which is deleted first. A ``store_bytes_max`` of 0 means no
-quota. Times are monotonic ms.
+``quota.fill`` leaves out the history of delivered messages, which is deleted first. ``follow_disk`` keeps the quota in
+``limits.store_bytes_max``; before its first call, 0 means no quota. Times are monotonic ms.
 """
 
 from typing import Final
@@ -37,11 +37,24 @@ def load(core: Core, meta: dict[str, int | str], now: i64) -> None:
 
 def configure(core: Core, now: i64) -> None:
     """Apply new limits."""
+    core.quota.disk.configure(core.limits.store_bytes_max, core.limits.store_min_free_bytes)
+    core.limits.store_bytes_max = core.quota.disk.limit()
     quota_shares.accept_current_usage(core)
     history_hold.configure(core, now)
     core.may_resume_publishers = True
     if core.limits.when_full == BLOCK:
         _set_evicting(core, False, now)
+
+
+def follow_disk(core: Core, free_bytes: int, ram_bytes: int, now: i64) -> None:
+    """Adapt the quota to the free space."""
+    quota = core.quota
+    history_bytes = core.log.history.file_bytes + quota.history_bytes + quota.history_freed
+    quota.disk.measure(free_bytes, quota.without_history(), history_bytes, ram_bytes, now)
+    limit = quota.disk.limit()
+    if limit > core.limits.store_bytes_max:
+        core.may_resume_publishers = True
+    core.limits.store_bytes_max = limit
 
 
 def check(core: Core, now: i64) -> None:
@@ -72,9 +85,16 @@ def check(core: Core, now: i64) -> None:
         _set_evicting(core, False, now)
     if not quota.evicting:
         _report(core, was_full, fill * 100 // max_bytes)
-        if quota.full and limits.when_full != BLOCK and quota.paused_ms >= limits.push_back_ms:
+        if quota.full and limits.when_full != BLOCK and _has_waited(core, now):
             _set_evicting(core, True, now)
     reclaim.run(core, now)
+
+
+def _has_waited(core: Core, now: i64) -> bool:
+    """If the disk is too full for a write, eviction must make room before the waiting publishers are refused."""
+    error_since = core.health.error_since
+    refuses_soon = error_since != 0 and now - error_since >= core.limits.error_hold_ms * 3 // 4
+    return core.quota.paused_ms >= core.limits.push_back_ms or (refuses_soon and core.quota.disk.is_disk_full())
 
 
 def _set_evicting(core: Core, on: bool, now: i64) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -29,14 +30,13 @@ pytestmark = pytest.mark.both_builds
 class DriverRig:
     """A test rig with a core and a store; ``later_ms`` advances the clock."""
 
-    def __init__(self, folder: Path, limits: Limits | None = None, min_free_bytes: int = 0) -> None:
+    def __init__(self, folder: Path, limits: Limits | None = None) -> None:
         self.later_ms = 0
         self.text = io.StringIO()
         self.pump = StoreDriver(self.now, Log(self.text))
         self.store = Store(
             folder / "test.db",
             upgrade=bring_forward,
-            min_free_bytes=min_free_bytes,
             on_done=self.pump.on_done,
             on_read=self.pump.on_read,
         )
@@ -167,16 +167,16 @@ async def test_counters_stay_marked_as_inexact_after_a_crash(tmp_path: Path) -> 
         await rig.close(crash)
 
 
-async def test_store_error_is_logged_once_and_retried(tmp_path: Path) -> None:
-    rig = DriverRig(tmp_path, min_free_bytes=2**62)  # no batch with messages fits
+async def test_store_error_is_logged_once_and_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = DriverRig(tmp_path)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 1000, 0, 0, 0, 0, 0, 0, 255)))
     client = persistent_client(rig, "kept")
     await rig.until(lambda: client.connected)
     rig.router.on_packet(client, packets.Subscribe(1, [packets.Filter("t", 1)]), rig.now())
-    rig.router.on_packet(client, decoded(mqtt.publish("t", b"x", 1, pid=2)), rig.now())
+    rig.router.on_packet(client, decoded(mqtt.publish("t", bytes(100_000), 1, pid=2)), rig.now())
     await rig.until(lambda: rig.store.stats().failed_commits >= 3)
     assert "disk full" in str(rig.router.status(rig.now())["store"])
-    assert rig.store._writer is not None
-    rig.store._writer._space.min_free_bytes = 0
+    monkeypatch.undo()
     await rig.until(lambda: rig.router.core.log.segments != {} and rig.pump.idle)
     assert rig.router.take_alarms()[0].startswith("store write failed: disk full")
     await rig.close()

@@ -125,11 +125,12 @@ def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) 
     writer.close()
 
 
-def test_below_the_minimum_free_space_only_message_writes_are_refused(opened: Open) -> None:
-    one = opened(min_free_bytes=1 << 60)
+def test_on_a_full_disk_only_message_writes_are_refused(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    one = opened()
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 1000, 0, 0, 0, 0, 0, 0, 255)))
     batch = Batch(1)
     batch.segment_id = batch.segment_last = 1
-    batch.records = b"x"
+    batch.records = bytes(100_000)
     reason = one.commit(batch)
     assert reason is not None
     assert reason.startswith("disk full: ")

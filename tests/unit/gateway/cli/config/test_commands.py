@@ -37,7 +37,7 @@ def test_config_check_names_the_invalid_setting(forebay: Forebay, tmp_path: Path
     assert (code, out) == (2, "")
     assert err == (
         'forebay: f.toml: store.max_bytes = "x": expected an integer from 1048576 to 1125899906842624 (bytes)'
-        ' or a size such as "512MiB"\n'
+        ' or a size such as "512MiB" or "auto"\n'
     )
 
 

@@ -28,7 +28,7 @@ from tests.unit.gateway.cli.scripted import Scripted, printed
 def test_size_is_estimated_from_given_rates(forebay: Forebay) -> None:
     code, out, err = forebay("size", "--rate", "50", "--payload", "200", "--board", "pi-4", "--outage", "3d")
     assert (code, err) == (0, "")
-    for word in ("store.max_bytes", "years", "RAM", "drained in", "Raspberry Pi 4", "12960000 messages"):
+    for word in ("disk limit", "years", "RAM", "drained in", "Raspberry Pi 4", "12960000 messages"):
         assert word in out, word
 
 
@@ -278,7 +278,7 @@ def test_table_has_the_figures_of_the_json_in_their_units():
     assert rows["outage"] == "8 h 0 min: 288000 messages"
     assert rows["drained in"] == "8 h 0 min, at 20 messages/s"
     for name, key in {
-        "appliance disk limit": "default_s",
+        "disk limit": "default_s",
         "longest outage": "longest_s",
         "history": "history_s",
     }.items():
@@ -299,11 +299,17 @@ def test_estimate_without_a_gateway_fits_a_line_with_an_output(forebay: Forebay,
     assert day_gb == pytest.approx(measured_gb, rel=0.3)
 
 
-@pytest.mark.parametrize(("rate", "code", "lowered"), [("1", 0, True), ("500", 0, False), ("500000", 1, False)])
-def test_writing_warns_of_a_lower_quota_and_of_a_load_that_does_not_fit(forebay: Forebay, rate, code, lowered):
-    Path("f.toml").write_text('store.max_bytes = "200MiB"\n')
+@pytest.mark.parametrize("setting", ["", 'store.max_bytes = "200MiB"'])
+@pytest.mark.parametrize(("rate", "code"), [("1", 0), ("500", 0), ("500000", 1)])
+def test_writing_only_ever_raises_the_disk_limit(forebay: Forebay, setting, rate, code):
+    Path("f.toml").write_text(setting + "\n")
     result = forebay("size", "--rate", rate, "--board", "pi-4", "--write", "-c", "f.toml")
-    assert (result.code, "does not fit" in result.err, "lowered from 200" in result.err) == (code, code == 1, lowered)
+    assert (result.code, "does not fit" in result.err) == (code, code == 1)
+    limit = tomllib.loads(Path("f.toml").read_text()).get("store", {}).get("max_bytes")
+    if rate == "500000" or (setting and rate == "500"):
+        assert int(limit.removesuffix("MiB")) > 200
+    else:
+        assert limit == ("200MiB" if setting else None)
 
 
 def test_measured_sparkplug_decides_the_defaults_for_mapping_and_host(monkeypatch):

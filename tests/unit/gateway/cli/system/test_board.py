@@ -23,7 +23,7 @@ def test_configured_board_sets_defaults_that_the_config_file_overrides(forebay: 
     file.write_text('board = "pi-3"\nstore.cache_bytes = "1MiB"\n')
     told = json.loads(forebay("board", "-c", str(file), "--json").out)
     assert told["board"] == "pi-3"
-    assert told["settings"]["store.max_bytes"] == {"default": "128MiB", "in_force": "128MiB"}
+    assert told["settings"]["store.plain_qos0_delay_ms"] == {"default": 900, "in_force": 900}
     assert told["settings"]["store.cache_bytes"] == {"default": "8MiB", "in_force": "1MiB"}
     out = forebay("board", "-c", str(file)).out
     assert "Raspberry Pi 3 B+ (pi-3)" in out

@@ -19,7 +19,7 @@ def own_slots(monkeypatch):
 
 @pytest.mark.parametrize(("ram_mib", "slots"), [(380, 1), (1900, 1), (4000, 3)])
 def test_exports_beyond_the_memory_are_refused_after_a_wait(monkeypatch, ram_mib, slots):
-    monkeypatch.setattr(out_of_memory, "memory_limit", lambda: ram_mib << 20)
+    monkeypatch.setattr(out_of_memory, "ram_bytes", lambda: ram_mib << 20)
     monkeypatch.setattr(out_of_memory, "EXPORT_WAIT_S", 0.01)
     with contextlib.ExitStack() as running:
         for _ in range(slots):
@@ -29,7 +29,7 @@ def test_exports_beyond_the_memory_are_refused_after_a_wait(monkeypatch, ram_mib
 
 
 def test_a_waiting_export_runs_after_the_first(monkeypatch):
-    monkeypatch.setattr(out_of_memory, "memory_limit", lambda: 1 << 29)
+    monkeypatch.setattr(out_of_memory, "ram_bytes", lambda: 1 << 29)
     order = []
 
     def export():

@@ -147,7 +147,7 @@ def test_model_constants_match_those_of_the_broker() -> None:
 def test_recommended_disk_quota_covers_the_outage_and_grows_with_it() -> None:
     short, long = size(LOAD, BOARD), size(dataclasses.replace(LOAD, outage_s=10 * LOAD.outage_s), BOARD)
     assert long.disk == pytest.approx(10 * short.disk)
-    assert int(str(long.settings["store.max_bytes"]).removesuffix("MiB")) << 20 > long.disk
+    assert long.quota > long.disk
     assert long.messages == 100 * 10 * 8 * 3600
 
 

@@ -510,7 +510,6 @@ CASES = {
     "device_ttl": scene(gateway={"device_ttl_s": 60}),
     "device_limit": scene(gateway={"device_limit": 10}, session={"rate": 1.0}),
     "disk_budget": scene(gateway={"store_max": 1000}, session={"rate": 1.0}),
-    "disk_free": scene(gateway={"store_free": 1000}, session={"rate": 1.0}),
     "uplink_offline": down("uplinks", UPLINK | {"state": "waiting"}, "no_progress_s"),
     "uplink_paused": uplink(state="paused"),
     "uplink_taken_over": uplink(takeovers="another client uses it"),

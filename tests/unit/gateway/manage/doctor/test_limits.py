@@ -12,6 +12,7 @@ from gateway.common.status.diagnostics import Session
 from tests.support.core.report_rig import ReportRig
 from tests.unit.gateway.manage.doctor.scene import codes, only, report, scene
 
+LARGER_DISK = "free some space, or put data_dir on a larger disk"
 DEVICE = "mqtt.persistent-session.device.persisted-messages"
 
 
@@ -19,7 +20,7 @@ DEVICE = "mqtt.persistent-session.device.persisted-messages"
     ("gateway", "session", "code", "setting"),
     [
         ({"store_max": 50 << 20}, {"rate": 20.0}, "disk_budget", 'store.max_bytes = "113MiB"'),
-        ({"store_free": 10 << 20}, {"rate": 20.0}, "disk_free", "data_dir on a larger disk"),
+        ({"store_max": 4 << 20, "store_free": 10 << 20}, {"rate": 20.0}, "disk_budget", LARGER_DISK),
         ({"message_expiry_s": 60}, {}, "message_expiry", 'mqtt.message_expiry_interval = "8h"'),
         ({"device_ttl_s": 60}, {}, "device_ttl", f'{DEVICE}.ttl = "8h"'),
         ({"device_limit": 1000}, {"rate": 10.0}, "device_limit", f"{DEVICE}.limit = 345600"),
@@ -194,7 +195,6 @@ def test_a_small_quota_is_reported_with_its_released_fields() -> None:
     ("gateway", "code"),
     [
         ({"store_max": 10**9, "store_used": 10**9 - 30_000}, "disk_budget"),
-        ({"store_free": 10**9, "store_min_free": 10**9 - 30_000}, "disk_free"),
     ],
 )
 def test_remaining_room_is_divided_by_the_rate_of_the_busiest_persistent_queue(gateway, code):
@@ -291,7 +291,6 @@ def test_streams_are_checked_against_their_own_limits_only(declared: tuple[Colle
     ("gateway", "code"),
     [
         ({"store_max": 2_000_000}, "disk_budget"),
-        ({"store_max": 10**9, "store_free": 2_000_000, "store_min_free": 0}, "disk_free"),
     ],
 )
 def test_disk_must_hold_the_inflow_of_all_queues(gateway, code):

@@ -23,21 +23,20 @@ def test_board_defaults_have_the_lowest_precedence(tmp_path: Path) -> None:
     file.write_text('board = "pi-zero-2w"\n')
     settings = load(SettingsOrigins(file), {})
     assert settings.on_board == "pi-zero-2w"
-    assert settings.store_max_bytes == 64 << 20
-    assert settings.limits().store_bytes_max == 64 << 20
-    file.write_text('board = "pi-zero-2w"\nstore.max_bytes = "65MiB"\n')
-    assert load(SettingsOrigins(file), {}).store_max_bytes == 65 << 20
-    assert load(SettingsOrigins(file), {"FOREBAY_STORE_MAX_BYTES": "66MiB"}).store_max_bytes == 66 << 20
-    sets = ("store.max_bytes=67MiB", "board=pi-3")
+    assert (settings.store_cache_bytes, settings.store_max_bytes) == (4 << 20, 0)
+    file.write_text('board = "pi-zero-2w"\nstore.cache_bytes = "65MiB"\n')
+    assert load(SettingsOrigins(file), {}).store_cache_bytes == 65 << 20
+    assert load(SettingsOrigins(file), {"FOREBAY_STORE_CACHE_BYTES": "66MiB"}).store_cache_bytes == 66 << 20
+    sets = ("store.cache_bytes=67MiB", "board=pi-3")
     settings = load(SettingsOrigins(file, sets), {"FOREBAY_STORE_MAX_BYTES": "66MiB", "FOREBAY_BOARD": "pi-4"})
-    assert (settings.store_max_bytes, settings.on_board) == (67 << 20, "pi-3")
+    assert (settings.store_cache_bytes, settings.on_board) == (67 << 20, "pi-3")
     assert settings.store_cache_bytes == 8 << 20
 
 
 def test_board_none_keeps_the_standard_defaults() -> None:
     settings = load(SettingsOrigins(sets=("board=none",)), {})
     assert settings.on_board == "none"
-    assert settings.store_max_bytes == 1 << 30
+    assert settings.mqtt_max_waiting_bytes == 256 << 20
     assert settings.store_commit_interval_ms == 0
 
 
@@ -58,4 +57,4 @@ def test_nested_tables_are_flattened_to_dotted_keys() -> None:
 
 def test_board_written_in_capitals_gets_its_defaults():
     settings = load(SettingsOrigins(sets=("board=Pi-Zero-2W",)), {})
-    assert (settings.on_board, settings.store_max_bytes) == ("pi-zero-2w", 64 << 20)
+    assert (settings.on_board, settings.store_plain_qos0_delay_ms) == ("pi-zero-2w", 900)
