@@ -324,11 +324,11 @@ class PageHandlers:
             extension = request.url.path.rpartition(".")[2]
             if extension == "xlsx":
                 selection["zone"] = str(times.zone() or "")
-                options = {"own_times": True, "by_machine": bool(request.query_params.get("by_machine"))}
-                download = await self.run(history_workbook.export, request, visitor, **options, **selection)
+                by_machine = bool(request.query_params.get("by_machine"))
+                download = await self.run(history_workbook.export, request, visitor, by_machine=by_machine, **selection)
             else:
                 selection["format"] = extension
-                download = await self.run(history_export.export, request, visitor, own_times=True, **selection)
+                download = await self.run(history_export.export, request, visitor, **selection)
             return respond(Outcome(download, []))
         except HttpError as error:
             return PlainTextResponse(f"{error}\n", error.status)

@@ -34,10 +34,6 @@ class ExportFormat(enum.StrEnum):
     XLSX = "xlsx"
 
 
-OwnTimesOption = Annotated[
-    bool, typer.Option("--own-times", help="Also take values of the period that arrived outside it.")
-]
-
 app = typer.Typer(help="Show, export or erase the delivered messages that are kept for a resend.", no_args_is_help=True)
 
 
@@ -56,18 +52,17 @@ def export(
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ],
     file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
-    until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
+    until: Annotated[str, typer.Option(metavar="TIME", help="The time before which it ends, in the same forms.")] = "",
     topic: Annotated[str, typer.Option(metavar="FILTER", help="Only the topics that match.")] = "#",
     source: Annotated[str, typer.Option(metavar="NAME", help="Only this source, GROUP/NODE or prefix.")] = "",
     format: Annotated[
         ExportFormat | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
-    own_times: OwnTimesOption = False,
     by_machine: Annotated[
         bool, typer.Option("--by-machine", help="In a workbook, give each machine a sheet with its name.")
     ] = False,
 ) -> None:
-    """Export the stored messages of a period: as an Excel workbook, as CSV with one row per value, or as JSON lines."""
+    """Export the values whose times lie in a period, as an Excel workbook or CSV, or their messages as JSON lines."""
     out_of_memory.set_score(out_of_memory.CHORE)
     is_workbook = _is_workbook(file, format)
     if by_machine and not is_workbook:
@@ -75,8 +70,12 @@ def export(
     chosen = Format.CSV if is_workbook else format_of(file, None if format is None else Format(format))
     if file is not None:
         require_new(file)
-    if is_workbook:
-        _require_room(cli, since, until, topic, source, own_times)
+    first, last = period_arguments(since, until)
+    if last.isdecimal() and not until.isdecimal():  # a clock time became milliseconds, which the gateway would include
+        last = f"{int(last) - 1:011d}"
+    selection = (first, last, topic, source)
+    if is_workbook and (refusal := cli.call(history_workbook.check, *selection)["refusal"]):
+        raise RefusedError(refusal)
     machines = cli.call(history_workbook.machines) if by_machine else None
     warnings: list[str] = []
 
@@ -85,7 +84,7 @@ def export(
         print_error(line)
 
     call = cli.gateway.observed(warn, lambda change: None).call
-    download = call(history_export.export, *period_arguments(since, until), topic, source, str(chosen), own_times)
+    download = call(history_export.export, *selection, str(chosen))
     chunks = with_progress(download, file is not None or not sys.stdout.isatty())
     if not isinstance(cli.gateway, Local):
         chunks = _warning_of_notes(chunks, warn)
@@ -111,15 +110,6 @@ def _is_workbook(file: Path | None, wanted: ExportFormat | None) -> bool:
     if has_extension and wanted not in (None, ExportFormat.XLSX):
         raise UsageError(f"{file}: its extension contradicts --format {wanted}")
     return has_extension
-
-
-def _require_room(cli: Invocation, since: str, until: str, topic: str, source: str, own_times: bool) -> None:
-    try:
-        refusal = cli.call(history_workbook.check, *period_arguments(since, until), topic, source, own_times)["refusal"]
-    except (RefusedError, UsageError):  # an earlier release has no such check; the export names any other cause
-        return
-    if refusal:
-        raise RefusedError(refusal)
 
 
 def _create_workbook(file: Path, csv_chunks: Iterable[bytes], machines: list[MachineFilter] | None) -> int:

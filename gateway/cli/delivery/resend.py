@@ -13,7 +13,6 @@ import typer
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.target import Local
 from gateway.cli.common.terminal import YesOption, bar, confirm, json_text, print_error, shown, time_of
-from gateway.cli.delivery.history import OwnTimesOption
 from gateway.cli.monitor.report import period_arguments
 from gateway.common.base.destinations import describe
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
@@ -22,7 +21,7 @@ from gateway.common.status.report import RESTORE, GapRow
 from gateway.common.status.resend import Difference, Resend, names_sources
 from gateway.manage.operations import history
 from gateway.manage.operations import resend as operations
-from gateway.manage.wording.history_text import OMITS_LATE, difference_parts, doubling, hole_cause, place_of_old_rows
+from gateway.manage.wording.history_text import difference_parts, doubling, hole_cause, place_of_old_rows
 
 _POLL_S: Final = 1.0
 
@@ -45,7 +44,6 @@ def resend(
             "--correct-times", help="Correct the times from before the clock was set. Delete those rows first."
         ),
     ] = False,
-    own_times: OwnTimesOption = False,
     from_folder: Annotated[
         str,
         typer.Option(
@@ -53,20 +51,17 @@ def resend(
             help="Deliver the history and queues of another data folder: by default all, to all destinations.",
         ),
     ] = "",
-    original: Annotated[
-        bool,
-        typer.Option(
-            "--original",
-            help="Write the rows as they were last written, with earlier corrections, not by today's reading options.",
-        ),
-    ] = False,
     reread: Annotated[
         list[str] | None,
-        typer.Option(metavar="SOURCE", help="Resend only this source, with today's tags; '*' for all. Repeatable."),
+        typer.Option(
+            metavar="SOURCE",
+            help="Correct the past: resend only this source, with today's reading options and tags; '*' for all. "
+            "Repeatable.",
+        ),
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print only the preview, and queue nothing.")] = False,
 ) -> None:
-    """Queue a period again from the history. Exit code 1 unless all of it was queued."""
+    """Queue a period again from the history, to write the same rows. Exit code 1 unless all of it was queued."""
     times = period_arguments(since, until)
     if not from_folder and not (destination and since):
         raise UsageError("expected a destination and --since, or --from-folder")
@@ -76,12 +71,12 @@ def resend(
         raise UsageError("--reread is for this gateway's own history, not for --from-folder")
     folder = str(Path(from_folder).absolute()) if from_folder and isinstance(cli.gateway, Local) else from_folder
     if dry_run:
-        _print_preview(cli, destination, times, folder, original, reread)
+        _print_preview(cli, destination, times, folder, reread)
         return
     asks = not yes and not cli.as_json and sys.stdin.isatty()
     # Where nobody can agree, the gateway's refusal names the folder's risks.
-    risks = _risks(cli, destination, times[0] or "0", folder if yes or asks else "", original)
-    if not from_folder and not original:
+    risks = _risks(cli, destination, times[0] or "0", folder if yes or asks else "")
+    if reread:
         risks += _differences(cli, destination, times, reread)
     for risk in risks:
         print_error(risk)
@@ -89,17 +84,13 @@ def resend(
         confirm("Resend anyway?")
         yes = True
     if from_folder:
-        found = _with_progress(
-            cli, lambda: cli.call(operations.from_folder, folder, destination, *times, force, own_times, yes, original)
-        )
+        found = _with_progress(cli, lambda: cli.call(operations.from_folder, folder, destination, *times, force, yes))
     else:
         found = _with_progress(
             cli,
-            lambda: cli.call(
-                operations.resend, destination, *times, force, correct_times, own_times, original, reread or None
-            ),
+            lambda: cli.call(operations.resend, destination, *times, force, correct_times, reread or None),
         )
-    switches = {"--own-times": own_times, "--correct-times": correct_times, "--force": force, "--original": original}
+    switches = {"--correct-times": correct_times, "--force": force}
     flags = [flag for flag, is_given in switches.items() if is_given] + [
         f"--reread {shlex.quote(name)}" for name in reread or ()
     ]
@@ -110,17 +101,15 @@ def resend(
 
 
 def _print_preview(
-    cli: Invocation, destination: str, times: Sequence[str], folder: str, original: bool, reread: list[str] | None
+    cli: Invocation, destination: str, times: Sequence[str], folder: str, reread: list[str] | None
 ) -> None:
     """No resend follows that would report a refusal, so a refusal ends the command here."""
-    if original and reread:
-        raise UsageError("expected either the original rows (--original) or today's tags (--reread)")
-    risks = cli.call(operations.risks, destination, times[0] or "0", original)
+    risks = cli.call(operations.risks, destination, times[0] or "0")
     differences: list[Difference] = []
     if folder:
         risks = [*risks, *cli.call(operations.folder_risks, folder, destination)]
-    elif not original:
-        differences = cli.call(operations.preview, destination, times[0], times[1], reread or None)
+    elif reread:
+        differences = cli.call(operations.preview, destination, times[0], times[1], reread)
     if not cli.printed_json({"risks": risks, "differences": differences, "dry_run": True}):
         lines = [*map(shown, risks), *_difference_lines(differences)] or ["the preview has found nothing to warn of"]
         if reread and names_sources(reread):
@@ -128,20 +117,20 @@ def _print_preview(
         typer.echo("\n".join([*lines, "dry run: nothing was queued"]))
 
 
-def _risks(cli: Invocation, destination: str, since: str, folder: str, original: bool) -> list[str]:
+def _risks(cli: Invocation, destination: str, since: str, folder: str) -> list[str]:
     try:
-        risks = cli.call(operations.risks, destination, since, original)
+        risks = cli.call(operations.risks, destination, since)
         if folder:
             risks += [shown(risk) for risk in cli.call(operations.folder_risks, folder, destination)]
-    except (RefusedError, UsageError):  # the resend reports the same, unless the gateway is of an earlier release
+    except (RefusedError, UsageError):  # the resend reports the same
         return []
     return risks
 
 
-def _differences(cli: Invocation, destination: str, times: Sequence[str], reread: list[str] | None) -> list[str]:
+def _differences(cli: Invocation, destination: str, times: Sequence[str], reread: list[str]) -> list[str]:
     """Say what today's rules do to the rows that were written by others."""
     try:
-        found = cli.call(operations.preview, destination, times[0], times[1], reread or None)
+        found = cli.call(operations.preview, destination, times[0], times[1], reread)
     except (RefusedError, UsageError):  # as for the risks
         return []
     return _difference_lines(found)
@@ -155,7 +144,7 @@ def _difference_lines(found: list[Difference]) -> list[str]:
         if twice := doubling(difference):
             place = shown(place_of_old_rows(difference))
             lines.append(f"{heading}: {shown(twice)}, unless you first delete their old rows{place}")
-    return [*lines, "--original writes the rows as they were last written"] if lines else []
+    return lines
 
 
 def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:
@@ -183,7 +172,7 @@ def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:
 def _holes(cli: Invocation, found: Resend) -> list[Hole]:
     try:
         return cli.call(history.show)["holes"] if found["not_stored"] else []
-    except (RefusedError, UsageError, NoBrokerError):  # a gateway of an earlier release has no history
+    except (RefusedError, UsageError, NoBrokerError):  # the result stands without the causes of its holes
         return []
 
 
@@ -208,8 +197,6 @@ def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
     lines += [f"left out: {count} that {why}" for count, why in left_out if count]
     if sent_unnamed:
         lines.append(f"still a gap: {sent_unnamed} that have Sparkplug values that no stored birth names")
-    if found.get("omits_late"):
-        lines.append(f"{OMITS_LATE}: --own-times adds them")
     causes = [hole_cause(period, holes, found) for period in found["not_stored"]]
     for period, cause in zip(found["not_stored"], causes, strict=True):
         times = f"{time_of(period['from'])} to {time_of(period['to'])}"

@@ -285,16 +285,15 @@ def resend(
     until: str,
     folder: str = "",
     force: bool = False,
-    own_times: bool = False,
     correct_times: bool = False,
-    original: bool = False,
     reread: list[str] | None = None,
+    takeovers: dict[str, tuple[int, int]] | None = None,
 ) -> Resend:
     """Begin to queue a period again."""
 
 
 @command
-def resend_check(*, destination: str, since: str, original: bool = False) -> list[str]:
+def resend_check(*, destination: str, since: str) -> list[str]:
     """List the reasons why a resend may double rows."""
 
 

@@ -52,10 +52,9 @@ class Resend(Period):
     first_offset: NotRequired[int]  # of an output's repair: unless it is 0, it selects in place of the period
     error: str
     stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued
-    own_times: NotRequired[bool]  # it also takes the messages whose own times lie in the period
-    omits_late: NotRequired[bool]  # without that, it has left out such messages
     original: NotRequired[bool]  # each message is read by the reading options of its arrival, not by today's
-    reread: NotRequired[list[str]]  # the sources that it resends, with today's tags
+    reread: NotRequired[list[str]]  # the sources that it resends, with today's reading options and tags
+    takeovers: NotRequired[dict[str, tuple[int, int]]]  # by a new device's filter: the offset and time of its takeover
     only_topics: NotRequired[list[str]]  # the present and former topic filters of these sources, unless it is for all
     folder: NotRequired[str]  # the data folder of another gateway, which it reads in place of the history
     covered: NotRequired[Period]  # of which that folder has all that its gateway has not delivered

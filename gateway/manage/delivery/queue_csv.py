@@ -1,4 +1,4 @@
-"""Read the values of stored messages, for the export of a queue or of the history."""
+"""Read the values of stored messages, for an export."""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -54,17 +54,13 @@ def _stamp_of(limits: Limits, database: Path, client_id: str) -> Stamp:
 def csv_lines(messages: Iterable[Named], table: ValueTable) -> Iterator[bytes]:
     yield HEADER
     for found, births in messages:
-        yield from table.lines(_entry(found, births))
-
-
-def count_values(message: Named, table: ValueTable) -> int:
-    return sum(bool(value.get("name")) for value in table.values(_entry(*message)))
+        yield from table.lines(entry_of_message(found, births))
 
 
 def json_lines(messages: Iterable[Named], table: ValueTable) -> Iterator[bytes]:
     """Yield each message with its values in ``metrics``."""
     for found, births in messages:
-        row = {**queued_row(found), "metrics": table.values(_entry(found, births))}
+        row = {**queued_row(found), "metrics": table.values(entry_of_message(found, births))}
         yield json.dumps(row, ensure_ascii=False).encode() + b"\n"
 
 
@@ -77,7 +73,7 @@ def with_births(queue: Iterable[Waiting], database: Path) -> Iterator[Named]:
         births.note(found.message, found.arrived)
 
 
-def _entry(found: Waiting, births: list[KnownBirth]) -> Entry:
+def entry_of_message(found: Waiting, births: list[KnownBirth]) -> Entry:
     message, arrived = found.message, found.arrived if found.clock else None
     topic = message.topic.decode("utf-8", "replace")
     stored = unnamed_of(message, found.arrived, births) if topic.startswith("spBv1.0/") else None

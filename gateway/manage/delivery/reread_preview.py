@@ -15,6 +15,7 @@ from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Difference
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.takeovers import takeovers
 from gateway.values.model import Scalar
 
 PERIODS_MAX: Final = 20  # the newest
@@ -54,9 +55,13 @@ def differences(
 ) -> list[Difference]:
     """``receiver`` is the destination's ``Stamp.receiver``. A period whose samples do not differ is left out."""
     history_flush.flush(gateway.ask)
+    starts = takeovers(gateway, reread, since)
     original = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     corrected = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
-    corrections = corrected.corrections(receiver, reread)
+    corrections = [
+        correction._replace(start=max(correction.start, starts.get(correction.filter, correction.start)))
+        for correction in corrected.corrections(receiver, reread)
+    ]
     periods = {period for correction in corrections for period in _periods(correction, since, until)}
     for correction in corrections:
         correction.timeline.assign(correction.digest, correction.start, correction.end)

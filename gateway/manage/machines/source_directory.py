@@ -17,6 +17,9 @@ from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
 from gateway.common.base import acl
+from gateway.common.base.wording import first_few
+from gateway.common.errors import UsageError
+from gateway.common.messages import message
 from gateway.common.problems import catalogue, states
 from gateway.common.problems.problem import Found
 from gateway.common.problems.remedies import remedy_for_client
@@ -45,6 +48,7 @@ from gateway.common.status.sources import (
 from gateway.common.util.filter_index import FilterIndex
 from gateway.manage.machines.former_names import by_former_name
 
+_NAMED_MAX: Final = 20
 QUIET_MS: Final = 300_000  # for a source without a permitted silence of its own
 LISTED_MS: Final = 86_400_000  # a source that was not added is listed so long after its last message
 REFUSED_MS: Final = 900_000  # longer than clients wait between two attempts
@@ -128,14 +132,22 @@ def find_source(sources: Iterable[SourceSummary], name: str) -> SourceSummary | 
     """Look a source up by its name, or else by that of its login, input or declaration, or by its label or a client id.
 
     A machine is also found by the filter of its topics.
+    Raises UsageError for a label that several machines have.
     """
     added_first = sorted(sources, key=lambda source: source["kind"] not in ADDED)
     by_name = (source for source in added_first if source["name"] == name)
     by_part = (source for source in added_first if name in (source["login"], source["input"], source["declaration"]))
-    by_label = (source for source in added_first if name and source.get("label") == name)
     by_client = (source for source in added_first if name in source.get("own_clients", client_names(source)))
-    found = next(chain(by_name, by_part, by_label, by_client), None)
+    found = next(chain(by_name, by_part), None) or _by_label(added_first, name) or next(by_client, None)
     return found or by_former_name(added_first, name) or _by_filter(added_first, name)
+
+
+def _by_label(sources: Iterable[SourceSummary], label: str) -> SourceSummary | None:
+    labelled = [source for source in sources if label and source["label"] == label]
+    if len(names := sorted({source["name"] for source in labelled})) > 1:  # such as "Press 1" in two lines
+        text = "{label} is the label of {machines}: expected the name of one of them"
+        raise UsageError(message("ambiguous", text, label=label, machines=first_few(names, _NAMED_MAX)))
+    return next(iter(labelled), None)
 
 
 def _by_filter(sources: Iterable[SourceSummary], filter: str) -> SourceSummary | None:

@@ -49,7 +49,7 @@ def copy(
     A PLC needs its `address`, and its `password` if it has one. Another machine needs its `topic` filter or its `node`.
     """
     everyone = read_overview(gateway)["sources"]
-    source = require_source(gateway, everyone, name)
+    source = require_source(everyone, name)
     other = find_source((one for one in everyone if one["kind"] in ADDED), to)
     is_its_login = other is not None and other["kind"] == DEVICE and not other["declaration"] and not source["input"]
     if other is not None and (other is source or not is_its_login):

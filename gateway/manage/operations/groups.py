@@ -39,7 +39,7 @@ def set_(gateway: Gateway, names: list[str], group: str) -> Grouped:
     if not names:
         raise UsageError("names: expected at least one machine")
     checked = checked_group(group)
-    machines = require_machines(gateway, read_overview(gateway)["sources"], names)
+    machines = require_machines(read_overview(gateway)["sources"], names)
     with_keys_of_all(Edit(gateway), gateway, machines, {"group": checked}).save()
     return {"group": checked or "", "names": [machine["name"] for machine in machines]}
 
@@ -53,7 +53,7 @@ def expect(gateway: Gateway, names: list[str], silence: str) -> Expected:
         has_alarm = bool(SILENCE.parse(silence))
     except ValueError:
         raise UsageError(invalid("silence", silence, SILENCE.allowed)) from None
-    machines = require_machines(gateway, read_overview(gateway)["sources"], names)
+    machines = require_machines(read_overview(gateway)["sources"], names)
     declared = {rule.name for rule in gateway.settings.source if rule.has_topics}
     records, changes = read_records(gateway), []
     for machine in machines:

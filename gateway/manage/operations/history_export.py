@@ -4,12 +4,13 @@ import json
 import re
 from collections.abc import Iterator
 from itertools import chain
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.broker.core.model.history_coverage import Hole
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.features.conversion.rules_in_force import RulesOf
+from gateway.broker.history.index import NUMBER_MAX
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
@@ -20,10 +21,8 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.topics import check_filter
-from gateway.common.base.value_options import DEFAULTS
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
-from gateway.common.messages import message
 from gateway.common.status.history import CAUSES, RETAINED_LOG
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import parse_time, utc_ms
@@ -34,6 +33,9 @@ from gateway.manage.operation import Download, operation
 from gateway.manage.operations.queues import in_chunks, json_line
 from gateway.manage.spreadsheet import size_check
 from gateway.manage.wording import history_text
+
+if TYPE_CHECKING:
+    from gateway.manage.delivery.period_values import PeriodValues
 
 _NOTE: Final = re.compile(rb'(the history has a hole from [^"\r\n]*?)[",}\r]*$', re.MULTILINE)
 
@@ -46,57 +48,58 @@ def export(
     topic: str = "#",
     source: str = "",
     format: str = "jsonl",
-    own_times: bool = False,
 ) -> Download:
     """Download the stored messages of a period that the caller may read, whether they were delivered or are queued.
 
     `since` and `until` are durations before now (7d), ISO 8601 times or UTC milliseconds. `topic` is a filter, and
     `source` a source's name, GROUP/NODE or a prefix. `format` is `jsonl`, or `csv` with one row for each value.
-    The period selects by arrival. `own_times` adds the messages whose values have their own times in it.
+    The period selects by the values' times, as in a database, and ends just before `until`, unless that is given in
+    milliseconds. `jsonl` has each whole message with such a value.
     """
     if format not in ("jsonl", "csv"):
         raise UsageError(f"format {format}: expected jsonl or csv")
-    selection = selection_of(gateway, since, until, topic, source, own_times)
+    selection = selection_of(gateway, since, until, topic, source)
     is_running = _write_waiting(gateway, selection.since, selection.until)
     rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
-    # A remote caller gets only the warnings that precede the first chunk.
-    if until and not own_times and _reading(gateway, selection, rules_of).finds_late_values():
-        gateway.warn(message("omits_late", history_text.OMITS_LATE + ": {option[own_times]} adds them"))
     reading = _reading(gateway, selection, rules_of)
     messages = _messages(gateway, reading, is_running)
+    values = _values_in(selection, rules_of)
     if format == "csv":
-        from gateway.connectors.collect.value_table import ValueTable  # imported late: they load the Sparkplug decoder
-        from gateway.manage.delivery.queue_csv import csv_lines
-
-        table = ValueTable(DEFAULTS, exact_times=True, rules_of=rules_of)
-        lines: Iterator[bytes] = chain(csv_lines(messages, table), _csv_notes(reading, selection))
+        lines: Iterator[bytes] = chain(values.csv_lines(messages), _csv_notes(reading))
     else:
-        lines = (json_line(found) for found, _ in messages if not ends_in(found.message.props))
+        lines = (json_line(one[0]) for one in messages if not ends_in(one[0].message.props) and values.has_any(one))
         if gateway.caller.address:
             lines = chain(lines, _json_notes(reading))
     chunks = in_chunks(lines)
     return Download(f"history.{format}", chain([next(chunks)], chunks))  # a missing store fails here, not mid-stream
 
 
-def selection_of(gateway: Gateway, since: str, until: str, topic: str, source: str, own_times: bool) -> Selection:
+def selection_of(gateway: Gateway, since: str, until: str, topic: str, source: str) -> Selection:
     """Check the arguments of an export. Raises UsageError or QueueError."""
     first, last = parse_period(since, until)
     if not check_filter(topic, 0):
         raise UsageError(f"topic {topic}: expected a topic filter")
     if not (gateway.data_dir / DATABASE).is_file():
         raise QueueError(f"{gateway.data_dir / DATABASE}: there is no database")
-    return Selection(first, last, topic_selection(gateway, topic, source), own_times)
+    if not until:  # a device's clock may be ahead
+        last = NUMBER_MAX
+    elif not until.isdecimal():  # the next shift begins at that time
+        last -= 1
+    return Selection(first, last, topic_selection(gateway, topic, source), by_own_time=True)
+
+
+def _values_in(selection: Selection, rules_of: RulesOf) -> "PeriodValues":
+    from gateway.manage.delivery.period_values import PeriodValues  # it loads the Sparkplug decoder
+
+    return PeriodValues(selection.since, selection.until, rules_of)
 
 
 def require_room_in_workbook(gateway: Gateway, selection: Selection) -> None:
     """Raises TooLargeError."""
-    from gateway.connectors.collect.value_table import ValueTable  # imported late: they load the Sparkplug decoder
-    from gateway.manage.delivery.queue_csv import count_values
-
     rules_of = stored_revisions(gateway.data_dir, gateway.settings, lambda warning: None).as_stored()
-    table = ValueTable(DEFAULTS, exact_times=True, rules_of=rules_of)
+    values = _values_in(selection, rules_of)
     messages = ((one.message.topic, len(one.message.payload), one) for one in _reading(gateway, selection, rules_of))
-    size_check.require_room(messages, lambda stored: count_values((_waiting(stored), stored.births), table))
+    size_check.require_room(messages, lambda stored: values.count((_waiting(stored), stored.births)))
 
 
 def parse_period(since: str, until: str) -> tuple[int, int]:
@@ -152,11 +155,11 @@ def _waiting(stored: StoredMessage) -> Waiting:
     return Waiting(original, original.qos, 0, original.expires_at, stored.arrived, stored.clock)
 
 
-def _csv_notes(reading: Reading, selection: Selection) -> Iterator[bytes]:
+def _csv_notes(reading: Reading) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
     from gateway.connectors.collect.value_table import Entry, line_of
 
-    for hole in reading.missing() if selection.by_own_time and reading.manifest.is_on else reading.unread():
+    for hole in reading.missing() if reading.manifest.is_on else reading.unread():
         yield line_of(Entry("", b"", hole.first), {"note": _text_of(hole)})
 
 

@@ -29,7 +29,6 @@ def export(
     until: str = "",
     topic: str = "#",
     source: str = "",
-    own_times: bool = False,
     zone: str = "",
     by_machine: bool = False,
 ) -> Download:
@@ -44,9 +43,9 @@ def export(
         zone_named(zone or "UTC")
     except ValueError as error:
         raise UsageError(str(error)) from None
-    if refusal := check.function(gateway, since, until, topic, source, own_times)["refusal"]:
+    if refusal := check.function(gateway, since, until, topic, source)["refusal"]:
         raise RefusedError(refusal)
-    values = history_export.export.function(gateway, since, until, topic, source, "csv", own_times)
+    values = history_export.export.function(gateway, since, until, topic, source, "csv")
     with tempfile.TemporaryDirectory(prefix=DOWNLOAD_PREFIX, dir=gateway.data_dir) as folder:
         filters = machines.function(gateway) if by_machine else None
         file = workbook_of(values.chunks, Path(folder), zone, filters).file.open("rb")
@@ -60,11 +59,9 @@ def machines(gateway: Gateway) -> list[MachineFilter]:
 
 
 @operation("GET", "/history/workbook/check", OPERATOR, slow=True)
-def check(
-    gateway: Gateway, since: str, until: str = "", topic: str = "#", source: str = "", own_times: bool = False
-) -> WorkbookCheck:
+def check(gateway: Gateway, since: str, until: str = "", topic: str = "#", source: str = "") -> WorkbookCheck:
     """Tell whether a period clearly has too many values for a workbook, in far less time than the export takes."""
-    selection = history_export.selection_of(gateway, since, until, topic, source, own_times)
+    selection = history_export.selection_of(gateway, since, until, topic, source)
     try:
         history_export.require_room_in_workbook(gateway, selection)
     except TooLargeError as error:

@@ -93,9 +93,9 @@ def _chosen(gateway: Gateway, name: str, names: list[str], is_for_all: bool) -> 
         return None
     everyone = read_overview(gateway)["sources"]
     if len(names) > 1:
-        machines = require_machines(gateway, everyone, names)
+        machines = require_machines(everyone, names)
         return _Chosen(machines_text([machine["name"] for machine in machines]), machines)
-    source = require_source(gateway, everyone, name or names[0])
+    source = require_source(everyone, name or names[0])
     return _Chosen(source["name"], members_of(source, everyone))
 
 

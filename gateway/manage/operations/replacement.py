@@ -67,7 +67,7 @@ class Outlook(TypedDict):
 @operation("GET", "/sources/replace", ADMIN)
 def outlook(gateway: Gateway, name: str) -> Outlook:
     """Return what a replacement of an MQTT device or a Sparkplug node would move, and who may be its successor."""
-    source, records = require_source(gateway, read_overview(gateway)["sources"], name), read_records(gateway)
+    source, records = require_source(read_overview(gateway)["sources"], name), read_records(gateway)
     rule, successor = (
         SOURCES.find(gateway.settings, source["declaration"] or ""),
         swaps.likely_successor(records, _seen(gateway), source),
@@ -107,7 +107,7 @@ def replace(
         text = "{name}: expected one of {option[topic]}, {option[node]} and {option[address]}, or {option[fields]}"
         raise UsageError(message("exclusive_options", text, name=name))
     everyone = read_overview(gateway)["sources"]
-    source = require_source(gateway, everyone, name)
+    source = require_source(everyone, name)
     if source["input"]:
         has_more = bool(topic or node or fields or counters or finish)
         return _replace_plc(gateway, source["name"], source["input"], address, has_more)

@@ -19,7 +19,7 @@ from gateway.broker.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.acl import covers
-from gateway.common.base.destinations import SPARKPLUG_HOST, output_id, output_name, uplink_id
+from gateway.common.base.destinations import COLLECTOR, SPARKPLUG_HOST, output_id, output_name, uplink_id
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
@@ -71,16 +71,16 @@ OUTSIDE_LOG: Final = (
 
 
 @operation("GET", "/resend/risks", OPERATOR)
-def risks(gateway: Gateway, destination: str, since: str, original: bool = False) -> list[str]:
+def risks(gateway: Gateway, destination: str, since: str) -> list[str]:
     """Tell beforehand why a resend to this destination can double or misdate rows. An empty list knows no reason."""
-    return gateway.ask(commands.resend_check, destination=destination, since=since, original=original)
+    return gateway.ask(commands.resend_check, destination=destination, since=since)
 
 
 @operation("POST", "/resend/preview", OPERATOR, audited=False, slow=True)
 def preview(
     gateway: Gateway, destination: str, since: str, until: str = "", reread: list[str] | None = None
 ) -> list[Difference]:
-    """Tell which rows POST /resend would write otherwise than they were last written. It changes nothing.
+    """Tell which rows POST /resend with `reread` would write otherwise than they were last written. It changes nothing.
 
     Each entry is a period in which a source was read by other rules than today's. It names the values whose rows are
     `overwritten`, those whose old rows are `left`, and those that are `added`, as found in some of its messages.
@@ -91,7 +91,15 @@ def preview(
     first, last = parse_period(since, until)
     receiver = gateway.ask(commands.resend_receiver, destination=destination)
     sources = _declared_names(gateway, reread or [])
-    return differences(gateway, receiver, first, last, sources, topic_selection(gateway, "#")) if receiver else []
+    if not (receiver and sources):
+        return []
+    return differences(gateway, receiver, first, last, sources, topic_selection(gateway, "#"))
+
+
+def _takeovers(gateway: Gateway, sources: list[str], since: int) -> dict[str, tuple[int, int]]:
+    from gateway.manage.machines.takeovers import takeovers  # it loads the store
+
+    return dict(takeovers(gateway, sources, since))
 
 
 def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
@@ -175,8 +183,6 @@ def resend(
     until: str = "",
     force: bool = False,
     correct_times: bool = False,
-    own_times: bool = False,
-    original: bool = False,
     reread: list[str] | None = None,
 ) -> Resend:
     """Queue the messages of a period again, with their original times and Sparkplug as history.
@@ -186,19 +192,15 @@ def resend(
     report whose messages may never have entered the log. `force` also sends to a user with the role `device`.
     With `correct_times`, values that were sent before the clock was set get their right times. That doubles their
     rows unless the misdated ones were deleted.
-    The period selects by arrival, and `omits_late` tells if that has left out values of it. `own_times` adds those.
-    The messages are read with today's reading options, and with the tags of their time. `reread` resends only the
-    named sources, or all for `*`, and applies their tags of today too. Later repairs keep both corrections.
-    `original` gives the rows as they were last written: as at their arrival, or as an earlier resend corrected them.
+    It takes each message that has arrived in the period, or has a value of that period. The rows are written as they
+    were last written. `reread` corrects the past instead: it resends only the named sources, or all for `*`, with
+    today's reading options and tags. Later repairs keep the correction.
     """
-    if original and reread:
-        text = "expected either the original rows ({option[original]}) or today's tags ({option[reread]})"
-        raise UsageError(message("exclusive_options", text))
     sources = _declared_names(gateway, reread or [])
     if names_sources(sources) and not gateway.ask(commands.resend_receiver, destination=destination):
         raise UsageError(f"{destination} gets the original messages, to which no tags apply")
     before = read_stored(gateway)  # the copies do not fill what is lost later
-    _warn_of_shared_name(gateway, destination)
+    _require_clear_name(gateway, destination)
     state = gateway.ask(
         commands.resend,
         destination=destination,
@@ -206,9 +208,8 @@ def resend(
         until=until,
         force=force,
         correct_times=correct_times,
-        own_times=own_times,
-        original=original,
         reread=sources,
+        takeovers=_takeovers(gateway, sources, parse_period(since, until)[0]) if sources else None,
     )
     with _audited_if_interrupted(gateway, "resend.resend", destination=destination, since=since, until=until):
         return _result(gateway, _await_end(gateway, state), before)
@@ -222,9 +223,7 @@ def from_folder(
     since: str = "",
     until: str = "",
     force: bool = False,
-    own_times: bool = False,
     yes: bool = False,
-    original: bool = False,
 ) -> Resend:
     """Deliver the history and the queues of another gateway's data folder, which stays unchanged.
 
@@ -237,7 +236,7 @@ def from_folder(
         raise RefusedError(message("may_double_rows", text, risks="; ".join(found)))
     since = since or f"{0:011d}"
     before = read_stored(gateway)
-    _warn_of_shared_name(gateway, destination)
+    _require_clear_name(gateway, destination)
     state = gateway.ask(
         commands.resend,
         folder=folder,
@@ -245,8 +244,6 @@ def from_folder(
         since=since,
         until=until,
         force=force,
-        own_times=own_times,
-        original=original,
     )
     with _audited_if_interrupted(
         gateway, "resend.from_folder", folder=folder, destination=destination, since=since, until=until
@@ -270,12 +267,14 @@ def _await_end(gateway: Gateway, state: Resend) -> Resend:
     return state
 
 
-def _warn_of_shared_name(gateway: Gateway, name: str) -> None:
-    if sum(other.name == name for other in gateway.active.destinations if other.kind != SPARKPLUG_HOST) > 1:
-        gateway.warn(
-            f"several destinations are called {name}, and only one gets this resend; to choose, write "
-            f"{output_id(name)} for a database, '{uplink_id(name)}' for a broker, or a program's client id"
-        )
+def _require_clear_name(gateway: Gateway, name: str) -> None:
+    """A program's name may be its client id too, so the name alone means the program."""
+    kinds = [other.kind for other in gateway.active.destinations if other.name == name and other.kind != SPARKPLUG_HOST]
+    if len(kinds) > 1:
+        choice = f"write {output_id(name)} for a database, or '{uplink_id(name)}' for a broker"
+        if COLLECTOR not in kinds:
+            raise UsageError(f"several destinations are called {name}: {choice}")
+        gateway.warn(f"several destinations are called {name}, and only one gets this resend; to choose, {choice}")
 
 
 def _result_of_folder(gateway: Gateway, state: Resend, before: Stored) -> Resend:

@@ -47,7 +47,7 @@ def rename(gateway: Gateway, name: str, to: str, label: str | None = None) -> di
     `label` is what people call it; the empty text removes the label. A filter that stands for several machines is
     declared as a further source beside them, and returned as `group`.
     """
-    source = require_source(gateway, read_overview(gateway)["sources"], name)
+    source = require_source(read_overview(gateway)["sources"], name)
     keys: dict[str, Any] = {} if label in (None, source["label"]) else {"label": label or None}
     if label is not None and to == source["name"]:
         with_keys(Edit(gateway), gateway, source, keys).save()
@@ -98,7 +98,7 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     Its queued and stored values stay, and so does whatever it shares with another source.
     """
     everyone = read_overview(gateway)["sources"]
-    source = require_source(gateway, everyone, name)
+    source = require_source(everyone, name)
     request = _request(source, everyone, read_machines(gateway).carrier_of(source["name"]))
     removals = gateway.ask(commands.source_retire, dry_run=True, **request)
     _require_drained(source, removals)

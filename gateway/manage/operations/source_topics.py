@@ -66,7 +66,7 @@ def set_(gateway: Gateway, name: str, topics: list[str] | None = None) -> Topics
 
 
 def _device(gateway: Gateway, name: str) -> SourceSummary:
-    source = require_source(gateway, read_overview(gateway)["sources"], name)
+    source = require_source(read_overview(gateway)["sources"], name)
     if source["input"] or any(Part(topic).is_node for topic in source["topics"]):
         raise UsageError(f"{source['name']}: only an MQTT device has topic filters of its own")
     return source

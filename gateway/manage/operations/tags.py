@@ -199,7 +199,7 @@ def _tables(gateway: Gateway, names: Sequence[str]) -> list[MachineTable]:
         raise UsageError(f"expected 1 to {MACHINES_MAX} machines")
     everybody = read_overview(gateway)["sources"]
     records = functools.cache(lambda: read_records(gateway))  # only devices need them
-    sources = {source["name"]: source for source in (require_source(gateway, everybody, name) for name in names)}
+    sources = {source["name"]: source for source in (require_source(everybody, name) for name in names)}
     tables: list[MachineTable] = []
     for source in sources.values():
         if source["input"]:

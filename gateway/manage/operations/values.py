@@ -30,11 +30,11 @@ def watch(
     series = None
     if names:
         everyone = read_overview(gateway)["sources"]
-        if not (topics := [topic for name in names for topic in require_source(gateway, everyone, name)["topics"]]):
+        if not (topics := [topic for name in names for topic in require_source(everyone, name)["topics"]]):
             raise RefusedError(f"{names[0]} has sent no message yet")
         filter = common(topics)
         if source:
-            series = present_series(gateway.settings, require_source(gateway, everyone, source))
+            series = present_series(gateway.settings, require_source(everyone, source))
     require_filter(filter)
     is_of_source = index_of(topics).overlaps if names else bool
     return {"id": _watches.open(watching(gateway, filter, is_of_source, search, series))}

@@ -10,10 +10,10 @@ from gateway.common.util.units import count
 from gateway.manage.delivery.gap_ids import gap_kind, is_named
 from gateway.manage.delivery.report_events import machines_text
 from gateway.manage.operations import history, report, resend
-from gateway.manage.wording.history_text import OMITS_LATE, hole_cause, list_texts, names_text
+from gateway.manage.wording.history_text import hole_cause, list_texts, names_text
 from gateway.web.callers import HttpError
 from gateway.web.forms import storage
-from gateway.web.forms.fields import CHOICE, END_TIME, HIDDEN_WORDS, ON, SWITCH, TIME, Field
+from gateway.web.forms.fields import CHOICE, END_TIME, HIDDEN_WORDS, SWITCH, TIME, Field
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link
 from gateway.web.forms.resend_offers import REREAD
 from gateway.web.render import Values
@@ -50,7 +50,6 @@ _READING: Final = Field(
     options=((_ORIGINAL, "As they were last written"), (_TODAY, "With today's reading options and tags")),
 )
 _SWITCHES: Final = (
-    Field("own_times", "Also take values of this period that arrived outside it", SWITCH, preset=ON),
     Field("force", "Also send to a device", SWITCH, "It may take the copies as new commands.", section="Devices"),
     Field(
         "correct_times",
@@ -143,7 +142,7 @@ async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
         for state in await job.peek(resend.progress) or []
     ]
     for name in destinations:
-        risks = await job.peek(resend.risks, destination=name, since="0", original=True) or []
+        risks = await job.peek(resend.risks, destination=name, since="0") or []
         notes += [Note(f"Caution: {risk}.") for risk in risks]
     return notes
 
@@ -175,9 +174,7 @@ def _period(job: Job) -> Values:
     return {
         "destination": job.given["to"],
         "force": job.given["force"],
-        "own_times": job.given["own_times"],
         "correct_times": job.given["correct_times"],
-        "original": job.given["reading"] != _TODAY,
         "reread": _reread(job) if job.given["reading"] == _TODAY else None,
     } | times
 
@@ -226,8 +223,6 @@ async def _resent(job: Job, found: Resend) -> Content:
     notes += await _not_stored(job, found)
     if kept_since := found.get("kept_since"):
         notes.append(Note(f"Values from before {clock_of(kept_since)} may be missing: Forebay did not keep them all."))
-    if found.get("omits_late"):
-        notes.append(Note(f"{OMITS_LATE.capitalize()}.", True))
     if found["fills"]:
         notes.append(
             Note("The gaps that they fill close once they are delivered. The report then lists them as filled.")
@@ -237,9 +232,7 @@ async def _resent(job: Job, found: Resend) -> Content:
     else:
         rest = link("Resend the rest", "/resend", to=job.given["to"], since=found["stopped_at"], until=found["to"])
         again = "".join(  # a link cannot set a switch
-            f' For the rest, {"untick" if field.preset else "tick"} "{field.label}" again.'
-            for field in _SWITCHES
-            if job.given[field.name] != bool(field.preset)
+            f' For the rest, tick "{field.label}" again.' for field in _SWITCHES if job.given[field.name]
         )
         if job.given["reading"] == _TODAY:
             again += " For the rest, choose today's reading options and tags again."

@@ -254,15 +254,13 @@ def test_resend_continues_after_a_crash_with_the_copies_that_were_only_in_ram(ga
         assert set(before + numbers_in(archive.received)) == set(range(400))
 
 
-def test_period_names_the_option_for_late_values_which_then_adds_them(gateway, archive):
+def test_period_includes_its_late_values(gateway, archive):
     made = gateway.moment()
     gateway.machine.skip(3600)
     gateway.wire("plc").publish_done("works/oven", json.dumps({"timestamp": made, "heat": 7}).encode())
     period = f"--since {made - 10} --until {made + 10}"
-    assert "--own-times" in gateway.run(f"history export {period}").err
-    assert "--own-times" in gateway.run(f"resend {ARCHIVE} {period}").out
-    assert ",heat,7," in gateway.run(f"history export {period} --own-times --format csv").out
-    assert gateway.json(f"resend {ARCHIVE} {period} --own-times")["messages"] == 1
+    assert ",heat,7," in gateway.run(f"history export {period} --format csv").out
+    assert gateway.json(f"resend {ARCHIVE} {period}")["messages"] == 1
 
 
 def send_from_the_future(gateway):

@@ -77,9 +77,9 @@ def test_resend_corrects_its_period_and_a_repair_keeps_that(plant):
     send(plant, "3")
     plant.run("source set meter --quoted-numbers")
 
-    assert plant.run("resend db --since 1h --original", None).err == ""
+    assert plant.run("resend db --since 1h", None).err == ""
     assert energy(plant) == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
-    said = plant.run(f"resend db --since {since} --until {until}").err
+    said = plant.run(f"resend db --since {since} --until {until} --reread meter").err
     assert "overwrites the rows of kwh" in said
     assert energy(plant) == [("kwh", "1"), ("kwh", 2), ("kwh", "3")]
     plant.restart()
@@ -88,10 +88,8 @@ def test_resend_corrects_its_period_and_a_repair_keeps_that(plant):
         assert after == before
     assert energy(plant, "spare") == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
 
-    assert "has corrected rows" in plant.run("resend db --since 1h --original --dry-run").out
-    assert "has corrected rows" not in plant.run("resend spare --since 1h --original --dry-run").out
     plant.run("undo")
-    plant.run("resend db --since 1h", None)
+    plant.run("resend db --since 1h --reread meter", None)
     assert energy(plant) == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
 
 
@@ -101,9 +99,11 @@ def test_preview_names_the_rows_and_changes_nothing(plant):
     plant.run("source set meter --quoted-numbers")
     plant.send(METER, {"kwh": "2", "box": "A7"})
     plant.run("source set meter --device-field box")
-    found = [(row["overwritten"], row["left"], row["added"]) for row in plant.call(resend.preview, "db", "1h")]
+    found = [
+        (row["overwritten"], row["left"], row["added"]) for row in plant.call(resend.preview, "db", "1h", "", ["*"])
+    ]
     assert found == [(["kwh"], [], []), ([], ["box", "kwh"], ["A7/kwh"])]
-    assert [row["doubled"] for row in plant.call(resend.preview, "db", "1h")] == [[], ["kwh"]]
+    assert [row["doubled"] for row in plant.call(resend.preview, "db", "1h", "", ["*"])] == [[], ["kwh"]]
     before, after = plant.repair("db")
     assert after == before
 

@@ -64,7 +64,7 @@ class _Deferred(NamedTuple):
 class Job:
     """``start`` is the first log offset of the broker's present run, and ``decoded`` the prefix of decoded topics.
 
-    Set ``own_times``, ``original``, ``reread`` or ``folder`` in ``state`` before ``run``.
+    Set ``original`` or ``reread``, and perhaps ``folder``, in ``state`` before ``run``.
     """
 
     def __init__(
@@ -228,8 +228,7 @@ class Job:
 
         if first_offset := state.get("first_offset"):  # a step of the clock, or an uplink, can disorder the times
             return Selection(topics=is_subscribed, first=max(first_offset, self.next_offset()), end=end)
-        by_own_time = bool(state.get("own_times"))
-        return Selection(state["from"], state["to"], is_subscribed, by_own_time, first=self.next_offset(), end=end)
+        return Selection(state["from"], state["to"], is_subscribed, by_own_time=True, first=self.next_offset(), end=end)
 
     def _is_chosen(self, topic: str) -> bool:
         only_topics = self.state.get("only_topics")
@@ -272,7 +271,7 @@ class Job:
         reading.note_crash()
         # Without a period, the caller wants what the folder has.
         self._note_missing(reading.missing() if state["from"] else reading.damage.holes)
-        if reading.manifest.store_id in ("", history.manifest.store_id):
+        if self._is_of_this_store(reading):
             # A crash costs only messages that had been delivered.
             whole_from = max([state["from"], *(hole.last for hole in reading.missing() if hole.cause != CRASH)])
             state["covered"] = {"from": whole_from, "to": min(reading.last_active(), state["to"])}
@@ -295,8 +294,6 @@ class Job:
                     state["stopped_at"] = max(state["from"], min(state["stopped_at"], stored.arrived))
                 state["percent"] = source.percent
                 await self._waits.step()
-        if source.period.omits_late:
-            state["omits_late"] = True
 
     # Copying
 
@@ -305,8 +302,10 @@ class Job:
         try:
             await self._copy(stored)
             self._position = stored.message.offset
-        except StoppedError as error:  # the values of a late message can be of any part of the period
-            self._stop(str(error), state["from"] if state.get("own_times") else stored.arrived)
+        except StoppedError as error:
+            # After the period's end, late values of any part of the period may have arrived.
+            has_ended = state["to"] < state["id"] - MARGIN_MS
+            self._stop(str(error), state["from"] if has_ended else max(state["from"], stored.arrived))
 
     async def _copy(self, stored: StoredMessage) -> None:
         """Copy one message to each queue that should get it, or count why it is left out."""
@@ -402,9 +401,15 @@ class Job:
             copy.clock_state = UNSYNCHRONISED if clock_state == PROVISIONAL else clock_state
 
     def _mark_if_foreign(self, copy: Message, target: Target) -> None:
-        """The offset in another gateway's log says nothing about this gateway's revisions."""
+        """The offset in another folder's log says nothing about this gateway's revisions. The time does, if this
+        gateway has that folder's past, as after a restore.
+        """
         if self._foreign is not None and self._port.receiver_at(target) and not reading_in(copy.props):
-            copy.add_property(encode_reading(BY_ARRIVAL if self.state.get("original") else AS_NEW))
+            copy.add_property(encode_reading(BY_ARRIVAL if self._is_of_this_store(self._foreign) else AS_NEW))
+
+    def _is_of_this_store(self, reading: Reading) -> bool:
+        history = self._context.history
+        return history is not None and reading.manifest.store_id in ("", history.manifest.store_id)
 
     async def _queue(self, queue: str, original: StoredMessage, copy: Message, becomes_gap: bool) -> None:
         """Queue a copy as soon as there is room. Raises StoppedError."""

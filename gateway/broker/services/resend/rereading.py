@@ -8,6 +8,7 @@ from typing import Final, final
 from gateway.broker.history.revisions.keeper import RevisionKeeper
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.common.base.output_notes import LogPosition
+from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Resend
 
 JOIN_MS: Final = 10_000  # a message outside the period continues a run if it has arrived so soon after the last one
@@ -49,7 +50,8 @@ class Rereading:
             run = self._run = _Run(stored, is_in_period)
             self._runs += 1
         run.add(stored, is_in_period)
-        self._keeper.correct(receiver, topic, state.get("reread", ()), run.first, run.end)
+        takeovers = [LogPosition(*at) for own, at in state.get("takeovers", {}).items() if is_of_source(own, topic)]
+        self._keeper.correct(receiver, topic, state.get("reread", ()), max([run.first, *takeovers]), run.end)
 
     def skip(self) -> None:
         """Leave a message of the period as it is."""

@@ -175,7 +175,6 @@ async def test_export_takes_the_selection_of_the_page_and_the_format_of_its_path
         "source": "oven",
         "topic": "#",
         "format": "jsonl",
-        "own_times": True,
     }
 
 

@@ -282,15 +282,15 @@ def test_decoded_values_become_historical_and_nothing_else_changes(payload):
     assert as_historical(payload) == payload.replace(b"false", b"true")
 
 
-@pytest.mark.parametrize(("own_times", "after_ms"), [(False, 5000), (True, 0)])
-async def test_a_resend_by_own_times_that_stops_must_repeat_its_whole_period(own_times, after_ms):
+@pytest.mark.parametrize(("has_ended", "after_ms"), [(False, 5000), (True, 0)])
+async def test_a_stopped_resend_of_a_past_period_must_repeat_all_of_it_for_the_late_values(has_ended, after_ms):
     site = with_log()
     job = job_for(site, site.utc, each_step=lambda: site.b.advance(11_000))
     site.wait(5000)
     site.put(payload=b"0001", count=2)
     received(site)
     session_of(site.b, "historian").limits.full_bytes = 1
-    job.state["own_times"] = own_times
+    job.state["id"] = job.state["to"] + 60_000 * has_ended  # when it was asked for
     await job.run()
     assert job.state["stopped_at"] == job.state["from"] + after_ms
 

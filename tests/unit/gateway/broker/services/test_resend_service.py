@@ -163,8 +163,8 @@ async def test_a_repair_gives_way_to_a_users_resend_and_waits_for_it(monkeypatch
 
 async def test_a_folder_needs_no_history_and_goes_to_all_declared_queues():
     resends = started(has_history=False, lacks_history=True, declared_queues=["gone", *QUEUES])
-    state = ask(resends, destination="", folder="card", own_times=True)
-    assert (state["queues"], state["folder"], state["own_times"]) == (QUEUES, "card", True)
+    state = ask(resends, destination="", folder="card")
+    assert (state["queues"], state["folder"], state["original"]) == (QUEUES, "card", True)
 
 
 async def test_correcting_the_times_applies_to_one_resend():

@@ -11,10 +11,16 @@ from tests.unit.gateway.cli.scripted import Scripted
 )
 def test_export_passes_its_selection_and_counts_rows(tmp_path, format, content):
     gateway, file = Scripted({"history_export.export": Download("", [content])}), tmp_path / f"out.{format}"
-    result = gateway.run(f"history export {file} --since 2h --until 1h --topic a/b --source oven --own-times")
+    result = gateway.run(f"history export {file} --since 2h --until 1h --topic a/b --source oven")
     assert (result.out, file.read_bytes()) == (f"{file}: exported 2 rows\n", content)
-    selection = {"since": "2h", "until": "1h", "topic": "a/b", "source": "oven", "own_times": True}
+    selection = {"since": "2h", "until": "1h", "topic": "a/b", "source": "oven"}
     assert gateway.sent("history_export.export")[0].items() >= selection.items()
+
+
+def test_export_ends_just_before_a_clock_time():
+    gateway = Scripted({"history_export.export": Download("", [b""])})
+    gateway.run("history export --since 2026-01-01T06:00Z --until 2026-01-01T14:00Z")
+    assert gateway.sent("history_export.export")[0]["until"] == "1767275999999"
 
 
 def test_values_are_those_of_the_source_and_tag():

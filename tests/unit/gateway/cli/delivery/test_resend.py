@@ -51,7 +51,7 @@ def test_each_omission_is_named_and_only_a_loss_fails(changes, code, text):
     assert printed(result)[1].startswith(text)
 
 
-@pytest.mark.parametrize("option", ["force", "correct_times", "own_times", "original"])
+@pytest.mark.parametrize("option", ["force", "correct_times"])
 def test_each_option_reaches_the_gateway(option):
     gateway = resending()
     gateway.run(f"resend db --since 2h --until 1h --{option.replace('_', '-')}")
@@ -118,11 +118,7 @@ def test_gateway_that_tells_neither_risks_nor_holes_still_resends():
     assert "no longer stored" in gateway.run("resend db --since 2h").out
 
 
-def test_omitted_late_values_name_their_option():
-    assert "--own-times adds them" in resending(omits_late=True).run("resend db --since 2h").out
-
-
-@pytest.mark.parametrize("options", ["--own-times", "--correct-times --force", "--original", "--reread '*'"])
+@pytest.mark.parametrize("options", ["--correct-times --force", "--reread '*'"])
 def test_stopped_resend_continues_with_its_options(options):
     result = resending(error="full", stopped_at=4000).run(f"resend db --since 2h {options}")
     assert printed(result)[1].endswith(f"--until 00000009000 {options}")
@@ -132,9 +128,11 @@ def test_dry_run_prints_the_preview_with_the_doubled_readings_and_queues_nothing
     gateway = resending(["a risk"])
     moved = {"source": "meter", "to": 9000, "overwritten": [], "has_more": False}
     gateway.answers["resend.preview"] = [moved | {key: ["kwh"] for key in ("left", "added", "doubled")}]
-    result = gateway.run("resend db --since 2h --dry-run")
+    result = gateway.run("resend db --since 2h --reread '*' --dry-run")
     assert "a risk" in result.out and "the readings of kwh will then be in the database twice" in result.out
-    assert json.loads(gateway.run("resend db --since 2h --dry-run --json").out)["differences"][0]["doubled"] == ["kwh"]
+    assert json.loads(gateway.run("resend db --since 2h --reread '*' --dry-run --json").out)["differences"][0][
+        "doubled"
+    ] == ["kwh"]
     assert (result.code, gateway.sent("resend.resend")) == (0, [])
 
 
@@ -148,5 +146,5 @@ def test_preview_says_where_the_old_rows_are():
     gateway = resending()
     moved = {"source": "meter", "to": 9000, "overwritten": [], "has_more": False, "left_under": ["m/SN2"]}
     gateway.answers["resend.preview"] = [moved | {key: ["kwh"] for key in ("left", "added", "doubled")}]
-    said = gateway.run("resend db --since 2h --dry-run").out
+    said = gateway.run("resend db --since 2h --reread '*' --dry-run").out
     assert "leaves the old rows of kwh under m/SN2;" in said and "delete their old rows under m/SN2" in said

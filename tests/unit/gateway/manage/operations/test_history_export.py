@@ -14,22 +14,39 @@ from tests.unit.gateway.manage.export_settings import BY_ARRIVAL, OUTPUT
 from tests.unit.gateway.manage.prepared import prepared
 
 
-@pytest.mark.parametrize("own_times", [False, True])
-def test_export_tells_of_a_crash_and_of_the_late_values_that_it_leaves_out(tmp_path, own_times):
+def test_export_has_late_values_and_tells_of_a_crash(tmp_path):
     write_history(tmp_path, [[("a", b'{"timestamp":%d,"heat":7}' % T0, T0 + HOUR)], [("b", b"1", T0)]], is_running=True)
     gateway = prepared(tmp_path)
     with small_log(tmp_path / DATABASE):
-        text = b"".join(export.function(gateway, str(T0), str(T0 + 9), format="csv", own_times=own_times).chunks)
-    assert (b"heat" in text, bool(notes_in(text))) == (own_times, own_times)
+        text = b"".join(export.function(gateway, str(T0), str(T0 + 9), format="csv").chunks)
+    assert b"heat" in text and notes_in(text)
     assert "did not stop cleanly" in gateway.warnings[-1]
-    assert ("left out" in gateway.warnings[0]) != own_times
+
+
+@pytest.mark.parametrize("format", ["csv", "jsonl"])
+def test_each_value_is_in_the_export_of_one_shift(tmp_path, format):
+    def sample(time):
+        return b'{"timestamp":%d,"strokes":1}' % time
+
+    change = T0 + HOUR
+    buffer = b"[%s,%s]" % (sample(change - 1000), sample(change))
+    messages = [("a", sample(T0), change + 5), ("b", buffer, change + 6), ("c", b'{"strokes":1}', change + 7)]
+    write_history(tmp_path, [messages])
+    gateway = prepared(tmp_path)
+
+    def count(since, until):
+        text = b"".join(export.function(gateway, utc_text(since), utc_text(until), format=format).chunks)
+        return len(text.splitlines()) - (format == "csv")
+
+    with small_log(tmp_path / DATABASE):
+        assert (count(T0, change), count(change, change + HOUR)) == (2, 2)
 
 
 def exported_times(tmp_path, settings, topic, payload):
     write_history(tmp_path, [[(topic, payload, T0 + HOUR)]])
     gateway = prepared(tmp_path, settings)
     with small_log(tmp_path / DATABASE):
-        text = b"".join(export.function(gateway, str(T0 + HOUR), str(T0 + HOUR + 9), format="csv").chunks)
+        text = b"".join(export.function(gateway, str(T0), str(T0 + HOUR + 9), format="csv").chunks)
     return {row["time"] for row in csv.DictReader(text.decode().splitlines()) if row["metric"]}
 
 

@@ -11,6 +11,7 @@ from gateway.common.errors import UsageError
 from gateway.common.settings import rows
 from gateway.common.status.row_changes import row_text
 from gateway.manage.live_values import earlier_messages, value_watch
+from gateway.manage.machines.source_lookup import look_up, renamed_to, topics_of
 from gateway.manage.operations import acl, changes, tags
 from gateway.mqtt.encode import make_publish
 from sparkplug.topic import CERTIFICATES
@@ -345,10 +346,16 @@ def test_edit_of_many_machines_searches_and_rewrites_once(tmp_path, monkeypatch,
     assert [stored(gateway, "source", at) for at in range(30)] == [["ai1,ai1,bar", f"{n},{n},bar"] for n in heads]
 
 
-def test_label_of_two_machines_means_the_first_and_says_so(tmp_path, monkeypatch):
+def test_label_of_two_machines_is_refused(tmp_path):
     rows = (f'[[source]]\nname = "{name}"\nlabel = "Press"\ntopic = "meters/{name}/#"\n' for name in ("1", "2"))
     gateway = meter(tmp_path, text="".join(rows))
-    warnings = []
-    monkeypatch.setattr(gateway, "warn", warnings.append)
-    assert save(gateway, "Press", {"tag": "ai1", "cells": {"unit": "bar"}})["sources"] == ["1"]
-    assert "Press is the label of 1, 2; here it means 1" in warnings
+    before = gateway.settings.source
+    for attempt in (
+        lambda: save(gateway, "Press", {"tag": "ai1", "cells": {"unit": "bar"}}),
+        lambda: look_up(gateway, "Press"),
+        lambda: topics_of(gateway, "Press"),
+    ):
+        with pytest.raises(UsageError, match="Press is the label of 1, 2"):
+            attempt()
+    assert gateway.settings.source == before
+    assert renamed_to(gateway, "Press") is None

@@ -35,7 +35,7 @@ def site_with(*gaps, state="on", destinations=(), **resent):
 async def test_linked_times_are_exact_and_typed_ones_cover_their_second(typed, since, until):
     site = site_with()
     await site.open("/resend", typed, to="db", since=f"{NOON + 123}", until=f"{NOON + 5456}")
-    switches = {"force": False, "own_times": True, "correct_times": False, "original": True, "reread": None}
+    switches = {"force": False, "correct_times": False, "reread": None}
     assert site.calls(resend.resend) == [
         {"destination": "db", "since": f"{NOON + since}", "until": f"{NOON + until}", **switches}
     ]
@@ -44,8 +44,8 @@ async def test_linked_times_are_exact_and_typed_ones_cover_their_second(typed, s
 @pytest.mark.parametrize("switch", ["force", "correct_times"])
 async def test_risky_switch_is_set_by_the_visitor_and_not_by_a_link(switch):
     site = site_with()
-    await site.open("/resend", {switch: "on", "own_times": ""}, to="db", force="on", correct_times="on")
-    assert [key for key, value in site.calls(resend.resend)[0].items() if value is True] == [switch, "original"]
+    await site.open("/resend", {switch: "on"}, to="db", force="on", correct_times="on")
+    assert [key for key, value in site.calls(resend.resend)[0].items() if value is True] == [switch]
 
 
 async def test_correction_is_a_choice_and_the_form_says_what_it_does():
@@ -62,7 +62,7 @@ async def test_correction_is_a_choice_and_the_form_says_what_it_does():
     (table,) = content.tables
     assert [row[3:] for row in table.rows] == [("kwh, volts and more", "ai1", "none", "ai1")]
     await site.open("/resend", {"to": "db", "reading": "today"})
-    assert [(call["original"], call["reread"]) for call in site.calls(resend.resend)] == [(False, ["*"])]
+    assert [call["reread"] for call in site.calls(resend.resend)] == [["*"]]
 
 
 @pytest.mark.parametrize("state", [OFF, UNUSED])
@@ -123,7 +123,6 @@ async def test_button_of_a_gap_leaves_other_kinds_in_its_period_open():
         ({}, "no room."),
         ({"force": "on"}, 'For the rest, tick "Also send to a device" again.'),
         ({"correct_times": "on"}, 'For the rest, tick "Correct the times'),
-        ({"own_times": ""}, 'For the rest, untick "Also take values'),
     ],
 )
 async def test_stopped_resend_names_the_switches_that_its_link_cannot_set(typed, advice):
@@ -146,7 +145,7 @@ async def test_link_of_a_replacement_resends_only_its_sources_with_todays_tags()
     site = site_with()
     await site.open("/resend", {}, to="db", since=str(NOON), reading="today", reread="meter\nm/SN2/#")
     [call] = site.calls(resend.resend)
-    assert (call["destination"], int(call["since"]), call["original"]) == ("db", NOON, False)
+    assert (call["destination"], int(call["since"])) == ("db", NOON)
     assert call["reread"] == ["meter", "m/SN2/#"]
 
 

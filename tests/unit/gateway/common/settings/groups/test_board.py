@@ -30,7 +30,7 @@ def test_board_defaults_have_the_lowest_precedence(tmp_path: Path) -> None:
     sets = ("store.cache_bytes=67MiB", "board=pi-3")
     settings = load(SettingsOrigins(file, sets), {"FOREBAY_STORE_MAX_BYTES": "66MiB", "FOREBAY_BOARD": "pi-4"})
     assert (settings.store_cache_bytes, settings.on_board) == (67 << 20, "pi-3")
-    assert settings.store_cache_bytes == 8 << 20
+    assert settings.mqtt_max_waiting_bytes == 96 << 20
 
 
 def test_board_none_keeps_the_standard_defaults() -> None:
