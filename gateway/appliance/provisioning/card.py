@@ -291,7 +291,7 @@ def _collector(where: str, row: object) -> Preset:
     if not isinstance(client_id, str) or not client_id:
         raise CardError(f"{where}.client_id = {client_id!r}: expected a client id in quotes")
     options = {key: table[key] for key in OPTIONAL_KEYS if key in table}
-    if PRODUCTS[product.lower()].generates_id and "client_id" not in table and not options.setdefault("by_login", True):
+    if PRODUCTS[product.lower()].generates_id and "client_id" not in table and not options.get("by_login", True):
         raise CardError(f"{where}.client_id: without by_login, expected the Factry collector's UUID between asterisks")
     for key, value in options.items():
         try:

@@ -18,6 +18,7 @@ from gateway.broker.core.log.deferred_write import commit_for_session
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
+from gateway.broker.core.model.pace import RATE_MIN
 from gateway.broker.core.model.policy import FOREVER_MS, OUTAGE_MS, Policy
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound.scheduler import send_queued
@@ -81,6 +82,12 @@ class EngineKind(Kind):
     def policy(self, core: Core, session: Session) -> Policy:
         return EnginePolicy(core, session)
 
+    def check(self, core: Core, now: i64) -> None:
+        engine = engine_of(core)
+        if engine.writer is not None:
+            engine.live_rate = engine.writer.routed_count - engine.routed_at_check
+            engine.routed_at_check = engine.writer.routed_count
+
     def has_events(self, core: Core) -> bool:
         return core.has_engine and engine_of(core).busy()
 
@@ -91,6 +98,7 @@ def set_up(core: Core, now: i64) -> None:
     session.policy.apply()
     engine = engine_of(core)
     engine.writer = session
+    engine.routed_at_check = session.routed_count
     set_subscriptions(
         core,
         session,
@@ -299,6 +307,9 @@ class EnginePort:
         session = self._core.sessions.get(client_id)
         if session is None:
             return 0
+        if session.policy.paces:  # its messages pass no queue of its own, so all that goes to the engine counts as live
+            live_rate = engine_of(self._core).live_rate
+            return live_rate + max(live_rate, RATE_MIN)
         return session.limits.drain_rate
 
     def earliest(self, client_id: str) -> bool:

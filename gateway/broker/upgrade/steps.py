@@ -1,4 +1,7 @@
-"""The ordered list of the upgrade steps. The store runs ``bring_forward`` each time that it opens for writing."""
+"""The ordered list of the upgrade steps. The store runs ``bring_forward`` each time that it opens for writing.
+
+The step of ``destinations`` comes after these. It needs the settings, so the broker runs it once the store is open.
+"""
 
 import sqlite3
 from collections.abc import Callable

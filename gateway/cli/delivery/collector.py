@@ -23,7 +23,7 @@ from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.common.base.destinations import COLLECTOR, DestinationId
 from gateway.common.base.stamp import PAYLOAD
 from gateway.common.errors import NoBrokerError
-from gateway.common.settings.groups.collector import DELIVERY_KEYS, OPTIONS, is_sparkplug
+from gateway.common.settings.groups.collector import OPTIONS, is_sparkplug
 from gateway.common.settings.groups.values import Given
 from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_config import CA_COMMAND
@@ -33,7 +33,9 @@ from gateway.manage.operations.collectors import DRAIN_RATE, MAX_INFLIGHT
 app = typer.Typer(help="Add destinations that fetch their values, such as Ignition or Telegraf.", no_args_is_help=True)
 
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
-_VALUES_HELP = "Deliver named, dated values, read from JSON, line protocol, bare values or Sparkplug."
+_VALUES_HELP = (
+    "Deliver named, dated values, read from JSON, line protocol, bare values or Sparkplug; the default for Telegraf."
+)
 Host = Annotated[
     str, typer.Option("--host", help="Address at which the program reaches this gateway (default: the login's).")
 ]
@@ -41,7 +43,7 @@ Port = Annotated[
     int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
 ]
 Payload = Annotated[
-    str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.", show_default="json")
+    str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's own parser, in place of values.")
 ]
 Tls = Annotated[
     bool | None, typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener.")
@@ -99,7 +101,6 @@ def add(
     outage_s = seconds_of("--outage", outage)
     times = stamp.settings()
     has_plain = not all(map(is_sparkplug, topics))
-    undated = PRODUCTS[product].takes_points and values is None and not (times or payload) and has_plain
     can_ask = not cli.as_json and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
     has_chosen = values is not None or times or decoded or keys.get("accept_undated") is not None
     if PRODUCTS[product].needs_time_choice and can_ask and not has_chosen and has_plain:
@@ -108,9 +109,6 @@ def add(
             times = {"timestamp": PAYLOAD}
         else:
             keys = {**keys, "accept_undated": True}
-    if undated and can_ask:
-        reply = answer("Deliver named values that keep their times through an outage (--values)? [Y/n]", "--values")
-        values = reply.lower() in ("", "y", "yes")
     added = cli.call(
         collectors.add,
         str(product),
@@ -123,17 +121,15 @@ def add(
         stand_in,
         tls,
         decoded,
-        payload or "json",
+        payload,
         max_inflight,
         drain_rate,
         port,
-        values=bool(values),
+        values=None if values is None else bool(values),
         value_options=options_table(values) or None,
         **times,
         **without_empty(keys),
     )
-    if undated and not values and added.get("undated"):
-        print_error(f"without --values, {name} stores the values of an outage with the wrong time: that of delivery")
     added["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in added["set"]]
     if cli.printed_json(added):
         return
@@ -229,7 +225,7 @@ def _print_configuration(cli: Invocation, found: collectors.ShownCollector, **fo
     found["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in found["set"]]
     if cli.printed_json({**found, **for_json}):
         return
-    delivery = ", ".join(f"{key} = {json.dumps(key in found)}" for key in DELIVERY_KEYS)
+    delivery = ", ".join(f"{key} = {json.dumps(found.get(key, False))}" for key in ("queue_qos0", "keep_queue"))
     typer.echo(f"# destination {found['name']}: {delivery}")
     typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
     for line in found["set"]:

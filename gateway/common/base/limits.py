@@ -62,12 +62,12 @@ class Collector(NamedTuple):
     stamp: Stamp = NO_STAMP
     queue_qos0: bool = False  # queue QoS 0 messages on disk, and deliver them at QoS 1
     keep_queue: bool = False  # queue the filters whatever the client subscribes to, and across clean starts
-    grow_window: bool = False  # widen the inflight window for a client that acknowledges in batches
     default_window: int = UNSET  # the ``max_inflight`` of its client type, if that is only its product's default
     widest_window: int = 0  # the most that its product can hold; 0 = unknown
     is_output: bool = False  # the gateway's own process, which writes to a database
     by_login: bool = False  # its user gets its session under any client id
     generates_id: bool = False  # its product does not let the operator choose the client id
+    is_paced: bool = False  # its backlog is sent only a little faster than the live traffic
 
 
 @final
@@ -193,6 +193,11 @@ def queue_limits_of(limits: Limits, rule: ClientRule | None) -> ClientQueueLimit
     max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
     max_age_s = limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s
     return ClientQueueLimits(max_bytes, max_age_s, 0, 0)
+
+
+def has_logins(limits: Limits) -> bool:
+    """Tell whether the gateway can verify any user name."""
+    return limits.users.passwords is not None or limits.users.certificates or len(limits.realms) > 0
 
 
 def users_of(limits: Limits, realm: int) -> Users:

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.common.changes.snapshot import Values, is_stand_in
+from gateway.common.settings.earlier_settings import SHAPE_KEYS
 from gateway.common.settings.effects import Edited, Effect, TagTable
 from gateway.common.settings.kinds import Expiries, Kind
 from gateway.common.settings.row_kinds import Key, Rows, Unset
@@ -75,6 +76,11 @@ def key_at(path: Path) -> Key | None:
     """Return the declaration of the row's key that a path leads to or through."""
     rows = rows_at(path)
     return rows.keys.get(path[KEY - 1]) if rows and len(path) >= KEY else None
+
+
+def may_be_kept(path: Path) -> bool:
+    """Tell whether a path leads to a key for which a destination may keep another value than the default."""
+    return len(path) == KEY and path[-1] in SHAPE_KEYS.get(path[0], ())
 
 
 def rows_at(path: Path) -> Rows[Any] | None:
@@ -163,7 +169,8 @@ def _renames(path: Path, old: Branches, new: Branches) -> dict[str, str]:
     def content(member: dict[str, Any]) -> str:
         rest = {key: value for key, value in member.items() if key != _name_key(path, member)}
         if path[0] == "uplink":
-            rest.pop("client_id", None)  # its rename writes down the id that was derived from the name
+            rest.pop("client_id", None)  # its rename writes down what has followed from the name
+            rest.pop("status_topics", None)
         return json.dumps([_name_key(path, member), rest], sort_keys=True)
 
     arrived = {content(member): name for name, member in new.items() if name not in old}
@@ -190,7 +197,7 @@ def _declared_effect(path: Path, before: Any, after: Any, row: dict[str, Any]) -
     declared = TABLE.get(path[0]) if len(path) == SETTING else key_at(path)
     if declared is None or declared.effect is None:
         return None, whole
-    if len(path) > KEY or is_stand_in(before) or is_stand_in(after):
+    if len(path) > KEY or may_be_kept(path) or is_stand_in(before) or is_stand_in(after):
         return declared.effect, Edited(before, after, row)
     try:
         old, new = (_parsed(declared.kind, declared.default, value) for value in (before, after))

@@ -6,7 +6,18 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from gateway.common.base.wording import first_few
-from gateway.common.changes.differences import CELL, KEY, ROW, SETTING, TAG, Difference, Path, key_at, tags_at
+from gateway.common.changes.differences import (
+    CELL,
+    KEY,
+    ROW,
+    SETTING,
+    TAG,
+    Difference,
+    Path,
+    key_at,
+    may_be_kept,
+    tags_at,
+)
 from gateway.common.changes.machine_keys import by_key
 from gateway.common.changes.snapshot import is_stand_in, public
 from gateway.common.settings.effects import DELETES_ROWS, Cells
@@ -207,6 +218,8 @@ def _from_to(path: Path, before: Any, after: Any) -> str:
 
 
 def _unset(path: Path) -> str:
+    if may_be_kept(path):
+        return "not set"
     declared = TABLE.get(path[0]) if len(path) == SETTING else key_at(path) if len(path) == KEY else None
     default = None if declared is None else declared.default
     if isinstance(default, Unset):

@@ -57,9 +57,7 @@ _SHORT_OUTAGE: Final = "the destination is offline for less than {lasts}"
 _SHORT_OUTAGES: Final = "the destinations are offline for less than {lasts}"
 _SETTING_CHANGED: Final = "when the setting is changed"
 _CLIENT_CORRECTED: Final = "when the client connects with the corrected setting"
-_USE_QOS1: Final = (
-    "let it publish at QoS 1, or queue QoS 0 for each destination: `forebay collector set NAME --queue-qos0`"
-)
+_USE_QOS1: Final = "let it publish at QoS 1, or queue QoS 0 too: `forebay config set mqtt.upgrade_qos=true`"
 _LENGTHEN_SESSION: Final = "in the client, set a session expiry interval that is longer than the longest outage"
 _SET_ANY_CLOCK: Final = (
     "set the device's clock and time zone, or the gateway's; or date its values by arrival: `forebay source set NAME "
@@ -228,44 +226,12 @@ _not_queued: Final = functools.partial(
     recovery="no more messages for {subject} are being lost",
     link=_destinations("Change the destination, so that its messages are queued."),
 )
-COLLECTOR_LOSES_QOS0: Final = _not_queued(
-    name="collector_loses_qos0",
-    about=destinations.COLLECTOR,
-    message="the destination {subject} has lost QoS 0 messages; to queue them: {command}",
-    step="`{command}`",
-    general_step="run `forebay collector set NAME --queue-qos0`",
-    begins="a collector without `queue_qos0` loses QoS 0 messages",
-)
-COLLECTOR_DISCARDS_QUEUE: Final = _not_queued(
-    name="collector_discards_queue",
-    about=destinations.COLLECTOR,
-    message="the destination {subject} has discarded at least {count} messages with a clean session; to keep its "
-    "queue: {command}",
-    step="`{command}`",
-    general_step="run `forebay collector set NAME --keep-queue`",
-    begins="a collector without `keep_queue` discards its queue",
-)
-COLLECTOR_LOSES_TOPICS: Final = _not_queued(
-    name="collector_loses_topics",
-    about=destinations.COLLECTOR,
-    message="the destination {subject} loses the messages of {topics}, because it has no subscription to them; to "
-    "queue them: {command}",
-    step="`{command}`",
-    general_step="run `forebay collector set NAME --keep-queue`",
-    begins="a collector without `keep_queue` lacks a subscription to one of its topics",
-)
-UPLINK_LOSES_QOS0: Final = _not_queued(
-    name="uplink_loses_qos0",
-    message="the destination {name} has lost QoS 0 messages; to queue them: {command}",
-    step="`{command}`",
-    general_step="run `forebay uplink set NAME --queue-qos0`",
-    begins="an uplink without `queue_qos0` loses QoS 0 messages",
-)
 SUBSCRIBER_LOSES_QOS0: Final = _not_queued(
     name="subscriber_loses_qos0",
     message="{names} lost QoS 0 messages; to queue them: forebay config set mqtt.upgrade_qos=true",
     step="`forebay config set mqtt.upgrade_qos=true`",
-    begins="any other persistent subscriber with a QoS 1 or 2 subscription loses QoS 0 messages",
+    begins="a persistent subscriber that is no added destination, and has a QoS 1 or 2 subscription, "
+    "loses QoS 0 messages",
 )
 SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
     name="subscriber_discards_queue",
@@ -273,7 +239,7 @@ SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
     "its queue by adding it as a destination: forebay collector add",
     step="turn clean start off in the client, or keep its queue by adding it as a destination: "
     "`forebay collector add PRODUCT NAME --topic FILTER`",
-    begins="any other subscriber discards its backlog with a clean start",
+    begins="a subscriber that is no added destination discards its backlog with a clean start",
 )
 DEAD_LETTERS: Final = Problem(
     name="dead_letters",
@@ -991,21 +957,12 @@ COLLECTOR_BEHIND: Final = _behind(
     step="check the load of the destination's program and its database, its drain rate and its max_inflight",
     begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
 )
-COLLECTOR_WINDOW_FULL: Final = _behind(
-    name="collector_window_full",
-    about=destinations.COLLECTOR,
-    message="the destination {subject} falls further and further behind, with {queued} messages queued: its "
-    "inflight window is full; to widen it: {command}",
-    step="`{command}`",
-    general_step="run `forebay collector set NAME --grow-window`",
-    begins="it has grown for 30 s behind a full inflight window that cannot grow",
-)
 SUBSCRIBER_BEHIND: Final = _behind(
     name="subscriber_behind",
     message="the queue of {names} keeps growing behind a full inflight window of {window}; reconnect it after: "
     "forebay config set mqtt.max_inflight={wider}",
     step="`forebay config set mqtt.max_inflight={wider}`, then reconnect it",
-    begins="the same, for any other persistent subscriber",
+    begins="the queue of any other persistent subscriber has grown for 30 s behind a full inflight window",
 )
 REPUBLISH_BEHIND: Final = _behind(
     name="republish_behind",
@@ -1157,7 +1114,7 @@ COLLECTOR_CLEAN_START: Final = _surveyed(
     begins="a collector discards its queue with a clean start",
     ends=_CLIENT_CORRECTED,
     diagnosis=Diagnosis(
-        "its queue is deleted whenever it reconnects, unless it was added with keep_queue",
+        "its queue is deleted whenever it reconnects, unless it is an added destination with keep_queue",
         where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),

@@ -64,7 +64,6 @@ OF_DESTINATIONS: Final[Mapping[str, str]] = {
     "collector_undrained": "does not fetch its queue",
     "collector_stalled": "has acknowledged nothing",
     "collector_behind": "falls further and further behind",
-    "collector_window_full": "falls further and further behind",
     "collector_missing": "has never connected",
     "uplink_offline": "is offline",
     "uplink_paused": "is paused",

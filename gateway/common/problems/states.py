@@ -62,7 +62,6 @@ OF_DESTINATIONS: Final[Mapping[str, str]] = {
     "subscription_missing": "not subscribed",
     "subscription_refused": "not subscribed",
     "collector_behind": "falling behind",
-    "collector_window_full": "falling behind",
     "collector_skips": "refuses values",
     "dead_letters": "refuses values",
     "gap": "has a gap",

@@ -5,10 +5,9 @@ from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 VERIFYING_MODES: Final = ("require", "verify-ca", "verify-full")  # without ``libpq_url``, each of them verifies fully
-OPTIONAL_MODES: Final = ("allow", "prefer")
 _URL: Final = re.compile(r"(?i:postgres(?:ql)?)://(?:([^:/?#]*)@)?([^/?#@]+)(?:/([^?#]*))?(?:\?([^#]*))?#?")
 _OPTIONS: Final = {
-    "sslmode": ("disable", *OPTIONAL_MODES, *VERIFYING_MODES),
+    "sslmode": ("disable", "allow", "prefer", *VERIFYING_MODES),
     "target_session_attrs": ("read-write", "primary"),  # an output chooses such a server anyway
 }
 
@@ -18,11 +17,6 @@ class PostgresqlUrl(NamedTuple):
     servers: list[tuple[str, int]]
     database: str
     options: dict[str, str]
-
-    @property
-    def needs_libpq_url(self) -> bool:
-        has_new_option = self.options.get("sslmode") in OPTIONAL_MODES or "target_session_attrs" in self.options
-        return len(self.servers) > 1 or has_new_option
 
 
 def parse_postgresql_url(text: str) -> PostgresqlUrl:

@@ -24,7 +24,6 @@ class Preset(NamedTuple):
     publish_prefix: str = ""  # of the only topics that take telemetry, with {client_id}
     fixed_client_id: bool = False  # the credentials allow one client id or one session only
     user: str = ""  # the user name unless one is set, with {host} and {client_id}
-    limits_retained: bool = False  # it refuses frequent retained messages, so a new uplink gets retain = false
 
     @property
     def has_rules(self) -> bool:
@@ -85,7 +84,7 @@ PRESETS: Final[dict[str, Preset]] = {
             Fact("bandwidth", "512 KiB/s per connection; more is delayed", _AWS, "max_bytes_per_s", "512KiB"),
             Fact("inflight", "100 unacknowledged publishes", _AWS, "max_inflight", 100),
             Fact("QoS", "0 and 1", _AWS_MQTT, "max_qos", 1),
-            Fact("retain", "needs iot:RetainPublish, and takes one message/s per topic; off in new uplinks", _AWS),
+            Fact("retain", "needs iot:RetainPublish, and takes one message/s per topic", _AWS, "retain", False),
             Fact("topic depth", "7 slashes", _AWS, "max_topic_levels", 8),
             Fact("topic size", "256 bytes", _AWS, "max_topic_size", 256),
             Fact("filters per SUBSCRIBE", "8", _AWS),
@@ -99,7 +98,6 @@ PRESETS: Final[dict[str, Preset]] = {
         open=("$aws/",),
         uncounted=("$aws/rules/",),
         alpn_443=("x-amzn-mqtt-ca",),
-        limits_retained=True,
     ),
     "azure-event-grid": Preset(
         (
@@ -150,7 +148,3 @@ NO_PRESET: Final = Preset(())
 def publish_prefix(preset: str, client_id: str) -> str:
     """Return the prefix that all outgoing topics need, "" if there is none. A module's client id is DEVICE/MODULE."""
     return PRESETS.get(preset, NO_PRESET).publish_prefix.format(client_id=client_id.replace("/", "/modules/", 1))
-
-
-def limits_retained(preset: str) -> bool:
-    return PRESETS.get(preset, NO_PRESET).limits_retained

@@ -23,7 +23,7 @@ KEEP_ALIVE_S: Final = 60
 
 async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     """Raises BrokerLostError or ClientError, perhaps in a group. The broker has made the subscriptions."""
-    gateway_name = row.gateway_name or (own_name(data_dir) if row.offers("gateway_name") or row.gateway_tag else "")
+    gateway_name = row.gateway_name or (own_name(data_dir) if row.offers("gateway_name") or row.has_gateway_tag else "")
     control = await ControlStream.open(control_socket)
     last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
     watch = LossWatch(row.name, control, last_run)

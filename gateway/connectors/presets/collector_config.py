@@ -132,7 +132,7 @@ def _factry(wanted: CollectorSpec, password: str) -> list[str]:
         f"  password           {password}",
         f"  topics             {', '.join(wanted.topics)}",
         "The gateway knows it by its login, so its client id does not matter."
-        if wanted.keys and wanted.keys.get("by_login")
+        if (wanted.keys or {}).get("by_login", True)
         else f"Its client id is derived from its UUID and must match {wanted.client_id}.",
         *_trust(wanted),
         "Warning: the collector buffers in memory while its Historian is away, and a crash loses that buffer.",
@@ -276,7 +276,9 @@ def _ignition(wanted: CollectorSpec, password: str) -> list[str]:
 
 def _acknowledges_early(title: str, wanted: CollectorSpec) -> list[str]:
     lines = [f"Warning: {title} acknowledges a message before it is stored, so a crash loses what it holds in memory."]
-    if not wanted.drains_at:
+    if wanted.drain_rate is None and PRODUCTS[wanted.product].needs_pace:
+        return [*lines, "To keep that small, it catches up only a little faster than its live messages arrive."]
+    if not wanted.drain_rate:
         return [
             *lines,
             _advice(
@@ -288,7 +290,7 @@ def _acknowledges_early(title: str, wanted: CollectorSpec) -> list[str]:
     return [
         *lines,
         _advice(
-            f"To keep that small, it catches up at {wanted.drains_at} messages/s: ",
+            f"To keep that small, it catches up at {wanted.drain_rate} messages/s: ",
             "change that with forebay collector set --drain-rate.",
             "the collector's Catch-up rate.",
         ),

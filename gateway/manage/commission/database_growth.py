@@ -18,7 +18,7 @@ def growth_text(bytes_per_value: int, values_per_s: float) -> str:
 
 
 def growth_of(row: OutputRow) -> str:
-    growth = growth_text(PARTITIONED_BYTES if row.partitioned else row.database_type.value_bytes, 1000)
+    growth = growth_text(PARTITIONED_BYTES if row.is_partitioned else row.database_type.value_bytes, 1000)
     if not row.offers("retention"):
         return f"the database grows by {growth}, within its own retention"
     kept = (
@@ -31,7 +31,7 @@ def growth_of(row: OutputRow) -> str:
 
 def layout_of(row: OutputRow) -> str:
     """Return what the author of a script or a backup must know about the output's view, or "" if it creates none."""
-    if not row.partitioned:
+    if not row.is_partitioned:
         return ""
     return (
         f"Unless a table of that name existed, {row.table} is a view over compact tables. "

@@ -18,10 +18,9 @@ from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, COLLECTOR_KILLED, GATEWAY, HERE, NETWORK, NOTE, WARNING
 from gateway.common.problems.problem import argument
-from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug, set_command
+from gateway.common.settings.groups.collector import CollectorRule, covers_sparkplug, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
 from gateway.common.util.units import figure
-from gateway.connectors.presets.sparkplug_values import covers_sparkplug
 from gateway.manage.doctor.finding import Finding, Scope, finding_of
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.manage.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
@@ -52,10 +51,8 @@ def check(case: Case) -> Iterator[Finding]:
 
 def _session(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
     yield from _subscriptions(case, session, client)
-    yield from _defaults(case, session)
     yield from _sparkplug_values(case, session)
     yield from _exact_times(case, session)
-    yield from _by_login(case, session)
     if not session.persistent and case.speaks_sparkplug(session.client_id):
         return
     plain = [name for name in session.subscriptions if not split_share(name)[0]]
@@ -73,42 +70,8 @@ def _session(case: Case, session: Session, client: Client | None) -> Iterator[Fi
         yield from _catching_up(case, session)
 
 
-def _defaults(case: Case, session: Session) -> Iterator[Finding]:
-    """Offer the defaults of a new declaration to one that has none of them."""
-    rule = case.rule(session.client_id)
-    if session.queues_qos0 is False and (rule is None or (rule.topics and not rule.delivery())):
-        if command := case.better_defaults(session.client_id):
-            yield Finding(
-                "declaration_outdated",
-                NOTE,
-                f"{case.label(session.client_id)} lacks the defaults of a new destination",
-                "QoS 0 messages are not queued for it"
-                + (", and its queue depends on its subscriptions" if rule else ""),
-                command,
-                GATEWAY,
-                HERE,
-                collector=session.client_id,
-            )
-
-
-def _by_login(case: Case, session: Session) -> Iterator[Finding]:
-    """Offer it to Factry, whose client id changes when it is installed again."""
-    rule = case.rule(session.client_id)
-    if rule is not None and rule.traits.generates_id and rule.topics and not rule.by_login:
-        yield Finding(
-            "collector_known_by_id",
-            NOTE,
-            f"{case.label(session.client_id)} would not get its queue after a new installation",
-            "it is known by its client id, which follows from its UUID",
-            set_command(rule.name, ["by_login"]),
-            GATEWAY,
-            HERE,
-            collector=session.client_id,
-        )
-
-
 def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
-    """Offer exact times to an output or Telegraf that was declared without them."""
+    """Offer exact times to an output or Telegraf that lacks them."""
     rule = case.rule(session.client_id)
     if rule is None or rule.exact_times:
         return
@@ -122,7 +85,7 @@ def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
         "times_not_exact",
         NOTE,
         f"{case.label(session.client_id)} gets a checksum in each time, so readings of one moment cannot be joined",
-        "it was added without exact_times; earlier rows keep their keys, so a resend doubles none",
+        "exact_times is off; earlier rows keep their keys, so a resend doubles none",
         command,
         GATEWAY,
         HERE,
@@ -141,7 +104,7 @@ def _sparkplug_values(case: Case, session: Session) -> Iterator[Finding]:
             "sparkplug_not_values",
             NOTE,
             f"{case.label(session.client_id)} gets values, but Sparkplug messages as binary data",
-            "it was added without sparkplug_values",
+            "sparkplug_values is off",
             set_command(rule.name, ["sparkplug_values"]),
             GATEWAY,
             HERE,
@@ -162,12 +125,13 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
     name, product = session.client_id, case.product(session.client_id)
     row = "max_rate of that destination" if uplink_name(name) else f"drain_rate in the [[client_type]] row of {name}"
     if product.acknowledges_early and any(session.subscriptions.values()):
+        is_slowed = bool(session.drain_rate) or session.is_paced
         yield Finding(
             "collector_acknowledges_early",
-            WARNING if not session.drain_rate else NOTE,
+            NOTE if is_slowed else WARNING,
             f"{product.title} ({case.label(name)}) acknowledges messages before it has stored them",
             "a crash loses what it holds in memory"
-            + ("" if session.drain_rate else "; while it catches up, that can be most of its queue"),
+            + ("" if is_slowed else "; while it catches up, that can be most of its queue"),
             f"{row}, below the rate at which it stores",
             GATEWAY,
             HERE,
@@ -377,9 +341,7 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
     """Return the fix for a full window, and the role and machine on which to apply it."""
     name, rule = session.client_id, case.rule(session.client_id)
     wider = min(max(1000, 4 * session.window), WINDOW_MAX)
-    if rule is not None and not rule.grow_window:
-        fix = set_command(rule.name, ("grow_window", "max_inflight=0"))
-    elif wider <= session.window or (rule is not None and session.window >= (rule.traits.widest_window or wider)):
+    if wider <= session.window or (rule is not None and session.window >= (rule.traits.widest_window or wider)):
         return "its log, and a smaller batch size or flush interval", COLLECTOR, case.machine(name)
     elif rule is not None:
         fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"

@@ -1,4 +1,4 @@
-"""Show the outputs that fail, and offer the present defaults to those of an earlier release."""
+"""Show the outputs that fail, and offer the compact tables to those with a single table."""
 
 from collections.abc import Iterable, Iterator
 
@@ -15,23 +15,13 @@ def failing(outputs: Iterable[OutputStatus]) -> Iterator[Finding]:
             yield finding_of(faults.of_failing_output(row), row["url"], collector=row["session"])
 
 
-def check(uncompressed: Iterable[str], unpartitioned: Iterable[str]) -> Iterator[Finding]:
-    for name in uncompressed:
-        yield Finding(
-            "output_uncompressed",
-            NOTE,
-            f"the database {name} gets about ten times the bytes that it needs",
-            "it was added without gzip. If gateways share its database, --gateway-tag also keeps their series apart",
-            f"forebay output set {name} --gzip",
-            GATEWAY,
-            HERE,
-        )
+def check(unpartitioned: Iterable[str]) -> Iterator[Finding]:
     for name in unpartitioned:
         yield Finding(
             "output_single_table",
             NOTE,
             f"the database {name} uses a single table, whose rows are nearly three times as large and never expire",
-            f"it was added without partitioned; forebay output show {name} --move-sql prints SQL to move them",
+            f"partitioned is off; forebay output show {name} --move-sql prints SQL to move them",
             f"forebay output set {name} --partitioned",
             GATEWAY,
             HERE,

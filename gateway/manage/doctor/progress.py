@@ -1,7 +1,7 @@
 """Report uplinks and local clients whose queues are stalled."""
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final
 
 from gateway.broker.services.alarms import faults
@@ -9,7 +9,6 @@ from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE, NOTE, WARNING
 from gateway.common.problems.remedies import remedy_for, remedy_for_client
-from gateway.common.settings.groups.uplink import FULL_SPEED_NEEDS
 from gateway.common.status import failures
 from gateway.common.status.sessions import NOT_ADMITTED, RefusedLogin
 from gateway.common.status.uplinks import UplinkStatus, wait_text
@@ -34,37 +33,6 @@ def check(case: Case) -> Iterator[Finding]:
     yield from _clients(case)
     for login in case.snapshot.refused_logins:
         yield _refused(login, any(rule.name == login["user"] for rule in case.gateway.collectors))
-
-
-def retaining(uplinks: Iterable[str]) -> Iterator[Finding]:
-    """Offer the default of a new uplink to AWS to an earlier one."""
-    for name in uplinks:
-        yield Finding(
-            "uplink_retains",
-            NOTE,
-            f"the broker {name} gets retained messages as retained",
-            "AWS takes only one retained message a second for each topic, and refuses the others",
-            f"forebay uplink set {name} --no-retain",
-            GATEWAY,
-            HERE,
-        )
-
-
-def unpaced(has_default_window: Mapping[str, bool], uplinks: Iterable[UplinkStatus]) -> Iterator[Finding]:
-    """Offer the pace of a new uplink, and the window that goes with it, to the uplinks in ``has_default_window``."""
-    for uplink in uplinks:
-        name = uplink["name"]
-        if name in has_default_window and not uplink.get("remote_is_gateway"):
-            window = " --set max_inflight=auto" if has_default_window[name] else ""
-            yield Finding(
-                "uplink_unpaced",
-                NOTE,
-                f"the broker {name} gets its queue at full speed, and may drop messages for a slower subscriber",
-                f"the gateway cannot see such a loss. {FULL_SPEED_NEEDS} Then --catch-up full_speed ends this note",
-                f"forebay uplink set {name} --catch-up paced{window}",
-                GATEWAY,
-                HERE,
-            )
 
 
 def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:

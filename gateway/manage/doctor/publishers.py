@@ -104,8 +104,7 @@ def _published(
             **common,
         )
     elif low:
-        cures = [case.better_defaults(name) for name in losing]
-        cure = "; ".join(dict.fromkeys(cures)) if all(cures) else "forebay config set mqtt.upgrade_qos=true"
+        cure = "forebay config set mqtt.upgrade_qos=true"
         problem = catalogue.PUBLISH_QOS0_STORED if gateway.store_qos0 else catalogue.PUBLISH_QOS0
         found = problem.found(client.client_id, topics=_topics(low), cure=cure, fix=product.word(QOS))
         yield finding_of(found, machine, topic=_topics(low), **common)

@@ -13,7 +13,7 @@ from gateway.common.base.topics import matches as filter_matches
 from gateway.common.base.topics import without_share
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.problems.problem import Found, Problem
-from gateway.common.settings.groups.collector import CollectorRule, default_delivery, is_sparkplug, set_command
+from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Client, Route, Session
 from gateway.common.util.units import figure
 from gateway.manage.delivery.destination_names import label_among
@@ -184,18 +184,6 @@ class Case:
         return any(candidate and candidate.queues_qos0 for candidate in (session, *members)) and (
             qos > 0 or not name.startswith("$")
         )
-
-    def better_defaults(self, name: str) -> str:
-        """Return the command that gives a collector or uplink the defaults of a new one, or "" if it has them."""
-        rule, session = self.rule(name), self.sessions.get(name)
-        if rule is not None:
-            is_host = bool(self.direct_hosts) and any(map(is_sparkplug, rule.topics))
-            lacking = default_delivery(rule.product, rule.topics, is_host) - rule.delivery()
-            return set_command(rule.name, lacking) if lacking else ""
-        is_uplink = any(uplink_name(name) == row["name"] for row in self.snapshot.uplinks)
-        if is_uplink and session and not session.queues_qos0 and any(session.subscriptions.values()):
-            return f"forebay uplink set {uplink_name(name)} --queue-qos0"
-        return ""
 
     def _ended(self) -> Iterator[Session]:
         """Yield offline subscribers whose sessions ended on disconnect."""

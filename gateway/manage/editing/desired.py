@@ -44,7 +44,8 @@ def _explicit(gateway: Gateway) -> tuple[Settings, list[str]]:
     """Return the settings with their paths as written, and the names that the settings file has."""
     path = gateway.sources.config
     names = {} if path is None else dict(flat(sources.read(path), str(path)))
-    return load(dataclasses.replace(gateway.sources, folder=None)), [name for name in TABLE if name in names]
+    settings = load(dataclasses.replace(gateway.sources, folder=None), shapes=gateway.settings.kept_shapes)
+    return settings, [name for name in TABLE if name in names]
 
 
 def _value(settings: Settings, name: str) -> Any:
@@ -129,7 +130,8 @@ class Plan:
 
     def _take(self, name: str, value: object) -> object:
         value = masked.unmasked(self._gateway, name, value, self._missing)
-        old, new, show = _value(self._old, name), parsed(self._where, name, value), TABLE[name].kind.show
+        old, show = _value(self._old, name), TABLE[name].kind.show
+        new = parsed(self._where, name, self._old.completed(name, value))
         if new != old:
             self.settings[name] = value
             self._differ(name, show(old), show(new))

@@ -107,7 +107,8 @@ class Edit:
     def merged(self, kind: RowKind[_Named], name: str, keys: Row) -> dict[str, Any]:
         """Return a row as it would be with these keys, under its present name. None removes a key."""
         row = {**self.stored(kind, name), **keys, "name": name}
-        return {key: value for key, value in row.items() if value is not None}
+        given = {key: value for key, value in row.items() if value is not None}
+        return self._gateway.settings.completed_row(kind.table, given)
 
     def add(self, kind: RowKind[_Named], row: Row) -> "Edit":
         if self._path.exists():  # saving creates it otherwise

@@ -329,8 +329,7 @@ class Conversion:
         self.remark(line, f"{_STOP_FIRST}, which imports {path} ({content})")
 
     def _uplinks(self) -> None:
-        qos0 = self.result.taken.get("mqtt.mqueue_store_qos0_persistent")
-        rows = [bridge.row(queues_qos0=bool(qos0 and qos0.value)) for bridge in self._bridges]
+        rows = [bridge.row() for bridge in self._bridges]
         self.require("uplink", rows, self._bridges[-1].line)
         if any("password" in row for row in rows):  # the setting's own text masks them
             tables = tomlkit.array()

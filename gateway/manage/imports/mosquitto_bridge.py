@@ -70,7 +70,6 @@ class Bridge:
         self._version = ""
         self._tls = False
         self._if_tls: dict[str, object] = {}  # keys that the row gets only with TLS
-        self._qos0: list[Line] = []  # the topic lines with QoS 0
         self._notify = {"notifications": True, "notifications_local_only": False}
 
     def take(self, line: Line) -> bool:
@@ -121,15 +120,13 @@ class Bridge:
             return False
         return True
 
-    def row(self, queues_qos0: bool = False) -> dict[str, Any]:
+    def row(self) -> dict[str, Any]:
         """Return the uplink's table. Raises ImportFileError if it has no address or no topic."""
         where = f"{self.line.where}: connection {self.line.value}"
         if not self._addresses:
             raise ImportFileError(f"{where}: expected an address")
         if not self._rules:
             raise ImportFileError(f"{where}: expected a topic")
-        text = "QoS 0 as in mosquitto, so nothing is queued while the link is down; use QoS 1 to queue"
-        self.remarks += [] if queues_qos0 else [f"{line.where}: topic: {text}" for line in self._qos0]
         scheme = "mqtts" if self._tls else "mqtt"
         status = "local" if self._notify["notifications_local_only"] else "both"
         row = {
@@ -169,13 +166,12 @@ class Bridge:
             if pattern != last or not pattern:
                 refuse(line, "a topic cannot be mapped to an unrelated remote name")
             local, remote = f"{start}/" if start else "", f"{there}/" if there else ""
-        rule: dict[str, str | int] = {"direction": direction, "filter": pattern, "qos": int(qos)}
+        # At QoS 0, which is mosquitto's default, nothing would be kept during an outage.
+        rule: dict[str, str | int] = {"direction": direction, "filter": pattern, "qos": max(int(qos), 1)}
         if local:
             rule["local_prefix"] = local
         if remote:
             rule["remote_prefix"] = remote
-        if qos == "0":
-            self._qos0.append(line)
         self._rules.append(rule)
 
 

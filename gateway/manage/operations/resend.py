@@ -161,7 +161,7 @@ def _remedy_for_name(row: OutputRow, other_name: str) -> str:
     else:
         key = "tag gateway"
         fixed_name = next((tag.removeprefix("gateway=") for tag in row.tags if tag.startswith("gateway=")), "")
-        if not fixed_name and not row.gateway_tag:
+        if not fixed_name and not row.has_gateway_tag:
             return ""
     if not other_name:  # that gateway's settings had a name, or its points had none
         return "" if fixed_name else "give it the name and tags that it had on that gateway"

@@ -5,7 +5,7 @@ from typing import Final
 
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, OFF
 from gateway.common.messages import Message
-from gateway.common.settings.groups.collector import DELIVERY_KEYS, DELIVERY_SECTION, OPTIONS
+from gateway.common.settings.groups.collector import DELIVERY_SECTION, OPTIONS
 from gateway.common.settings.products import PRODUCTS
 from gateway.connectors.presets.collector_config import NEEDS_CA
 from gateway.manage.operations import collectors
@@ -17,8 +17,8 @@ from gateway.web.forms.key_fields import key_fields
 from gateway.web.render import Values
 
 _TITLES: Final = {name: product.title for name, product in PRODUCTS.items()} | {"other": "Another MQTT client"}
-_ON_WHEN_ADDED: Final = (*DELIVERY_KEYS, "by_login")
-_SWITCHES: Final = (*_ON_WHEN_ADDED, "no_tls")
+_ON_BY_DEFAULT: Final = ("queue_qos0", "keep_queue", "by_login")
+_SWITCHES: Final = (*_ON_BY_DEFAULT, "no_tls")
 _TOPICS: Final = Field(
     "topics", "Topic filters", LINES, "One per line, such as line4/# or spBv1.0/#", required=True, aka=("topic",)
 )
@@ -58,7 +58,7 @@ async def _preview(job: Job) -> Content:
 
 
 def _new(job: Job) -> Values:
-    turned_off = {key: False for key in _ON_WHEN_ADDED if not job.given[key]}  # else the operation decides
+    turned_off = {key: False for key in _ON_BY_DEFAULT if not job.given[key]}  # else the operation decides
     others = {key: value for key, value in payloads.others(filled(job.given)).items() if key not in _SWITCHES}
     product = PRODUCTS.get(job.given["product"])
     if product and product.needs_time_choice and job.given["payloads"] == OFF:
@@ -100,7 +100,7 @@ async def _collector(job: Job) -> Content:
     row = await job.run(collectors.show, name=job.name)
     job.warnings.clear()  # they are about the printed address
     limits = {key: row[key] or None for key in ("max_inflight", "drain_rate")}
-    values = dict.fromkeys(_ON_WHEN_ADDED, False) | row | limits | payloads.loaded(row)
+    values = dict.fromkeys(_ON_BY_DEFAULT, False) | row | limits | payloads.loaded(row)
     return Content(values=values, links=[link("Show its settings", "/collectors/show", name=job.name)])
 
 

@@ -6,7 +6,7 @@ from typing import Final
 from gateway.common.base.stamp import NO_STAMP
 from gateway.common.base.uplink_config import IN, OUT
 from gateway.common.settings.groups.replay import SparkplugTable
-from gateway.common.settings.groups.uplink import CATCH_UP_SECTION, FIELDS, PACED, QUEUE_SECTION, UNDECIDED
+from gateway.common.settings.groups.uplink import CATCH_UP_SECTION, FIELDS, PACED, QUEUE_SECTION
 from gateway.common.settings.uplink_presets import publish_prefix
 from gateway.common.util.units import count
 from gateway.manage.editing.uplink_rules import filters_of, local_filter, with_filters, with_live_first
@@ -19,7 +19,12 @@ from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields
 from gateway.web.forms.storage import DISCARD
 from gateway.web.render import Values
 
-_DEFAULTS: Final[Values] = {"queue_qos0": False, "timestamp_field": NO_STAMP.field, "timestamp_format": NO_STAMP.format}
+_DEFAULTS: Final[Values] = {
+    "queue_qos0": True,
+    "catch_up": PACED,
+    "timestamp_field": NO_STAMP.field,
+    "timestamp_format": NO_STAMP.format,
+}
 _FIELDS: Final = key_fields(
     FIELDS,
     Field(
@@ -101,13 +106,7 @@ def _keys(job: Job, edited: Values) -> Values:
 
 
 def _new(job: Job) -> Values:
-    row = {key: value for key, value in _keys(job, job.given).items() if value is not None}
-    # The operation knows when these defaults may be written.
-    if row.get("catch_up") == PACED and "max_rate" not in row:
-        del row["catch_up"]
-    if job.given["queue_qos0"]:
-        del row["queue_qos0"]
-    return {"uplink": row if job.given["queue_qos0"] else row | {"queue_qos0": False}}
+    return {"uplink": {key: value for key, value in _keys(job, job.given).items() if value is not None}}
 
 
 def _changes(job: Job) -> Values:
@@ -127,13 +126,9 @@ async def _uplink(job: Job) -> Content:
     row = await job.run(uplinks.show, name=job.name)
     values = _DEFAULTS | row | payloads.loaded(row) | spread("sparkplug", row.get("sparkplug"))
     values |= {way: filters_of(row.get("rules", []), way) for way in (OUT, IN)}
-    values["catch_up"] = row.get("catch_up", UNDECIDED)
     values["live_first"] = any(rule.get("live_first") for rule in row.get("rules", []))
     values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
-    options = dict(await uploads(job, file_keys(FIELDS)))
-    if values["catch_up"] == UNDECIDED:
-        choices = next(field.options for field in _FIELDS if field.name == "catch_up")
-        options["catch_up"] = ((UNDECIDED, "Not chosen yet: no pace"), *choices)
+    options = await uploads(job, file_keys(FIELDS))
     return Content([*stored_secrets(row), *_renamed(row.get("rules", []))], values=values, options=options)
 
 

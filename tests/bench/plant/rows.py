@@ -96,7 +96,7 @@ def declare(data: Path, shape: Shape) -> dict[str, str]:
     """Create the collector's user, and return the settings of a new declaration."""
     data.mkdir()
     Passwords(data / "passwd").add(COLLECTOR, COLLECTOR.encode())
-    keys = "queue_qos0 = true, keep_queue = true, grow_window = true"
+    keys = "queue_qos0 = true, keep_queue = true"
     return {
         "collector": f'[{{ name = "{COLLECTOR}", topics = ["{shape.filter}"], {keys} }}]',
         "client_type": f"{COLLECTOR}=application",

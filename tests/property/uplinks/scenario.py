@@ -3,12 +3,11 @@
 import random
 from typing import Any, NamedTuple
 
-from gateway.common.settings.groups.uplink import new_defaults
-
 TOPOLOGIES = ("one broker", "two routes", "two brokers", "balancer", "second Forebay")
 MISHAPS = ("cut", "cut", "silence", "hang", "down", "slow", "poison", "refusals", "lost session", "edit", "kill")
 CUT_AT = ("CONNECT", "CONNACK", "SUBSCRIBE", "SUBACK", "PUBLISH", "PUBACK", "PUBREC", "PUBREL", "PUBCOMP", "UNSUBACK")
 CLIENT_ID = "edge"
+FULL_SPEED = {"catch_up": "full_speed", "max_inflight": "as for clients"}
 OFFLINE_AFTER_S = 8
 COMMAND_EXPIRY_S = 4
 KEEP_ALIVE_S = 4
@@ -66,7 +65,7 @@ class Scenario:
             "addresses": [f"mqtt://127.0.0.1:{port}" for port in ports],
             "client_id": CLIENT_ID,
             "rules": [{"direction": way, "filter": filter, "qos": self.qos} for way, filter in filters],
-            **(new_defaults({}) if self.is_new else {"version": self.version}),
+            **({} if self.is_new else {"version": self.version, **FULL_SPEED}),
             "heartbeat": self.heartbeat_s,
             "keep_alive": KEEP_ALIVE_S,
             "ack_timeout": 3,

@@ -37,7 +37,6 @@ name = "{name}"
 topics = {json.dumps(topics)}
 queue_qos0 = true
 keep_queue = true
-grow_window = true
 [[client_type]]
 client_id = "{name}"
 type = "application"

@@ -6,7 +6,7 @@ from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
-NEW = Collector("historian", "historian", ("line/#",), queue_qos0=True, keep_queue=True, grow_window=True)
+NEW = Collector("historian", "historian", ("line/#",), queue_qos0=True, keep_queue=True)
 OLD = Collector("historian", "historian", ("line/#",))
 
 

@@ -142,7 +142,7 @@ class Output:
             self.task.cancel()
         self.broker.last_run |= last_run
         keys = {"name": "db", "type": "influxdb", "url": "http://127.0.0.1", "database": "plant", "topics": ["#"]}
-        keys["exact_times"] = exact_times
+        keys |= {"exact_times": exact_times, "gateway_tag": False}
         self.task = self._virtual.get_loop().create_task(runner.run(Outputs().row(keys, "output"), None, None))
 
     def wait(self, seconds=12):

@@ -91,7 +91,7 @@ class Trial(NamedTuple):
 
 def furnish(operator, remote_port):
     """Add what the problems of ``problem_cases`` are about."""
-    operator.run("collector add other historian -t line/# --no-grow-window --no-keep-queue --no-queue-qos0")
+    operator.run("collector add other historian -t line/# --no-keep-queue --no-queue-qos0")
     operator.run(f"uplink add hq mqtt://127.0.0.1:{remote_port} --out line/# --no-queue-qos0")
     settings = operator.gateway.system.config
     settings.write_text(settings.read_text().replace('name = "hq"', 'name = "hq"\nmax_payload = 100'))
@@ -197,12 +197,9 @@ def _restart(operator, line):
 
 
 TRIALS = (
-    Trial("collector set historian --grow-window --max-inflight", sets="grow_window = true"),
-    Trial("collector set historian --grow-window --keep-queue --queue-qos0", sets="keep_queue = true"),
     Trial("collector set historian --accept-undated", sets="accept_undated = true"),
     Trial("collector set historian --timestamp", sets="timestamp = "),
     Trial("collector add", sets='name = "mes"', words={"PRODUCT": "other", "NAME": "mes", "FILTER": "mes/#"}),
-    Trial("uplink set hq --queue-qos0", "hq"),
     Trial("uplink admit", sets="trusted_users"),
     Trial("uplink list", "hq"),
     Trial("uplink test", "127.0.0.1"),

@@ -15,7 +15,7 @@ import pytest
 from gateway.broker.net.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
-from gateway.common.settings.groups.output import new_defaults
+from gateway.common.settings.groups.output import with_shape
 from gateway.web.forms.routes import FORMS
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.plc import NodeOpcua
@@ -147,7 +147,6 @@ def test_every_edit_form_submitted_unchanged_changes_nothing(site):
             {"values": {"time_zone": "+01:00", "decimal_comma": True, "unit_field": "u"}},
         ),
         ("collector", "failover_client_id", "spare", {"failover_client_id": "spare"}),
-        ("collector", "grow_window", "on", {"grow_window": True}),
         ("collector", "topics", "c/#", {"topics": ["c/#"]}),
         ("mapping", "device", "{3}", {"device": "{3}"}),
         ("mapping", "max_nodes", "7", {"max_nodes": 7}),
@@ -216,7 +215,7 @@ def test_an_admin_tests_adds_and_removes_an_output(site):
     page = site.admin.get("/destination?name=rows")
     assert page.printed.startswith("SELECT"), page.html
     assert "CREATE TABLE" in site.admin.get("/outputs/sql?name=rows").printed
-    assert site.row("output", "rows") == typed | {"topics": ["rows/#"]} | new_defaults("postgresql")
+    assert site.row("output", "rows") == with_shape(typed | {"topics": ["rows/#"]})
     done(site.admin.submit("/outputs/pause?name=rows"))
     assert site.row("output", "rows")["paused"]
     done(site.admin.submit("/outputs/resume?name=rows"))
@@ -370,8 +369,8 @@ def test_presets_are_the_safe_choices(site):
     done(site.admin.submit("/collectors/add", {"name": "safe", "topics": "spBv1.0/#"}))
     done(site.admin.submit("/uplinks/add", UPLINK | {"name": "safe", "out": "spBv1.0/#"}))
     collector, uplink = site.row("collector", "safe"), site.row("uplink", "safe")
-    assert all(collector[key] is True for key in ("values", "queue_qos0", "keep_queue", "grow_window"))
-    assert uplink["queue_qos0"] is True and not {"values", "timestamp"} & uplink.keys(), "payloads stay unchanged"
+    assert all(collector[key] is True for key in ("values", "queue_qos0", "keep_queue"))
+    assert not {"queue_qos0", "values", "timestamp"} & uplink.keys(), "payloads stay unchanged"
     assert [*collector["topics"], uplink["rules"][0]["filter"]] == ["spBv1.0/#", "spBv1.0/#"]
 
 

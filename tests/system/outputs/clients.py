@@ -3,7 +3,7 @@
 import contextlib
 import time
 
-from gateway.common.settings.groups.output import Outputs, new_defaults
+from gateway.common.settings.groups.output import Outputs
 from gateway.connectors.outputs.database_types import open_connections
 from tests.support.peers.databases import PASSWORD, USER
 
@@ -11,7 +11,7 @@ from tests.support.peers.databases import PASSWORD, USER
 def client_of(server, **keys):
     row = {"name": "history", "type": server.type, "url": server.url(), "topics": ["#"], "database": "plant"}
     login = {} if "token" in keys else {"user": USER, "password": PASSWORD}
-    parsed = Outputs().row(row | new_defaults(server.type) | login | keys, "output")
+    parsed = Outputs().row(row | login | keys, "output")
     return contextlib.closing(open_connections(parsed, "north")[0])
 
 

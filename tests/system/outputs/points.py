@@ -2,7 +2,7 @@
 
 import time
 
-from gateway.common.settings.groups.output import Outputs, new_defaults
+from gateway.common.settings.groups.output import Outputs
 from tests.support.peers.databases import PASSWORD, USER
 
 NOW, DAY = time.time_ns() // 10**9 * 10**9, 86_400 * 10**9
@@ -26,4 +26,4 @@ EACH_KIND = [point(NOW + tie, fields) for tie, fields in enumerate(FIELDS)]
 
 def row_of(server, **keys):
     given = {"name": "db", "type": "postgresql", "url": server.url(), "database": "plant", "topics": ["#"]}
-    return Outputs().row(new_defaults("postgresql") | given | {"user": USER, "password": PASSWORD} | keys, "output")
+    return Outputs().row(given | {"user": USER, "password": PASSWORD} | keys, "output")

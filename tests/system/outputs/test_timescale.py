@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from gateway.common.settings.groups.output import Outputs, new_defaults
+from gateway.common.settings.groups.output import Outputs
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.postgresql.client import PostgreSql
 from tests.support.peers.databases import PASSWORD, USER
@@ -20,7 +20,7 @@ def point(at):
 
 def row_of(server, **keys):
     given = {"name": "db", "type": "postgresql", "url": server.url(), "database": "plant", "topics": ["#"]}
-    return Outputs().row(new_defaults("postgresql") | given | {"user": USER, "password": PASSWORD} | keys, "output")
+    return Outputs().row(given | {"user": USER, "password": PASSWORD} | keys, "output")
 
 
 @pytest.fixture

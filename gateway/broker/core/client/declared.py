@@ -13,7 +13,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.client.policy import ClientPolicy
+from gateway.broker.core.client.policy import ClientPolicy, is_proven
 from gateway.broker.core.model.broker_state import Core, Kind
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Session
@@ -81,12 +81,14 @@ def former_session(core: Core, collector: Collector) -> Session | None:
     """Return the session that has a collector's queue under an id which is no longer the collector's."""
     own = [session for session in core.collectors if session.user == collector.user]
     if not own and collector.by_login:  # it was changed while the gateway was stopped, or removed and added again
+        has_had_client = collector.user in core.collector_clients.client_ids  # else a used session is another program's
         own = [
             session
             for session in core.by_sid.values()
             if session.durable
             and session.user == collector.user
             and session.auth_method != UNVERIFIED
+            and (has_had_client or session.must_resubscribe)
             and users_of(core.limits, session.realm) is core.limits.users
         ]
     if not own or any(serves(session, collector) for session in own):
@@ -127,7 +129,7 @@ def assign(core: Core) -> None:
             session is not None
             and session.durable
             and session.user == collector.user
-            and (session.auth_method != UNVERIFIED or session.must_resubscribe)
+            and (is_proven(core.limits, session.auth_method) or session.must_resubscribe)
         ):
             found.setdefault(session, collector)
     for session in [*core.collectors, *found]:
@@ -136,9 +138,9 @@ def assign(core: Core) -> None:
 
 def admitted(core: Core, session: Session, now: i64) -> None:
     """Apply the declarations if a collector has just created or adopted a session."""
-    if session not in core.collectors and session.auth_method != UNVERIFIED:
+    if session not in core.collectors and is_proven(core.limits, session.auth_method):
         for collector in core.limits.declared:
-            if (collector.keep_queue or collector.queue_qos0 or collector.grow_window) and serves(session, collector):
+            if serves(session, collector):
                 ensure(core, now)
                 return
 

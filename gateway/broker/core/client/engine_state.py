@@ -51,6 +51,8 @@ class EngineState:
         self.writer: Session | None = None
         self.connection: Connection | None = None  # the writer's connection, while the engine takes messages
         self.is_cursor_stored: bool = False  # the writer's cursor was stored
+        self.live_rate: int = 0  # messages that went to the writer in the last second
+        self.routed_at_check: int = 0  # the writer's count at the end of that second
         self.events: list[EngineEvent] = []
         self.settled: list[tuple[str, int]] = []  # client id and engine position of acknowledged or dropped ones
 

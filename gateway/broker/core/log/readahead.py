@@ -32,7 +32,7 @@ from gateway.broker.core.log.durable_queue import (
 from gateway.broker.core.log.group_commit import offset_of, pending_targets
 from gateway.broker.core.log.scan import READ_BYTES, has_unreadable, rows_by_segment, schedule_read
 from gateway.broker.core.log.segments import row_ids_after
-from gateway.broker.core.model.backlog import Backlog
+from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, Backlog
 from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, Core, ReadRetry, SegmentRead
 from gateway.broker.core.model.log_row import LogRow, target_of
 from gateway.broker.core.model.message import Message, Segment
@@ -350,16 +350,22 @@ def load_entry(core: Core, backlog: Backlog, entry: Entry, inflight: set[int]) -
 
 
 def expire(core: Core, read: SegmentRead, now: int) -> list[Backlog]:
-    """Drop the expired messages in these segments, except inflight ones."""
+    """Drop the expired messages in these segments, except inflight ones. A database's queue keeps them."""
     for segment, rows in rows_by_segment(core, read, None):
         if has_unreadable(rows):
             segment.expires_at = now + 10 * RETRY_MS_MAX
             core.add_timer(segment.expires_at, SEGMENT_EXPIRED, segment.id)
             continue
         for backlog in all_backlogs(core):
-            if segment.id in backlog.pending_by_segment and not backlog.is_counting_prior():
+            is_affected = segment.id in backlog.pending_by_segment and not backlog.is_counting_prior()
+            if is_affected and not is_of_output(core, backlog):
                 for row_id, row in rows.items():
                     for entry in entries_for(backlog, row_id, row):
                         drop_entry(core, backlog, entry.message, EXPIRED, now)
                 count_damage(core, backlog, segment, rows, now)
     return []
+
+
+def is_of_output(core: Core, backlog: Backlog) -> bool:
+    session = core.by_sid.get(backlog.sid % PRIORITY_SID_STEP)
+    return session is not None and session.policy.is_output

@@ -267,7 +267,7 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
     delivery = backlog.loaded_deliveries.head()
     if delivery.packet_id:
         return send_restored(core, session, connection, backlog, now)
-    if delivery.message.expires_at and has_expired(core, delivery, now):
+    if delivery.message.expires_at and not session.policy.is_output and has_expired(core, delivery, now):
         drop(core, session, pop(backlog), EXPIRED, now)
         return True
     if connection.flush.path == DEVICE and (drop_reason := device_drop_reason(session, backlog, delivery.message, now)):
@@ -279,7 +279,8 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
         verdict = session.policy.screen(backlog, delivery, now)
         if verdict != PASS:
             return verdict == SET_ASIDE
-    elif (session.checks_acl_at_delivery or backlog is session.unsubscribed_backlog) and is_denied(session, delivery):
+    checks_acl = session.checks_acl_at_delivery or backlog is session.unsubscribed_backlog
+    if checks_acl and not session.policy.keeps_queue and is_denied(session, delivery):
         drop(core, session, pop(backlog), ACL, now)  # it can no longer wait for a permission
         return True
     if awaits_birth(core, session, connection, delivery, now):

@@ -1,9 +1,10 @@
 """Give a collector that is known by its login its session, whatever client id it has.
 
-As in failover.py, the id in its CONNECT is replaced by that of the session. Three rules protect the queue:
+As in failover.py, the id in its CONNECT is replaced by that of the session. Four rules protect the queue:
 
 - A client without a persistent session, such as a tool that borrows the login, keeps its own id.
 - A client with an unknown id is refused while another has the session.
+- A login that other persistent sessions share does not tell which client is the collector.
 - Each change to an unknown id is recorded, and raises an alarm.
 """
 
@@ -15,9 +16,19 @@ from gateway.broker.core.model.collector_clients import META_PREFIX, Replacement
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.session import failover, stored_state
 from gateway.common.base.identity import UNVERIFIED, quoted
-from gateway.common.base.limits import Collector, users_of
+from gateway.common.base.limits import Collector, has_logins, users_of
 from gateway.common.base.name_patterns import matches
 from gateway.mqtt.packets import Connect
+
+
+def name_without_logins(core: Core, connect: Connect) -> None:
+    """On a gateway without logins and rules, a client id is enough: its client counts as that collector's user."""
+    if has_logins(core.limits) or core.limits.acl is not None:
+        return
+    for collector in core.limits.declared:
+        if not collector.is_output and connect.client_id == collector.client_id:
+            connect.username = collector.user
+            return
 
 
 def collector_of(core: Core, connection: Connection, connect: Connect) -> Collector | None:
@@ -26,8 +37,19 @@ def collector_of(core: Core, connection: Connection, connect: Connect) -> Collec
         return None
     for collector in core.limits.declared:
         if collector.by_login and collector.user == connect.username:
-            return collector
+            return None if is_shared(core, collector) else collector
     return None
+
+
+def is_shared(core: Core, collector: Collector) -> bool:
+    """Tell whether other programs use the login. With generated ids, their sessions are those of the collector."""
+    if collector.generates_id or "*" in collector.client_id or "?" in collector.client_id:
+        return False
+    for session in core.by_sid.values():
+        if session.durable and session.user == collector.user and session not in core.collectors:
+            if not is_declared_id(collector, session.client_id):
+                return True
+    return False
 
 
 def redirect(core: Core, collector: Collector, connect: Connect) -> str:

@@ -180,6 +180,7 @@ def on_authenticated(core: Core, connection: Connection, ok: bool, now: i64) -> 
     if not connect.username:
         connection.auth_method = UNVERIFIED
     if ok:
+        by_login.name_without_logins(core, connect)
         user = connect.username or ""
         connection.is_input = connection.auth_method != UNVERIFIED and user.startswith(INPUT_USER_PREFIX)
         own_id = connect.client_id

@@ -13,13 +13,14 @@ from gateway.broker.core.log.retention import backlog_bytes
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.pace import STEP_MS
 from gateway.broker.core.model.policy import PASS, WAIT
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.pressure.eviction import victims
 from gateway.broker.features.uplink import subscriber_wait
 from gateway.broker.features.uplink.audience import Wait
-from gateway.broker.features.uplink.pace import SLOT_MS, SLOTS_AHEAD, STEP_MS
+from gateway.broker.features.uplink.expiries import SLOT_MS, SLOTS_AHEAD
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.progress import Progress
 from gateway.common.base.commands import is_command

@@ -10,8 +10,9 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.backlog import Delivery
+from gateway.broker.core.model.pace import Pace
 from gateway.broker.features.uplink.audience import Audiences, Wait
-from gateway.broker.features.uplink.pace import Expiries, Pace
+from gateway.broker.features.uplink.expiries import Expiries
 
 # kinds of failure; 0 = none
 PERMANENT: Final = 1  # a reason code that blames the message

@@ -1,6 +1,5 @@
 """Judge collectors and other persistent subscribers by what reaches them. Times are monotonic ms."""
 
-import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, final
@@ -11,15 +10,13 @@ from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.drain_stats import has_backlog
 from gateway.broker.services.alarms import faults
 from gateway.broker.services.uplink.health import Health, Traffic
-from gateway.common.base.acl import covers
-from gateway.common.base.destinations import dead_queue_of, uplink_id
+from gateway.common.base.destinations import dead_queue_of
 from gateway.common.base.name_patterns import matches
-from gateway.common.base.topics import split_share
 from gateway.common.base.uplink_config import Activity
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
-from gateway.common.settings.groups.collector import CollectorRule, default_delivery, is_sparkplug, set_command
+from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.table import Settings
 from gateway.common.status.drop_reasons import CONGESTED, QOS0_OFFLINE
 from gateway.common.util.units import span
@@ -29,7 +26,6 @@ HELD_MS: Final = 30_000  # for all of them, if a full window that cannot grow is
 NAMES_MAX: Final = 3
 FRUITLESS_MAX: Final = 3  # the first may have ended right after its progress
 REPUBLISH: Final = "forebay-republish-"  # it acknowledges a message only after its destination has read it
-GROW: Final = ("grow_window", "max_inflight=0")
 
 
 @final
@@ -93,7 +89,6 @@ class DeliveryWatch:
         self._lost = self._qos0_drops(sessions)  # by session id: its QoS 0 drops at the last check
         self._progress: dict[str, Progress] = {}  # by collector
         self._trends: dict[int, Trend] = {}  # by session id
-        self._offline: dict[str, dict[int, int]] = {}  # by collector: the backlog of each offline session
         self._doubts: set[Key] = set()  # true at the last check; a connecting client needs a moment to subscribe
 
     def check(
@@ -111,7 +106,6 @@ class DeliveryWatch:
         lost = self._qos0_drops(sessions)
         losing = {sid for sid, count in lost.items() if count > self._lost.get(sid, 0)}
         self._lost |= lost
-        fixed = {session.sid for rule in settings.collector if not rule.grow_window for session in declared[rule.name]}
         known = {session.sid for own in declared.values() for session in own}
         others = [
             session
@@ -120,7 +114,7 @@ class DeliveryWatch:
         ]
         after_ms = 1000 * settings.alarms_offline_after
         watched = [session for session in sessions if session.sid in known] + others
-        behind = self._falling_behind(watched if after_ms else [], known - fixed, after_ms, now)
+        behind = self._falling_behind(watched if after_ms else [], known, after_ms, now)
         self._progress = {name: self._progress.get(name) or Progress(now) for name in declared}
         found: list[Found] = []
         doubts: list[Found] = []
@@ -128,25 +122,15 @@ class DeliveryWatch:
             found += [_behind(row.collector, session) for session in declared[row.client_id] if session.sid in behind]
         for rule in settings.collector:
             own = declared[rule.name]
-            doubts += [*_unsubscribed(rule, own, now), *_uncovered(settings, rule, own)]
-            found += self._losses(settings, rule, own, losing)
+            doubts += _unsubscribed(rule, own, now)
             found += [*_skipped(rule, own), *_undated(rule, own)]
             stalled = list(self._stalled(rule, own, active, after_ms, now))
             found += stalled or [_behind(rule, session) for session in own if session.sid in behind][-1:]
-        self._offline = {
-            name: {
-                session.sid: session.backlog_length()
-                for session in own
-                if session.connection is None and not session.must_resubscribe
-            }
-            for name, own in declared.items()
-        }
         found += [doubt for doubt in doubts if doubt.key in self._doubts or doubt.key in active]
         self._doubts = {doubt.key for doubt in doubts}
         found += _dead_letters(sessions)
         found += _cleaned(settings, cleaned or {})
         found += _undeclared(settings, others, behind, losing)
-        found += _uplinks(settings, sessions, losing)
         return found
 
     def forget(self, ended: Iterable[int]) -> None:
@@ -185,14 +169,6 @@ class DeliveryWatch:
             stuck_ms = max(health.stuck_ms, after_ms)
             yield catalogue.COLLECTOR_STALLED.found(rule.name, duration=span(stuck_ms), cause=cause).lasting(stuck_ms)
 
-    def _losses(self, settings: Settings, rule: CollectorRule, own: list[Session], losing: set[int]) -> Iterator[Found]:
-        sids = {session.sid for session in own}
-        if not rule.queue_qos0 and losing & sids:
-            yield catalogue.COLLECTOR_LOSES_QOS0.found(rule.name, command=_cure(settings, rule))
-        ended = sum(count for sid, count in self._offline.get(rule.name, {}).items() if sid not in sids)
-        if ended and _may_keep(settings, rule) and any(session.connection is not None for session in own):
-            yield catalogue.COLLECTOR_DISCARDS_QUEUE.found(rule.name, count=ended, command=_cure(settings, rule))
-
 
 def _is_held(session: Session) -> bool:
     """Tell whether the session's inflight window is full."""
@@ -202,21 +178,6 @@ def _is_held(session: Session) -> bool:
 def _lacks_subscription(session: Session, now: int) -> bool:
     """Tell whether nothing is sent because the queue waits for a subscription, which has its own alarm."""
     return not len(session.inflight) and session.policy.unsubscribed_messages(now) > 0
-
-
-def _may_keep(settings: Settings, rule: CollectorRule) -> bool:
-    return "keep_queue" in _lacking(settings, rule)
-
-
-def _lacking(settings: Settings, rule: CollectorRule) -> frozenset[str]:
-    """Return the delivery options that a new declaration of this collector would get, and that it does not have."""
-    is_host = bool(settings.primary_host_id) and any(map(is_sparkplug, rule.topics))
-    return default_delivery(rule.product, rule.topics, is_host) - rule.delivery()
-
-
-def _cure(settings: Settings, rule: CollectorRule) -> str:
-    """Return the command that adds those options."""
-    return set_command(rule.name, _lacking(settings, rule))
 
 
 def _unsubscribed(rule: CollectorRule, own: list[Session], now: int) -> Iterator[Found]:
@@ -251,20 +212,7 @@ def _dead_letters(sessions: Sequence[Session]) -> Iterator[Found]:
             yield faults.of_dead_letters(session.client_id, count)
 
 
-def _uncovered(settings: Settings, rule: CollectorRule, own: list[Session]) -> Iterator[Found]:
-    held = [split_share(filter)[1] for session in own for filter in session.subscriptions]
-    missing = [
-        topic for topic in rule.queued_topics() if not any(covers(filter, split_share(topic)[1]) for filter in held)
-    ]
-    if missing and _may_keep(settings, rule):
-        yield catalogue.COLLECTOR_LOSES_TOPICS.found(rule.name, topics=_some(missing), command=_cure(settings, rule))
-
-
 def _behind(rule: CollectorRule, session: Session) -> Found:
-    if _is_held(session) and not rule.grow_window:
-        return catalogue.COLLECTOR_WINDOW_FULL.found(
-            rule.name, queued=session.backlog_length(), command=set_command(rule.name, GROW)
-        )
     if not _is_held(session) and session.limits.drain_rate:
         cause = f"more than its drain rate of {session.limits.drain_rate} messages/s arrive"
     else:
@@ -292,14 +240,6 @@ def _cleaned(settings: Settings, cleaned: Mapping[str, int]) -> Iterator[Found]:
     if names:
         count = sum(cleaned[name] for name in names)
         yield catalogue.SUBSCRIBER_DISCARDS_QUEUE.found(names=_some(names), count=count)
-
-
-def _uplinks(settings: Settings, sessions: Sequence[Session], losing: set[int]) -> Iterator[Found]:
-    ids = {session.client_id for session in sessions if session.sid in losing and _wants_delivery(session)}
-    for row in settings.uplink:
-        if not row.queue_qos0 and uplink_id(row.name) in ids:
-            command = shlex.join(["forebay", "uplink", "set", row.name, "--queue-qos0"])
-            yield catalogue.UPLINK_LOSES_QOS0.found(uplink_id(row.name), name=row.name, command=command)
 
 
 def _wants_delivery(session: Session) -> bool:

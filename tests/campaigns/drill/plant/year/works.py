@@ -15,7 +15,6 @@ import tomlkit
 from gateway.broker.net import tls
 from gateway.broker.services.alarms import webhook
 from gateway.common.auth.ca import Authority
-from gateway.common.settings.groups.output import new_defaults
 from gateway.manage.doctor import limits as doctor_limits
 from gateway.manage.operations import outputs
 from tests.campaigns.drill.plant.clock import MINUTE_MS
@@ -108,9 +107,7 @@ class Works(contextlib.ExitStack):
             "listeners": {"mtls": [f"127.0.0.1:{self.board.tls_port}"]},
             "tls": {"cert": str(cert), "key": str(key), "client_ca": str(self.authority / "ca.crt")},
             "alarms": {"webhook": self.unused_url},  # see _take_notice
-            "output": [
-                output | {"user": USER, "password": PASSWORD, "topics": TOPICS} | new_defaults(self.database.type)
-            ],
+            "output": [output | {"user": USER, "password": PASSWORD, "topics": TOPICS}],
         }
         config = self.board.folder / "forebay.toml"
         config.write_text(tomlkit.dumps(settings))

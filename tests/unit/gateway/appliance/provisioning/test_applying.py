@@ -11,7 +11,6 @@ from gateway.common.auth.policy import Access
 from gateway.common.installation import audit_log, settings_gate
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.installation.slots import SWITCHING, TRIAL
-from gateway.common.settings.groups.collector import DELIVERY_KEYS
 from gateway.common.settings.table import SettingsOrigins, load
 from tests.unit.gateway.appliance.provisioning.booting import NOW_MS, STAMP, card, start
 
@@ -255,7 +254,7 @@ def test_collector_options_on_a_card_are_applied_or_reported(places: Places) -> 
     assert start(places, text + 'timestamp = "payload"\n').errors == []
     (rule,) = load(SettingsOrigins(places.settings), {}).collector
     assert rule.options() == {"failover_client_id": "spare", "timestamp": "payload", "by_login": True} | dict.fromkeys(
-        DELIVERY_KEYS, True
+        ("queue_qos0", "keep_queue"), True
     )
 
 

@@ -179,7 +179,7 @@ def test_a_password_in_a_name_is_not_repeated_in_the_error(section, rows):
 
 
 @pytest.mark.parametrize(
-    ("keys", "expected"), [("", ("x", None, {"by_login": True})), ('client_id = "id"\npassword = ""', ("id", "", {}))]
+    ("keys", "expected"), [("", ("x", None, {})), ('client_id = "id"\npassword = ""', ("id", "", {}))]
 )
 def test_a_factry_collector_is_known_by_its_login_unless_it_has_a_client_id(keys, expected):
     (preset,) = parse(f'[[collector]]\nname = "x"\ntopics = ["#"]\nproduct = "Factry"\n{keys}'.encode()).collectors

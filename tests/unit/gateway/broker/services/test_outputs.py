@@ -207,7 +207,7 @@ async def test_the_state_explains_the_wait_for_the_clock(outputs, waits):
     assert ("wait for the clock" in output_text(outputs.status()[0])) == waits
 
 
-@pytest.mark.parametrize("change", [{"gateway_tag": True}, {"tags": ("site=north",)}])
+@pytest.mark.parametrize("change", [{"gateway_tag": False}, {"tags": ("site=north",)}])
 async def test_the_earlier_points_are_not_expected_under_other_tags(outputs, change):
     await reload(outputs, [dataclasses.replace(outputs.settings.output[0], **change)])
     assert outputs.command("output", {"name": "db", "wants_last_run": True})["is_moved"]

@@ -252,7 +252,7 @@ async def test_clock_stamp_is_repeated_after_a_failure_or_a_step_with_the_state_
     now, saves, dates = 1000, [], []
     driver = StoreDriver(lambda: now, Log(io.StringIO()))
     driver.before_stamp = lambda: saves.append(now)
-    driver.history_rows = lambda utc_ms: dates.append(utc_ms) or {}
+    driver.rows_of_stamp.append(lambda utc_ms: dates.append(utc_ms) or {})
     answered = asyncio.Event()
     store = ReadOnlyStore(tmp_path / DATABASE, "test", driver.on_done, driver.on_read)
     driver.start(store, Router(Limits(), None, now, 1, FEATURES), answered.set)

@@ -62,7 +62,7 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
         "client_id": "line1",
         "topics": ["line/1/#"],
         "user": True,
-    } | dict.fromkeys(("queue_qos0", "keep_queue", "grow_window", "by_login"), True)
+    } | dict.fromkeys(("queue_qos0", "keep_queue", "by_login"), True)
     assert "line1" in forebay("collector", "list", "-c", str(file)).out
     code, out, err = forebay("collector", "remove", "line1", "-c", str(file))
     assert (code, err) == (0, "") and out.startswith("line1: removed\n") and "line1: collector removed" in out

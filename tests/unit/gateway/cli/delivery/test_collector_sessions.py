@@ -122,8 +122,8 @@ def test_a_removed_collector_names_the_step_that_restores_health(forebay: Foreba
 
 def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) -> None:
     windows = {
-        1000: add(forebay, broker, "telegraf", "batches", "--no-grow-window"),
-        32: add(forebay, broker, "other", "plain", "--no-grow-window"),
+        1000: add(forebay, broker, "telegraf", "batches", "--max-inflight", "1000"),
+        32: add(forebay, broker, "other", "plain", "--max-inflight", "32"),
         50: add(forebay, broker, "telegraf", "chosen", "--max-inflight", "50"),
     }
     for start in range(0, 1100, 100):

@@ -63,7 +63,6 @@ def test_set_changes_only_what_is_named(output):
     assert row == {
         "exact_times": True,
         "gateway_tag": True,
-        "gzip": True,
         "name": "history",
         "type": "influxdb",
         "url": "https://127.0.0.1:9",

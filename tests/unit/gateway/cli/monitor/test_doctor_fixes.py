@@ -129,14 +129,14 @@ def removed_user(site):
 
 
 def old_output(site):
-    url = f"http://127.0.0.1:{free_port()}"
-    site.start(f'output = [{{ name = "db", type = "influxdb", url = "{url}", database = "a", topics = ["line/#"] }}]')
+    url, keys = f"http://127.0.0.1:{free_port()}", 'topics = ["line/#"], exact_times = false'
+    site.start(f'output = [{{ name = "db", type = "influxdb", url = "{url}", database = "a", {keys} }}]')
     yield
 
 
 def old_postgresql(site):
-    url = f"postgresql://ann@127.0.0.1:{free_port()}/plant"
-    site.start(f'output = [{{ name = "db", type = "postgresql", url = "{url}", topics = ["line/#"] }}]')
+    url, keys = f"postgresql://ann@127.0.0.1:{free_port()}/plant", 'topics = ["line/#"], partitioned = false'
+    site.start(f'output = [{{ name = "db", type = "postgresql", url = "{url}", {keys} }}]')
     yield
 
 
@@ -144,12 +144,6 @@ def old_collector(site):
     site.add_user("historian")
     site.start(OLD_COLLECTOR)
     site.historian()
-    site.publish(qos=0)
-    yield
-
-
-def old_uplink(site):
-    site.start(uplink(free_port()))
     site.publish(qos=0)
     yield
 
@@ -190,19 +184,10 @@ def refused_filter(site):
     site.client("historian", "line/#")
 
 
-def small_window(site):
-    site.add_user("historian")
-    site.start(OLD_COLLECTOR + "[mqtt]\nmax_inflight = 5\n")
-    historian = site.historian()
-    site.publish(150)
-    yield
-    receive_a_batch(historian)
-
-
 def chosen_window(site):
     site.add_user("historian")
     site.start(OLD_COLLECTOR + "[mqtt]\nmax_inflight = 5\n")
-    site.command("collector set historian --grow-window --max-inflight 5")
+    site.command("collector set historian --max-inflight 5")
     site.historian()
     site.publish(150)
     yield
@@ -301,24 +286,17 @@ def client_certificate(site):
 
 
 FIXES = [
-    (old_output, "output_uncompressed", "output set db --gzip"),
     (old_postgresql, "output_single_table", "output set db --partitioned"),
     (old_output, "times_not_exact", "output set db --exact-times"),
     (safe_mode, "safe_mode", "safe-mode leave"),
     (removed_user, "session_user_removed", "sessions reassign historian USER"),
     (removed_user, "session_user_removed", "sessions remove historian"),
-    (old_collector, "declaration_outdated", "collector set historian --grow-window --keep-queue --queue-qos0"),
-    (old_uplink, "declaration_outdated", "uplink set cloud --queue-qos0"),
-    (old_collector, "publish_qos0", "collector set historian --grow-window --keep-queue --queue-qos0"),
-    (old_uplink, "publish_qos0", "uplink set cloud --queue-qos0"),
-    (old_uplink, "uplink_unpaced", "uplink set cloud --catch-up paced --set max_inflight=auto"),
     (undeclared_collector, "publish_qos0", "config set mqtt.upgrade_qos=true"),
     (old_collector, "arrival_time_missing", "collector set historian --timestamp"),
     (undated_undeclared_collector, "arrival_time_missing", "collector add"),
     (orphan, "orphan_session", "sessions remove historian-old"),
     (stale_filter, "subscription_stale", "sessions remove historian"),
     (refused_filter, "subscription_refused", "acl allow read 'line/#'"),
-    (small_window, "window_small", "collector set historian --grow-window --max-inflight=0"),
     (chosen_window, "window_small", "collector set historian --max-inflight=1000"),
     (poison, "collector_poisoned", r"queue drop --position \d+ -- historian"),
     (dead_letter, "uplink_dead_letters", "uplink replay cloud"),

@@ -160,7 +160,7 @@ def test_sparkplug_keys_and_rules_are_saved_together(forebay, tmp_path):
         ("", ("paced", AUTO_WINDOW, "local", False)),
         ("--catch-up full_speed --live-first", ("full_speed", AUTO_WINDOW, "local", True)),
         ("--preset aws-iot", ("paced", 100, "local", False)),
-        ("--set max_rate=5000 --set max_inflight=8 --set status_topic=gw", ("undecided", 8, "both", False)),
+        ("--set max_rate=5000 --set max_inflight=8 --set status_topic=gw", ("paced", 8, "both", False)),
     ],
 )
 def test_new_defaults_give_way_to_what_was_chosen(forebay, tmp_path, options, expected):

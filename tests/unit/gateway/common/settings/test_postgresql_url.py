@@ -14,11 +14,6 @@ def test_each_part_is_unquoted_and_each_server_has_its_port():
     )
 
 
-@pytest.mark.parametrize("rest", ["a,b/d", "a/d?sslmode=prefer", "a/d?target_session_attrs=primary"])
-def test_addresses_that_earlier_releases_refuse_are_recognized(rest):
-    assert parse_postgresql_url(f"postgresql://{rest}").needs_libpq_url
-
-
 @pytest.mark.parametrize(
     "rest", ["u:secret@a/d", "a:0/d", "a,/d", "a/d,b/d", "a/d?password=x", "a/d?sslmode=", "a/d b"]
 )

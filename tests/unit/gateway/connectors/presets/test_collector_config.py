@@ -83,7 +83,8 @@ def test_node_reds_nodes_are_wired_and_keep_their_session(place, version, expiry
         ("other", {"tls": True, "ca_pem": "pem"}, CA_COMMAND, True),
         ("other", {"failover_client_id": "spare"}, "client id spare", True),
         ("redpanda", {}, 'client_id: "client"', True),
-        ("node-red", {}, "at 100 messages/s", True),
+        ("node-red", {}, "only a little faster", True),
+        ("node-red", {"drain_rate": 500}, "at 500 messages/s", True),
     ],
 )
 def test_a_line_appears_only_where_it_applies(product, keys, words, is_there):

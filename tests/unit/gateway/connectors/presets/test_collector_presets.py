@@ -66,12 +66,12 @@ def test_settings_rows_generated_for_a_collector_are_recognized() -> None:
     assert not ours["client_type"]({"username": "line1", "client_id": "a", "type": "device"})
 
 
-def test_only_node_red_gets_a_drain_rate_unless_one_is_given() -> None:
+def test_only_a_given_drain_rate_is_written() -> None:
     def row(product: str, **given: int) -> dict:
         return dict(rows(dataclasses.replace(WANTED, product=product, **given))["client_type"][0])
 
-    assert [product for product in PRODUCTS if "drain_rate" in row(product)] == ["node-red"]
-    assert "drain_rate" not in row("node-red", drain_rate=0)
+    assert [product for product in PRODUCTS if "drain_rate" in row(product)] == []
+    assert row("node-red", drain_rate=0)["drain_rate"] == 0
     assert row("other", drain_rate=5, max_inflight=9).items() >= {("drain_rate", 5), ("max_inflight", 9)}
 
 
@@ -135,13 +135,12 @@ def test_only_a_host_may_command_and_only_the_nodes_that_it_reads(host_id, topic
     access = Mock(change=contextlib.nullcontext, rules=[Rule(True, READ, "old", "line1"), others], roles={})
     grant(
         access,
-        dataclasses.replace(WANTED, topics=(topic,), host_id=host_id, also_readable=("$share/g/a",)),
+        dataclasses.replace(WANTED, topics=(topic,), host_id=host_id),
         replace=True,
     )
     assert access.rules == [
         others,
         Rule(True, READ, topic, "line1"),
-        Rule(True, READ, "a", "line1"),
         *(Rule(True, READ | WRITE, state, "line1") for state in state_topics(host_id)),
         *(Rule(True, WRITE, commands.format(kind), "line1") for kind in ("NCMD", "DCMD") if commands),
     ]

@@ -6,9 +6,7 @@ from types import SimpleNamespace
 
 from gateway.broker.features.conversion.port import ConversionPort
 from gateway.broker.features.engine_port import EnginePort
-from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.limits import ClientRule
-from gateway.common.base.uplink_config import Rule, Uplink
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
@@ -21,7 +19,7 @@ from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.manage.doctor.problem_rig import OFFLINE_AFTER_S, STORE
 
 STEPS_MAX = 30
-NEW = {"queue_qos0": True, "keep_queue": True, "grow_window": True}
+NEW = {"queue_qos0": True, "keep_queue": True}
 UPLINK = {
     "name": "hq",
     "state": "forwarding",
@@ -275,12 +273,10 @@ def collector_undated(plant):
     return lambda: plant.configure(collector=[dataclasses.replace(rule, accept_undated=True)])
 
 
-def behind(name="historian", delivery=None, **limits):
+def behind(name="historian", **limits):
     def provoke(plant):
         for limit, value in limits.items():
             setattr(plant.b.limits, limit, value)
-        if delivery is not None:
-            plant.declare(**delivery)
         client = plant.subscriber(name)
         plant.traffic = lambda: (plant.acknowledge(client), plant.put(count=60))
         return lambda: setattr(plant, "traffic", lambda: plant.drain(client))
@@ -313,40 +309,17 @@ def messages_waiting(plant):
     return lambda: plant.drain(plant.subscriber())
 
 
-def loses_qos0(declared):
-    def provoke(plant):
-        if declared:
-            plant.declare()
-        plant.subscriber().disconnect()
-        plant.put(qos=0)
-        return plant.subscriber
-
-    return provoke
-
-
-def discards_queue(declared):
-    def provoke(plant):
-        if declared:
-            plant.declare()
-        plant.subscriber().disconnect()
-        plant.put()
-        plant.step()
-        plant.subscriber(clean=True)
-
-    return provoke
-
-
-def collector_loses_topics(plant):
-    plant.declare()
-    client = plant.subscriber()
-    client.link.send(mqtt.unsubscribe(["line/#"], client.pid(), 5))
+def loses_qos0(plant):
+    plant.subscriber().disconnect()
+    plant.put(qos=0)
     return plant.subscriber
 
 
-def uplink_loses_qos0(plant):
-    plant.settings.uplink = [SimpleNamespace(name="hq", queue_qos0=False, sparkplug=None)]
-    plant.b.router.port(UplinkPort).configure([Uplink("hq", [Rule("out", "line/#")])], "edge", 8, plant.b.now)
-    plant.put(qos=0)
+def discards_queue(plant):
+    plant.subscriber().disconnect()
+    plant.put()
+    plant.step()
+    plant.subscriber(clean=True)
 
 
 def messages_dropped(plant):
@@ -390,12 +363,8 @@ CASES = {
     "misdated": gap(None, cause="misdated"),
     "misdated_resendable": gap(None, "$uplink/hq", log_is_kept=True, cause="misdated"),
     "messages_dropped": messages_dropped,
-    "collector_loses_qos0": loses_qos0(declared=True),
-    "collector_discards_queue": discards_queue(declared=True),
-    "collector_loses_topics": collector_loses_topics,
-    "uplink_loses_qos0": uplink_loses_qos0,
-    "subscriber_loses_qos0": loses_qos0(declared=False),
-    "subscriber_discards_queue": discards_queue(declared=False),
+    "subscriber_loses_qos0": loses_qos0,
+    "subscriber_discards_queue": discards_queue,
     "dead_letters": uplink(dead_letters=2),
     "store_buffer_filling": status(store=STORE | {"used_bytes": 900}),
     "uplink_buffer_filling": uplink(queue_bytes=90),
@@ -466,7 +435,6 @@ CASES = {
     "collector_skips": collector_skips,
     "collector_undated": collector_undated,
     "collector_behind": collector_behind,
-    "collector_window_full": behind(delivery={}),
     "subscriber_behind": behind(),
     "republish_behind": behind("forebay-republish-plant"),
     "messages_waiting": messages_waiting,

@@ -5,11 +5,9 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.server.snapshot import Ask
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Client, Session
-from gateway.manage.doctor.doctor import examine
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
@@ -208,9 +206,8 @@ def test_collector_that_does_not_acknowledge_is_reported() -> None:
     ("declared", "window", "fix"),
     [
         (None, 1000, "mqtt.max_inflight = 4000"),
-        ({}, 1000, "forebay collector set historian --grow-window --max-inflight=0"),
-        ({"grow_window": True}, 1000, "forebay collector set historian --max-inflight=4000, then reconnect it"),
-        ({"grow_window": True}, 20_000, "its log, and a smaller batch size or flush interval"),
+        ({}, 1000, "forebay collector set historian --max-inflight=4000, then reconnect it"),
+        ({}, 20_000, "its log, and a smaller batch size or flush interval"),
     ],
 )
 def test_fix_for_a_full_window_never_repeats_the_present_one(declared, window, fix) -> None:
@@ -271,13 +268,6 @@ def test_heartbeat_of_another_gateways_uplink_is_no_data_subscription(inbound_ru
     assert "subscription_qos0" not in codes(snapshot)
 
 
-@pytest.mark.parametrize("by_login", [False, True])
-def test_factry_is_offered_to_be_known_by_its_login(by_login):
-    declared = CollectorRule("h", HISTORIAN, "factry", ("line/#",), by_login=by_login)
-    codes = [finding.code for finding in examine(scene(gateway={"collectors": (declared,)}), Ask()).findings]
-    assert ("collector_known_by_id" in codes) != by_login
-
-
 def declared_as(product="other", topics=("line/#",), client_id=HISTORIAN, **keys):
     return {"collectors": (CollectorRule("mes", client_id, product, topics, **keys),)}
 
@@ -322,10 +312,9 @@ def test_stuck_collector_is_told_for_how_long_and_on_which_message():
             {"session": {"persistent": False, "subscriptions": {"line/#": 0}}, "gateway": {"store_qos0": True}},
             ["collector_clean_session", "subscription_qos0"],
         ),
-        ({"session": {"queues_qos0": False}, "gateway": declared_as()}, ["declaration_outdated"]),
-        ({"session": {"queues_qos0": False}, "gateway": declared_as(keep_queue=True)}, []),
+        ({"session": {"queues_qos0": False}, "gateway": declared_as(queue_qos0=False)}, []),
         ({"session": {"queues_qos0": False}, "gateway": declared_as(client_id="hist*", queue_qos0=True)}, []),
-        ({"gateway": declared_as("telegraf", values=DEFAULTS)}, ["times_not_exact"]),
+        ({"gateway": declared_as("telegraf", values=DEFAULTS, exact_times=False)}, ["times_not_exact"]),
         ({"gateway": declared_as("telegraf", values=DEFAULTS, exact_times=True)}, []),
         ({"gateway": declared_as(topics=("more",)), "session": {"keeps_queue": True}}, []),
         (

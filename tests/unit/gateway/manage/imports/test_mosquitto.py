@@ -106,7 +106,7 @@ CASES = {
         "remote_password hidden\ncleansession false\nnotifications_local_only true\nstart_type automatic\n"
         'topic line/# out 1 "" site1/\ntopic commands/# both 1\ntopic "" in 0 local/x far/x\n',
         {},
-        ("using MQTT 5", "QoS 0 as in mosquitto"),
+        ("using MQTT 5",),
     ),
     "limits that restrict nothing": Case(
         "allow_zero_length_clientid true\nretain_available true\nallow_anonymous true\n"
@@ -421,13 +421,9 @@ def test_database_with_its_own_name_is_imported_only_with_persistence(folder, is
     assert ("import.mosquitto_db" in mosquitto.convert(text, folder).taken) == is_on
 
 
-@pytest.mark.parametrize("queues", [False, True])
-def test_each_bridge_keeps_its_own_lines_and_password(folder, queues):
-    result = mosquitto.convert(
-        f"{BRIDGE}connection y\naddress b\ntopic u\nusername n\npassword p\nqueue_qos0_messages {queues}", folder
-    )
+def test_each_bridge_keeps_its_own_lines_and_password(folder):
+    result = mosquitto.convert(f"{BRIDGE}connection y\naddress b\ntopic u\nusername n\npassword p", folder)
     assert [(row["name"], row.get("password")) for row in result.values()["uplink"]] == [("x", None), ("y", "p")]
-    assert any("nothing is queued" in remark for remark in result.remarks) != queues
 
 
 def test_harmless_values_of_known_keys_change_nothing(folder):

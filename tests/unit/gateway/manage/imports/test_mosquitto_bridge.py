@@ -82,7 +82,7 @@ def test_later_lines_do_not_turn_tls_off(insecure):
         "bridge_tls_version tlsv1.3",
     ).row()
     assert row["addresses"] == ["mqtts://[::1]:8883", "mqtts://[::1]:2"]
-    assert row["rules"] == [{"direction": "out", "filter": "#", "qos": 0}]
+    assert row["rules"] == [{"direction": "out", "filter": "#", "qos": 1}]
     assert (row["client_id"], row["clean_session"], row["verify_name"], row["tls_min_version"]) == (
         "edge",
         True,

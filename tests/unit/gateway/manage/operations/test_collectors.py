@@ -53,8 +53,8 @@ def test_pattern_may_match_sessions_that_it_would_not_take_over(tmp_path, unsave
 
 def test_stopped_gateway_changes_the_client_id_only_of_a_collector_known_by_login(tmp_path, unsaved):
     with pytest.raises(RefusedError, match="start the gateway"):
-        collectors.set_.function(prepared(tmp_path, MES), "mes", client_id="new")
-    assert collectors.set_.function(prepared(tmp_path, MES + "by_login = true"), "mes", client_id="new")
+        collectors.set_.function(prepared(tmp_path, MES + "by_login = false"), "mes", client_id="new")
+    assert collectors.set_.function(prepared(tmp_path, MES), "mes", client_id="new")
 
 
 @pytest.mark.parametrize("key", ["client_id", "failover_client_id"])
@@ -71,11 +71,11 @@ def test_neither_client_id_may_be_one_that_is_in_use(tmp_path, key, taken):
     ("before", "change", "after"),
     [
         ('timestamp = "payload"', {"timestamp_field": "at"}, {"timestamp": "payload", "timestamp_field": "at"}),
-        ('timestamp = "payload"', {"timestamp": "off"}, {"timestamp": None}),
+        ('timestamp = "payload"', {"timestamp": "off"}, {"timestamp": None, "values": False}),
         ('timestamp = "payload"', {"values": True}, {"timestamp": None, "values": True, "exact_times": True}),
-        ("", {"values": True, "exact_times": False}, {"exact_times": None}),
+        ("", {"values": True, "exact_times": False}, {"exact_times": False}),
         ("values = true", {"value_options": {"decimal_comma": True}}, {"exact_times": None}),
-        ("values = true", {"values": False, "timestamp": "payload"}, {"values": None, "timestamp": "payload"}),
+        ("values = true", {"values": False, "timestamp": "payload"}, {"values": False, "timestamp": "payload"}),
     ],
 )
 def test_change_of_the_form_replaces_only_what_it_must(tmp_path, unsaved, before, change, after):

@@ -16,7 +16,6 @@ SAVED = {"addresses": ["mqtt://127.0.0.1"], "rules": [RULE], "user": "ann", "pas
         ({"in": "a/#\nb\nb"}, {"rules": [RULE, {"direction": "in", "filter": "b", "qos": 2}]}),
         ({"in": "", "out": "", "sparkplug": "on"}, {"rules": None, "sparkplug": True}),
         ({"live_first": "on"}, {"rules": [RULE | {"live_first": True}]}),
-        ({"catch_up": "paced"}, {"catch_up": "paced"}),
         ({"catch_up": "full_speed"}, {"catch_up": "full_speed"}),
         ({"user": ""}, {"user": None, "password": None}),
         ({"user": "bob", "password": "new"}, {"user": "bob", "password": "new"}),

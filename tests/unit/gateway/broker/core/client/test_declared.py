@@ -127,7 +127,7 @@ def test_client_drains_its_own_queue_before_it_gets_its_collectors():
     rig = DeclaredCollectorRig()
     offline(rig.b, "uuid", "own", username="historian")
     rig.publish("own", 1)
-    rig.declare(NEW._replace(by_login=True))
+    rig.declare(NEW._replace(by_login=True, generates_id=True))
     client = rig.connect("uuid")
     rig.b.advance(RETURN_MS + 2000)
     assert (client.link.closed, client.take()) == (False, [b"1"])

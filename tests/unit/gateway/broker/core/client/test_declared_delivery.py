@@ -239,7 +239,6 @@ def test_window_stays_for_a_collector_that_is_merely_slow():
         ({"props": [(mqtt.RECEIVE_MAXIMUM, 100)]}, 100),
         ({"waiting_bytes_max": 800_000}, 195),
         ({"client_types": [ClientRule("", "historian", True, max_inflight=50)]}, 50),
-        ({"collector": OLD}, 32),
     ],
 )
 def test_window_stays_within_its_limits(options, window):

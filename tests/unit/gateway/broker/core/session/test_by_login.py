@@ -10,6 +10,7 @@ from gateway.mqtt.packets import Connect
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
 from tests.support.core.memory import UTC_OFFSET_MS
+from tests.support.core.timed_client import TimedClient
 from tests.unit.gateway.broker.core.fields import changed
 from tests.unit.gateway.broker.core.known_state import assert_items
 
@@ -129,3 +130,29 @@ def test_new_client_of_a_session_that_was_used_before_the_login_counted_is_repor
     rig.declare(FACTRY)
     rig.connect("uuid")
     assert replacements(rig) == [("historian", "uuid", 0)]
+
+
+def test_programs_that_share_a_collectors_login_neither_get_its_queue_nor_are_refused():
+    rig = DeclaredCollectorRig(None)
+    dashboard = rig.connect("dashboard")
+    rig.declare(NEW._replace(by_login=True))
+    collect(rig, "historian").disconnect()
+    rig.publish(qos=1, count=20)
+    rig.b.advance(8000)
+    newcomer = rig.connect("newcomer")
+    assert not dashboard.link.closed and not newcomer.link.closed
+    assert rig.row()["queue_messages"] == 20
+
+
+@pytest.mark.parametrize("user", [None, "whoever"])
+def test_without_any_logins_the_client_id_alone_gets_a_collectors_queue(user):
+    rig = DeclaredCollectorRig(None)
+    rig.b.limits.users.passwords, rig.b.limits.declared = None, [NEW]
+    rig.b.router.reload(rig.b.limits, rig.b.now)
+    for _ in range(2):
+        rig.publish(qos=0, count=20)
+        client = TimedClient(rig.b, "historian", 4, user=user, persistent=False)
+        rig.subscribe(client, "line/#", qos=0)
+        rig.drain(client, 4)
+        client.disconnect()
+    assert rig.received() == rig.sent

@@ -2,8 +2,8 @@
 
 import pytest
 
+from gateway.broker.core.model.pace import BURST, LEARNING_S, RATE_MIN
 from gateway.broker.features.uplink.handshake import AUTO_WINDOW_MAX
-from gateway.broker.features.uplink.pace import BURST, LEARNING_S, RATE_MIN
 from gateway.common.base.uplink_config import AUTO_WINDOW, OUT, Rule
 from gateway.mqtt.packets import Pingresp
 from tests.support.core.core_rig import broker, pretend_usage

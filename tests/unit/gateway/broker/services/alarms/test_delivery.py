@@ -13,8 +13,6 @@ from gateway.common.settings.table import Settings
 from tests.support.core.declared_collector import NEW, OLD, DeclaredCollectorRig
 from tests.support.core.engine_rig import come_up, port_of
 
-CURE = "forebay collector set historian --grow-window --keep-queue --queue-qos0"
-
 
 class Watched(DeclaredCollectorRig):
     def __init__(self, collector: Collector | None):
@@ -23,9 +21,7 @@ class Watched(DeclaredCollectorRig):
         if collector:
             rule = CollectorRule("historian", "historian", "other", collector.filters)
             self.settings.collector = [
-                dataclasses.replace(
-                    rule, **dict.fromkeys(("queue_qos0", "keep_queue", "grow_window"), collector is NEW)
-                )
+                dataclasses.replace(rule, **dict.fromkeys(("queue_qos0", "keep_queue"), collector is NEW))
             ]
         self.watch = DeliveryWatch(self.b.router.core.counters.drops, [])
         self.active = {}
@@ -75,7 +71,7 @@ def test_time_offline_is_no_stall():
 
 @pytest.mark.parametrize(
     ("collector", "cure"),
-    [(OLD, "set historian --grow-window"), (None, "config set mqtt.max_inflight=1000"), (NEW, "")],
+    [(None, "config set mqtt.max_inflight=1000"), (NEW, "")],
 )
 def test_window_that_holds_a_subscriber_back_raises_an_alarm_unless_it_grows(collector, cure):
     plant = Watched(collector)
@@ -116,29 +112,13 @@ def test_messages_that_wait_for_a_subscription_raise_an_alarm_until_it_exists():
 
 @pytest.mark.parametrize(
     ("collector", "qos", "cure"),
-    [(OLD, 1, CURE), (OLD, 0, CURE), (None, 1, "config set mqtt.upgrade_qos=true"), (None, 0, ""), (NEW, 0, "")],
+    [(OLD, 1, ""), (None, 1, "config set mqtt.upgrade_qos=true"), (None, 0, ""), (NEW, 0, "")],
 )
 def test_lost_qos0_names_its_cure(collector, qos, cure):
     plant = Watched(collector)
     plant.subscribed(qos=qos).disconnect()
     found = plant.alarms(1, plant.publish)
     assert found["messages_not_queued"].endswith(cure) if cure else found == {}
-
-
-@pytest.mark.parametrize("collector", [NEW, OLD], ids=["new", "old"])
-@pytest.mark.parametrize("mistake", ["unsubscribes", "clean start"])
-def test_mistakes_of_an_old_collector_name_their_cure(collector, mistake):
-    plant = Watched(collector)
-    client = plant.subscribed()
-    if mistake == "unsubscribes":
-        plant.unsubscribe(client, "line/#")
-    client.disconnect()
-    plant.publish(qos=1)
-    plant.alarms()
-    if mistake == "clean start":
-        plant.subscribed(clean=True)
-    found = plant.alarms()
-    assert found["messages_not_queued"].endswith(CURE) if collector is OLD else found == {}
 
 
 @pytest.mark.parametrize(("qos", "raised"), [(1, True), (0, False)])
@@ -219,7 +199,7 @@ def test_a_backlog_grows_only_if_its_lows_have_risen_three_times(backlogs, grows
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_earlier_qos0_losses_are_not_announced_again(restarts):
-    plant = Watched(OLD)
+    plant = Watched(None)
     plant.subscribed().disconnect()
     assert plant.alarms(1, plant.publish)
     if restarts:
@@ -239,18 +219,21 @@ def test_a_stall_outlasts_a_restart_but_not_turning_its_alarm_off():
 
 
 def test_a_missing_subscription_counts_only_at_two_checks_in_a_row():
-    plant = Watched(OLD)
+    plant = Watched(NEW)
     client = plant.subscribed()
     for _ in range(2):
         plant.unsubscribe(client, "line/#")
+        plant.publish(qos=1)
         assert [bool(plant.alarms()) for _ in range(2)] == [False, True]
         plant.subscribe(client, "line/#")
+        plant.drain(client)
         assert plant.alarms() == {}
 
 
 def test_a_missing_subscription_does_not_recover_by_a_restart():
-    plant = Watched(OLD)
+    plant = Watched(NEW)
     plant.unsubscribe(plant.subscribed(), "line/#")
+    plant.publish(qos=1)
     before = plant.alarms(2)
     plant.watch = DeliveryWatch(plant.b.router.drops, [])
     assert plant.alarms() == before != {}

@@ -50,7 +50,7 @@ def test_client_id_defaults_to_one_derived_from_the_gateway_id() -> None:
 
 
 def test_login_uses_the_configured_status_and_heartbeat_topics() -> None:
-    made = row(keep_alive="20s", session_expiry="1h", user="u", password="p")
+    made = row(keep_alive="20s", session_expiry="1h", user="u", password="p", status_topics="both")
     login = login_of(made, made.addresses[0], "me")
     assert (login.uplink, login.remote, login.client_id, login.version) == ("plant", "h:1", "me", 5)
     assert (login.username, login.password, login.keep_alive_s, login.session_expiry_s) == ("u", b"p", 20, 3600)

@@ -21,7 +21,7 @@ def output(keys):
 @pytest.mark.parametrize(
     ("mode", "ca", "earlier", "as_libpq"),
     [
-        ("", "", "disable", "prefer"),
+        ("", "", "prefer", "prefer"),
         ("", "ca", "verify-full", "verify-full"),
         ("disable", "", "disable", "disable"),
         ("require", "", "verify-full", "require"),
@@ -32,7 +32,7 @@ def output(keys):
 )
 def test_sslmode_keeps_its_earlier_meaning_without_libpq_url(mode, ca, earlier, as_libpq):
     keys = POSTGRES | {"url": POSTGRES["url"] + (f"?sslmode={mode}" if mode else ""), "ca": ca}
-    assert (output(keys).sslmode, output(keys | {"libpq_url": True}).sslmode) == (earlier, as_libpq)
+    assert (output(keys | {"libpq_url": False}).sslmode, output(keys).sslmode) == (earlier, as_libpq)
 
 
 def test_keys_take_precedence_over_the_url():
@@ -44,7 +44,7 @@ def test_keys_take_precedence_over_the_url():
 def test_place_changes_only_with_where_the_values_are_stored():
     rows = [INFLUX, POSTGRES, POSTGRES | {"table": "x"}, POSTGRES | {"gateway_name": "x"}]
     rows += [INFLUX | {key: "x"} for key in ("org", "database", "retention_policy", "measurement")]
-    rows += [INFLUX | {"gateway_tag": True}, INFLUX | {"tags": ["a=1", "b=2"]}]
+    rows += [INFLUX | {"gateway_tag": False}, INFLUX | {"tags": ["a=1", "b=2"]}]
     assert len({output(row).place for row in rows}) == len(rows)
     assert output(INFLUX | {"tags": ["b=2", "a=1"], "token": "t"}).place == output(rows[-1]).place
 
@@ -69,7 +69,6 @@ def test_place_changes_only_with_where_the_values_are_stored():
         ({"proxy": "http://p", "proxy_user": "u"}, "proxy_user"),
         ({"proxy": "http://p", "proxy_password": "p"}, "proxy_user"),
         (POSTGRES | {"url": "postgresql://db"}, "user"),
-        (POSTGRES | {"url": "postgresql://u@a,b"}, "url"),
     ],
 )
 def test_unusable_output_names_its_key(keys, key):

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from gateway.common.base.limits import NEVER
+from gateway.common.base.uplink_config import AUTO_WINDOW
 from gateway.common.settings.groups.uplink import FIELDS, UplinkRow, Uplinks
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import SettingsError, SettingsOrigins, as_toml, load
@@ -33,7 +34,7 @@ def test_omitted_uplink_keys_get_their_defaults() -> None:
     assert load(SettingsOrigins(), {}).uplink == []
     row = given(ROW)[0]
     assert (row.version, row.keep_alive_s, row.session_expiry_s, row.heartbeat_ms) == (5, 30, 604_800, 30_000)
-    assert (row.max_rate, row.max_bytes, row.max_age_s, row.max_inflight, row.retain) == (0, 0, 0, 0, True)
+    assert (row.max_rate, row.max_bytes, row.max_age_s, row.max_inflight, row.retain) == (0, 0, 0, AUTO_WINDOW, True)
     assert (row.user, row.password, row.password_file, row.ca, row.insecure) == ("", "", None, None, False)
     assert given(ROW | {"session_expiry": "never"})[0].session_expiry_s == NEVER
 

@@ -82,7 +82,7 @@ def stand_in(answer=(204, None), tls=None, retry_after="", build="OSS", is_proxy
     ],
 )
 def test_each_api_gets_its_path_and_login(keys, path, login):
-    with stand_in(tags=["site=a b,c=d"], **keys) as (database, requests):
+    with stand_in(tags=["site=a b,c=d"], gateway_tag=False, **keys) as (database, requests):
         database.write([POINT, POINT])
     assert requests == [(path, login, 2 * (rb"history_values,site=a\ b\,c\=d" + POINT))]
 

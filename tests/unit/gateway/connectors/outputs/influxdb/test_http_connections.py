@@ -79,7 +79,7 @@ def test_a_broken_answer_is_a_failed_connection(serve, answer):
 
 
 def test_a_long_body_is_sent_whole_and_its_timeout_closes_the_connection(serve):
-    (http, ends), body = serve(timeout="40s"), bytes(range(251)) * 200
+    (http, ends), body = serve(timeout="40s", gzip=False), bytes(range(251)) * 200
     with pytest.raises(TooLargeError, match="within 40 s"):
         http.post("/", body)
     assert ends[0].recv(1 << 20, socket.MSG_WAITALL).endswith(b"Content-Length: 50200\r\n\r\n" + body)

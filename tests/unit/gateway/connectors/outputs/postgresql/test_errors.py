@@ -94,7 +94,7 @@ def test_a_timeout_asks_for_a_smaller_batch(outcome_of):
 @pytest.mark.parametrize(
     ("query", "ca", "earlier", "new"),
     [
-        ("", "", "disable", "prefer"),
+        ("", "", "prefer", "prefer"),
         ("", "/ca.pem", "verify-full", "verify-full"),
         ("?sslmode=disable", "", "disable", "disable"),
         ("?sslmode=require", "", "verify-full", "require"),
@@ -103,7 +103,7 @@ def test_a_timeout_asks_for_a_smaller_batch(outcome_of):
         ("?sslmode=verify-ca", "", "verify-full", "verify-full"),
     ],
 )
-def test_only_a_new_output_verifies_as_little_as_libpq(query, ca, earlier, new):
+def test_only_libpq_url_verifies_as_little_as_libpq(query, ca, earlier, new):
     keys = {"name": "db", "type": "postgresql", "url": f"postgresql://ann@[::1]/a{query}", "topics": ["#"], "ca": ca}
-    rows = [Outputs().row(keys | more, "output") for more in ({}, {"libpq_url": True})]
+    rows = [Outputs().row(keys | more, "output") for more in ({"libpq_url": False}, {})]
     assert [connection_options(row)["sslmode"] for row in rows] == [earlier, new]

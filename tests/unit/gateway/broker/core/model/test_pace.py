@@ -1,6 +1,6 @@
 import pytest
 
-from gateway.broker.features.uplink.pace import BURST, RATE_MIN, SLOT_MS, SLOTS_MAX, Expiries, Pace
+from gateway.broker.core.model.pace import BURST, RATE_MIN, Pace
 
 
 def send_all(pace, now):
@@ -27,13 +27,6 @@ def test_retransmissions_take_their_part_of_the_burst_and_no_more(retransmission
     pace = Pace()
     pace.connected(retransmissions, 5000)
     assert [send_all(pace, 5000), send_all(pace, 6000)] == [burst, RATE_MIN]
-
-
-def test_expiries_forget_the_oldest_slot():
-    expiries = Expiries()
-    for number in range(1, SLOTS_MAX + 2):
-        expiries.add(number, 10 * number * SLOT_MS)
-    assert [expiries.last_due_offset(10 * number * SLOT_MS) for number in (1, 2)] == [0, 2]
 
 
 def queue_lengths(arrivals):

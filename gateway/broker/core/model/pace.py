@@ -1,11 +1,11 @@
-"""The pace at which an uplink sends its backlog.
+"""The pace at which a backlog is sent to an uplink, or to a collector such as Node-RED.
 
 A broker acknowledges at once, and then drops what a slow subscriber's queue cannot hold. So the backlog goes out only a
 little faster than the live traffic: BURST messages at once, and then the larger of RATE_MIN and the live rate. On top
 of that, each live message earns the right to send one message, so the usual traffic never makes the queue longer. The
 copies of a resend are not live messages. Neither is a "surge" beyond the usual traffic, such as a device's buffer.
 
-``catch_up`` applies the pace, and decides when it must give way. Times are monotonic ms.
+Times are monotonic ms.
 """
 
 from collections import deque
@@ -20,10 +20,6 @@ USUAL_S: Final = 300  # and the usual rate of so many; a surge is spread over at
 LEARNING_S: Final = 60  # until so many seconds are measured, all traffic counts as usual
 STEP_MS: Final = 50  # between two batches of the backlog
 COST: Final = 1000  # of one message, so that a rate in messages/s is the allowance of one ms
-
-SLOT_MS: Final = 10_000  # messages that expire this close together count as one
-SLOTS_AHEAD: Final = 3
-SLOTS_MAX: Final = 10_000
 
 
 @final
@@ -129,24 +125,3 @@ class Pace:
         full: i64 = max(self.rate * 2 * STEP_MS, BURST * COST)
         self._allowance = min(self._allowance + self.rate * max(now - self._refilled_at, 0), full)
         self._refilled_at = now
-
-
-@final
-class Expiries:
-    """Where in a queue the messages are that will expire soon. It knows only those that were queued in this run."""
-
-    def __init__(self) -> None:
-        self._last_offsets: dict[int, int] = {}  # by slot of the expiry time, in the order of arrival
-
-    def add(self, offset: int, expires_at: int) -> None:
-        self._last_offsets[expires_at // SLOT_MS] = offset
-        if len(self._last_offsets) > SLOTS_MAX:
-            del self._last_offsets[next(iter(self._last_offsets))]
-
-    def clear(self) -> None:
-        self._last_offsets.clear()
-
-    def last_due_offset(self, now: int) -> int:
-        """Return the offset of the last message that is about to expire, or 0."""
-        slot = now // SLOT_MS
-        return max([self._last_offsets.get(slot + ahead, 0) for ahead in range(SLOTS_AHEAD + 1)])

@@ -1,0 +1,74 @@
+"""Record the shape of each destination that 0.9.0 or an earlier release has served, so that it keeps that shape.
+
+``gateway.common.settings.earlier_settings`` says what a shape is, and applies the record. Those releases ignore the
+record, so it is made again whenever one of them was the last to run the store, as after a rollback or a restore.
+"""
+
+import json
+from collections.abc import Mapping
+from typing import Final
+
+from gateway.common.auth.policy import Access
+from gateway.common.base.acl import WRITE
+from gateway.common.base.identity import UNVERIFIED, Users
+from gateway.common.base.store_batch import Snapshot
+from gateway.common.settings.earlier_settings import SHAPES_FILE, Shapes, former_shapes, recorded_shapes, rows_of
+from gateway.common.settings.groups.collector import AS_HOST
+from gateway.common.settings.table import Settings
+from gateway.common.system.clock import KEY_WALL_MS
+from gateway.common.util.files import replace_durably
+
+_KEY_STAMP: Final = "shapes.wall_ms"  # in meta: a copy of each clock stamp, which the earlier releases do not update
+_STATE_TOPICS: Final = ("spBv1.0/STATE/", "STATE/")
+_TLS_KEY: Final = "libpq_url"
+
+
+def stamp_rows(wall_ms: int) -> dict[str, int | str]:
+    """Return the metadata to save with each clock stamp."""
+    return {_KEY_STAMP: wall_ms}
+
+
+def keep_shapes(settings: Settings, snapshot: Snapshot, users: Users) -> None:
+    """Give the settings' destinations the shapes that they keep, and record these.
+
+    Raises OSError if the record cannot be written. The settings have the shapes even then.
+    """
+    shapes = _shapes_to_keep(settings, snapshot, users)
+    if shapes != settings.kept_shapes:
+        settings.keep_shapes(shapes)
+    if shapes != recorded_shapes(settings.data_dir):
+        replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o644)
+
+
+def _shapes_to_keep(settings: Settings, snapshot: Snapshot, users: Users) -> Shapes:
+    meta, recorded = snapshot.meta, recorded_shapes(settings.data_dir)
+    was_run_without_record = meta.get(_KEY_STAMP) != meta.get(KEY_WALL_MS)
+    if recorded is not None and not was_run_without_record:
+        return recorded
+    is_new_store = KEY_WALL_MS not in meta and not snapshot.sessions
+    if is_new_store:
+        return {}
+    shapes = former_shapes(settings.destination_tables)
+    _leave_out_unused_outputs(shapes["output"], settings, snapshot)
+    for row in rows_of(settings.destination_tables.get("collector")):
+        needed = _needs_of_client(row["name"], settings, users)
+        shapes["collector"][row["name"]] |= {key: value for key, value in needed.items() if key not in row}
+    return {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in shapes.items()}
+
+
+def _leave_out_unused_outputs(shapes: dict[str, dict[str, object]], settings: Settings, snapshot: Snapshot) -> None:
+    """An output without a queue has stored nothing yet. Its TLS check stays all the same."""
+    client_ids = {row[1] for row in snapshot.sessions}
+    for output in settings.output:
+        if output.client_id not in client_ids:
+            shapes[output.name] = {key: value for key, value in shapes[output.name].items() if key == _TLS_KEY}
+
+
+def _needs_of_client(name: str, settings: Settings, users: Users) -> Mapping[str, object]:
+    """Return the opt-outs without which a collector's program could not connect as before."""
+    own_rules = [rule for rule in Access(settings.access_file).rules if rule.username == name and rule.allow]
+    if any(rule.access & WRITE and rule.topic.startswith(_STATE_TOPICS) for rule in own_rules):
+        return AS_HOST
+    if users.proof_for(name) == UNVERIFIED:  # it has no user, and a kept queue may admit only its user
+        return {"keep_queue": False}
+    return {}
