@@ -128,7 +128,7 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
         is_slowed = bool(session.drain_rate) or session.is_paced
         yield Finding(
             "collector_acknowledges_early",
-            NOTE if is_slowed else WARNING,
+            WARNING if not is_slowed else NOTE,
             f"{product.title} ({case.label(name)}) acknowledges messages before it has stored them",
             "a crash loses what it holds in memory"
             + ("" if is_slowed else "; while it catches up, that can be most of its queue"),

@@ -17,7 +17,7 @@ def read(collect: dict[str, Any]) -> Any:
     return json.loads(json.dumps(collect, default=list))
 
 
-HISTORIAN = '{ name = "historian", timestamp = "payload" }'
+HISTORIAN = '{ name = "historian", timestamp = "payload", queue_qos0 = false }'
 
 
 def examined(
