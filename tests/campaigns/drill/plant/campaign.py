@@ -18,6 +18,7 @@ from tests.campaigns.drill.plant.clock import HOUR_MS, MINUTE_MS, Clock, Moment
 from tests.campaigns.drill.plant.devices import Device
 from tests.campaigns.drill.plant.engine import Engine
 from tests.campaigns.drill.plant.facts import ENGINE, Inbox, Incident, Key
+from tests.campaigns.drill.plant.launcher import FULL_DISK_FILE
 from tests.campaigns.drill.plant.oracle import Fault, Report
 from tests.campaigns.drill.plant.receivers import Receiver
 from tests.campaigns.drill.plant.site import MAX_PAYLOAD, NODES, Site
@@ -32,7 +33,7 @@ FLOOD_BYTES: Final = 1_400_000  # more than the quota
 WRITEBACK_MS: Final = 5 * MINUTE_MS
 MARK_MS: Final = 5 * MINUTE_MS  # between two writes of the witness
 NEVER: Final = 10**15
-FULL_DISK: Final = {"store.min_free_bytes": "900TiB", "store.error_hold_s": 0}
+FULL_DISK: Final = {"store.error_hold_s": 0}
 PAGE: Final = 4096
 GRACE_S: Final = 20.0  # for messages at QoS 0 to reach the host
 
@@ -495,7 +496,7 @@ class Campaign:
             self.facts.incidents.append(Incident("crash", crash.first, down.last))
 
     def _run_on_full_disk(self, crash: Incident | None) -> Moment:
-        """Run the gateway for some minutes on a disk that takes no messages. Return when it has ended."""
+        """Run the gateway for some minutes on a disk without free space. Return when it has ended."""
         site, kill = self.site, self.rare.random() < 0.5
         self._say("full disk", "ended by a kill" * kill)
         self._has_filled_disk, self.facts.exact_totals = True, False
@@ -505,6 +506,7 @@ class Campaign:
         self.facts.incidents += incidents
         began = self.clock.moment()
         site.settings |= FULL_DISK
+        (marker := site.config.with_name(FULL_DISK_FILE)).touch()
         host_wanted, site.host.wanted = site.host.wanted, site.host.wanted and site.central  # its STATE needs the disk
         site.start()
         self._note_start(self.facts.incidents[-len(incidents) - 1], crash)
@@ -517,6 +519,7 @@ class Campaign:
             site.skip(67_000)
         site.stop(kill, began)
         site.host.wanted = host_wanted
+        marker.unlink()
         for key in FULL_DISK:
             del site.settings[key]
         site.write_settings()

@@ -23,6 +23,7 @@ from tests.campaigns.drill.plant import children
 from tests.campaigns.drill.plant.clock import LAYOUT
 from tests.support.process.harness import beside_env
 
+FULL_DISK_FILE: Final = "disk-is-full"  # beside the settings file; the next start then finds no free space
 _PRELOADED: Final = ("uplink.uplinks", "replay.service", "mapping.service", "alarms.service")
 
 
@@ -106,6 +107,8 @@ def _serve() -> int:
         if has_children:
             children.follow_skips(Path(config).parent)
         os.chdir(Path(config).parent)  # a relative data_dir must not follow the test that started the launcher
+        if Path(FULL_DISK_FILE).exists():
+            os.statvfs = lambda _path: os.statvfs_result((4096, 4096, 1 << 20, 0, 0, 0, 0, 0, 0, 255))
         with open(clock_file, "rb") as file, open(log_file, "ab") as log:
             shared = mmap.mmap(file.fileno(), LAYOUT.size, access=mmap.ACCESS_READ)
             os.dup2(log.fileno(), 1)
