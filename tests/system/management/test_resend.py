@@ -203,7 +203,7 @@ def test_resend_continues_after_a_restart(site, stop):
 
 
 @only_new  # its first collector is as old as the gateway
-def test_resend_warns_of_missing_times_changed_options_and_a_later_declaration(site):
+def test_resend_warns_of_missing_times_and_a_later_declaration(site):
     old = '[[collector]]\nname = "old"\ntopics = ["line/#"]\nkeep_queue = true\n'
     config = site.folder / "forebay.toml"
     life.write_settings(site.folder, old)
@@ -220,7 +220,7 @@ def test_resend_warns_of_missing_times_changed_options_and_a_later_declaration(s
     site.broker.sigterm()
     site.broker.start()
     done = site.run_resend("old", "--since", "1h")
-    assert (done.code, "gets no arrival times" in done.err, "options" in done.err) == (0, False, True), done
+    assert (done.code, "gets no arrival times" in done.err, "options" in done.err) == (0, False, False), done
     (warning,) = [line for line in site.run_resend("old", "--since", after).err.splitlines() if "doubled" in line]
     assert "that it already has" in warning
     found = site.resend("new", "2d")
