@@ -12,20 +12,24 @@ from typing import Any, Final, final
 
 from gateway.client.backoff import retry_for, until_closed
 from gateway.client.gmqtt_session import Session
-from gateway.client.inbound import Delivery as Delivery
-from gateway.client.inbound import Incoming
+from gateway.client.inbound import Delivery, Incoming
 from gateway.client.outbound import Sending
-from gateway.client.outbox import Outbox as Outbox
+from gateway.client.outbox import Outbox
 from gateway.client.subscriptions import Subscriptions
-from gateway.client.types import ENDED_FOR_GOOD, PERMANENT, named, peer_of, reason_of
-from gateway.client.types import LostError as LostError
-from gateway.client.types import Peer as Peer
-from gateway.client.types import RefusedError as RefusedError
-from gateway.client.types import Subscription as Subscription
-from gateway.client.types import Will as Will
+from gateway.client.types import (
+    ENDED_FOR_GOOD,
+    PERMANENT,
+    LostError,
+    Peer,
+    RefusedError,
+    Subscription,
+    Will,
+    named,
+    peer_of,
+    reason_of,
+)
 from gateway.mqtt import reasons
-from gateway.mqtt.packets import V5, Connack
-from gateway.mqtt.packets import Properties as Properties
+from gateway.mqtt.packets import V5, Connack, Properties
 
 _RESPONSE_TIMEOUT_S: Final = 20.0
 _CLOSE_TIMEOUT_S: Final = 1.0

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from gateway.common.base.topics import matches
+from gateway.common.base.topics import matches, overlap
 from gateway.consumer.decoding import Decode, decoder
 from gateway.consumer.outcome import Kind, OnDecodeError, OnError, Outcome
 from gateway.consumer.settlement import Declared
-from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, Source, check_topic, overlap
+from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, Source, check_topic
 
 _HASH_MAX: Final = 2_000_000  # a small identifier takes fewer bytes with each delivery
 

@@ -118,13 +118,6 @@ class Message(Generic[T]):
         return f"Message({self.topic!r}, attempt {self.attempt}, {self.value!r})"
 
 
-class Settled(Protocol):
-    """A callback for when a delivery is acknowledged or abandoned."""
-
-    def ack(self) -> bool: ...
-    def leave(self) -> None: ...
-
-
 @final
 class Joint:
     """A delivery shared by several handlers, acknowledged only if all of them acknowledge it."""

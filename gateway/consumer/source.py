@@ -4,7 +4,6 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias, final
 
 from gateway.common.base.topics import check_filter
-from gateway.common.base.topics import overlap as overlap
 from gateway.consumer.message import Message
 
 TOPIC_BYTES_MAX: Final = 65_535

@@ -1,1 +1,1 @@
-"""A released import path of the client's SQLite outbox."""
+"""The documented import path of the client's SQLite outbox."""

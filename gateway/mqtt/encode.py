@@ -3,8 +3,7 @@
 from typing import Final
 
 from gateway.mqtt import fields, packets
-from gateway.mqtt.fields import BYTE, u16, u32
-from gateway.mqtt.fields import varint as varint
+from gateway.mqtt.fields import BYTE, u16, u32, varint
 from gateway.mqtt.packets import V5, V31, Packet, Properties, Publish
 from gateway.mqtt.properties import encode_properties
 from gateway.mqtt.property_table import (

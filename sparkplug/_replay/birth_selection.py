@@ -4,8 +4,7 @@ A host decodes aliases with the last births that it got. Historical data is ther
 (``adopt``) or, failing that, preceded by the births of its time (``prepare``). An NBIRTH replaces all DBIRTHs at the
 host, so the devices must be born again after each one.
 
-A ``device`` of None is the node itself, births of equal ``shape`` define the same metrics, and ``now`` is UTC ms. The
-public names are released, through ``sparkplug.presenter``.
+A ``device`` of None is the node itself, births of equal ``shape`` define the same metrics, and ``now`` is UTC ms.
 """
 
 from collections.abc import Callable
@@ -23,32 +22,14 @@ class BirthSelector:
     """Selects the births for one session. ``too_large`` is called for a birth that cannot be sent."""
 
     def __init__(
-        self, cache: NodeCache, announcer: OutboundSession, too_large: Callable[[str | None, Birth], None]
+        self, cache: NodeCache, outbound: OutboundSession, too_large: Callable[[str | None, Birth], None]
     ) -> None:
-        self.outbound = announcer
+        self.outbound = outbound
         self.live = False  # the host has the current births, and gets new values at once
         self.sent_birth_offsets: set[int] = set()  # the values of these births must not be sent again as history
         self._cache = cache
         self._too_large = too_large
         self._born_for_history: set[str] = set()  # dead devices that a live session has announced for their history
-
-    @property
-    def announcer(self) -> OutboundSession:
-        """The released name of ``outbound``."""
-        return self.outbound
-
-    @announcer.setter
-    def announcer(self, outbound: OutboundSession) -> None:
-        self.outbound = outbound
-
-    @property
-    def told(self) -> set[int]:
-        """The released name of ``sent_birth_offsets``."""
-        return self.sent_birth_offsets
-
-    @told.setter
-    def told(self, offsets: set[int]) -> None:
-        self.sent_birth_offsets = offsets
 
     def expect_live_birth(self) -> None:
         """Go live without sending births, because the node's own NBIRTH is its next message."""

@@ -10,9 +10,9 @@ offsets.
 
 ``now`` is UTC in ms, and ``clock`` is monotonic time in ms.
 
-A ``device`` of None is the node itself. The public members of ``NodeReplay`` and their parameters are released names. A
-sent message stays stored until the broker has confirmed it (``ask``, then ``confirmed``) and the host has stayed online
-for the replay window (``host_seen``), because QoS 0 has no acknowledgement.
+A ``device`` of None is the node itself. A sent message stays stored until the broker has confirmed it (``ask``, then
+``confirmed``) and the host has stayed online for the replay window (``host_seen``), because QoS 0 has no
+acknowledgement.
 """
 
 from collections.abc import Callable
@@ -23,22 +23,13 @@ from sparkplug._cache.stored_message import Record
 from sparkplug._codec import compression
 from sparkplug._metrics.birth import Birth
 from sparkplug._replay.downtime import Downtime
-from sparkplug._replay.forwarded import Forwarded
 from sparkplug._replay.history_feed import HistoryFeed
-
-# The names that are imported with ``as`` were released under this module's name.
-from sparkplug._replay.hold_queues import HOLD_BYTES as HOLD_BYTES
-from sparkplug._replay.hold_queues import HOLD_MS as HOLD_MS
 from sparkplug._replay.hold_queues import HoldQueues
-from sparkplug._replay.hold_queues import Input as Input
 from sparkplug._replay.host_session import HostSession
-from sparkplug._replay.live_feed import LIVE_MS as LIVE_MS
 from sparkplug._replay.live_feed import LiveFeed
 from sparkplug._replay.notices import Notices
 from sparkplug._replay.progress import Progress
-from sparkplug._replay.sender import TOO_LARGE as TOO_LARGE
 from sparkplug._replay.sender import Sender
-from sparkplug._replay.session_control import REWINDS_MAX as REWINDS_MAX
 from sparkplug._replay.session_control import SessionControl
 from sparkplug._replay.window import ReplayWindow
 from sparkplug.model import PayloadError
@@ -50,18 +41,6 @@ class NodeReplay:
     """The replay of one edge node. With ``live_first``, live values overtake the backlog, unless the backlog needs
     different births. After each call, the caller takes the output from ``drain`` and acts on ``notices``.
     """
-
-    # Released attributes. Each reads and writes an attribute of the part that it names.
-    safe = Forwarded[int]("progress", "delivered_offset")  # the host has received everything up to this offset
-    position = Forwarded[int]("progress", "sent_offset")  # everything up to this offset was sent
-    last = Forwarded[int]("progress", "last_offset")  # the offset of the newest message that the host must get
-    seen = Forwarded[int]("progress", "seen_offset")  # of the newest message that was taken, even if it was refused
-    refused = Forwarded[list[tuple[Record, str]]]("notices")  # messages to dead-letter, each with the reason
-    host_missed = Forwarded[bool]("notices")  # the host has requested a rebirth
-    unrepeated = Forwarded[int]("notices")  # data messages that the host may have missed, and that are not resent
-    sent_live = Forwarded[int]("sender")
-    sent_history = Forwarded[int]("sender")
-    live_first = Forwarded[bool]("control")
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
         self.id = id
@@ -82,17 +61,6 @@ class NodeReplay:
         self.control = SessionControl(id, live_first, cache, session, progress, self.holds, feed, sender, notices)
 
     @property
-    def needs_birth(self) -> bool:
-        """Whether ``notices`` has any cause for a rebirth request."""
-        return self.notices.needs_birth or bool(self.notices.undefined_metrics)
-
-    @needs_birth.setter
-    def needs_birth(self, needed: bool) -> None:
-        self.notices.needs_birth = needed
-        if not needed:
-            self.notices.undefined_metrics = {}
-
-    @property
     def connected(self) -> bool:
         return self._session.connected
 
@@ -102,7 +70,7 @@ class NodeReplay:
 
     @property
     def backlog_end(self) -> int:
-        """The offset at which the backlog ends. The backlog starts after ``position``."""
+        """The offset at which the backlog ends. The backlog starts after ``progress.sent_offset``."""
         return self.progress.backlog_end
 
     @property

@@ -4,8 +4,7 @@ The replay and the republisher encode their messages here. An NBIRTH must come f
 Only a message that is really sent uses a seq, since the host takes a skipped one for a loss. Sending overwrites the seq
 and timestamp of the protobuf message (``Pb``) in place.
 
-A ``device`` of None is the node itself, births of equal ``shape`` define the same metrics, and ``now`` is UTC ms. The
-public names are released, through ``sparkplug.announcer``.
+A ``device`` of None is the node itself, births of equal ``shape`` define the same metrics, and ``now`` is UTC ms.
 """
 
 from typing import Final, final

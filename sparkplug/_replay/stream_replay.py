@@ -4,8 +4,7 @@ The caller reads the stream twice. It passes new messages to ``take``, and the m
 ``recall``. It starts a session for each node that is ``wanted``, and can delete the stream up to ``floor()``.
 
 ``recall`` must not get a message before ``take`` has, because ``take`` records its births and whether it is backlog.
-``now`` is UTC ms. The public names are released, through ``sparkplug.replay``, and the keys of ``snapshot_of`` are
-stored.
+``now`` is UTC ms. The keys of ``snapshot_of`` are stored.
 """
 
 from collections.abc import Callable, Sequence
@@ -66,15 +65,17 @@ class Replay:
     def configure(self, live_first: bool, window_ms: int, keep_timestamps: bool = False) -> None:
         self._live_first, self._window_ms, self._keep_timestamps = live_first, window_ms, keep_timestamps
         for node in self.nodes.values():
-            node.live_first, node.window.length_ms, node.sender.keep_timestamps = live_first, window_ms, keep_timestamps
+            node.control.live_first = live_first
+            node.window.length_ms = window_ms
+            node.sender.keep_timestamps = keep_timestamps
 
     @property
     def sent_live(self) -> int:
-        return self._forgotten_live + sum(node.sent_live for node in self.nodes.values())
+        return self._forgotten_live + sum(node.sender.sent_live for node in self.nodes.values())
 
     @property
     def sent_history(self) -> int:
-        return self._forgotten_history + sum(node.sent_history for node in self.nodes.values())
+        return self._forgotten_history + sum(node.sender.sent_history for node in self.nodes.values())
 
     def take(self, record: Record, now: int) -> NodeReplay | None:
         """Handle the next new message, and return its node. The caller then advances ``head``."""
@@ -175,7 +176,7 @@ class Replay:
         node.cache.cursor = max(node.cache.cursor, offset)  # this birth cannot be reread
         node.cache.born(parsed.device, Birth(message, since, parsed.device is None, received))
         node.cache.sources[parsed.device].last = last
-        node.needs_birth = True
+        node.notices.needs_birth = True
         self.touched.add(node)
 
     def missed(self, birth: Record, now: int) -> None:
@@ -272,8 +273,8 @@ class Replay:
                     del self.nodes[other.id]
                     self.touched.discard(other)
                     self.forgotten.append(other.id)
-                    self._forgotten_live += other.sent_live
-                    self._forgotten_history += other.sent_history
+                    self._forgotten_live += other.sender.sent_live
+                    self._forgotten_history += other.sender.sent_history
             self._birth_bytes = sum(other.cache.size for other in self.nodes.values())
             self._sources = sum(len(other.cache.sources) for other in self.nodes.values())
             known = None if node is None else node.cache.sources.get(device)

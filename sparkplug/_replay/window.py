@@ -5,7 +5,7 @@ Confirmations come from the broker. A host whose connection fails silently appea
 but receives nothing meanwhile.
 
 Each node has a window, whose positions are offsets in the stored stream. Messages up to ``safe`` may be deleted, so an
-entry may leave the window late, but never early. The public names are released, through ``sparkplug.window``.
+entry may leave the window late, but never early.
 """
 
 from collections import deque

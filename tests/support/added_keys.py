@@ -13,9 +13,9 @@ from importlib.machinery import SourceFileLoader
 from pathlib import Path
 
 DECLARATIONS = """\
-    colour: str = row_key(kinds.Choice("red", "green", "blue"), "red", "Its colour.", since="9.0.0")
-    copies: int = row_key(kinds.Integer(1, 9), 1, "How many.", since="9.0.0")
-    polite: bool = row_key(kinds.Boolean(), True, "Say please.", since="9.0.0")
+    colour: str = row_key(kinds.Choice("red", "green", "blue"), "red", "Its colour.")
+    copies: int = row_key(kinds.Integer(1, 9), 1, "How many.")
+    polite: bool = row_key(kinds.Boolean(), True, "Say please.")
 """
 KEYS = ("colour", "copies", "polite")
 ARGUMENTS = {
@@ -85,7 +85,6 @@ def use_keys(row, folder):
     from typer.testing import CliRunner
 
     from gateway.cli.main import app
-    from gateway.common.installation.settings_gate import new_keys
 
     config = folder / f"{row}.toml"
     config.write_text(f'data_dir = "{folder / row}"\n')
@@ -94,7 +93,6 @@ def use_keys(row, folder):
     assert result.exit_code == 0, result.output
     return {
         "added": stored(row, config),
-        "gated": [key for key in KEYS if f"{row}.{key}" in new_keys(config.read_text())],
         "shown": asyncio.run(edit(row, config)),
         "edited": stored(row, config),
     }

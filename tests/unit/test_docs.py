@@ -65,7 +65,7 @@ def test_paths_mentioned_in_the_docs_exist(page: Path) -> None:
 
 
 def test_the_manual_describes_only_this_release() -> None:
-    """Earlier releases belong in the upgrade notes, the changelog, the formats and a reference's "Since"."""
+    """Earlier releases belong in the upgrade notes, the changelog and the formats."""
     releases = set(re.findall(r"(?m)^## (\d+\.\d+\.\d+)", (REPO / "CHANGELOG.md").read_text()))
     assert {"0.1.0", "0.7.0"} <= releases
     numbers = [*releases - {__version__}, f"before {__version__}"]
@@ -74,8 +74,6 @@ def test_the_manual_describes_only_this_release() -> None:
         if page.name in WITH_EARLIER_RELEASES:
             continue
         text = page.read_text().replace("\n", " ")
-        if page.parent.name == "reference":
-            text = re.sub(r"Since [\d.]+", "", text)
         phrases = [] if page.name in FOR_DEVELOPERS else ["earlier release", "Earlier release", "older release"]
         present = [words for words in numbers + phrases if words in text]
         # An IP address can contain a release's number.

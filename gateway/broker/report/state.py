@@ -443,7 +443,7 @@ class Previous(NamedTuple):
 
     @property
     def unrecorded(self) -> bool:
-        """Whether a release that keeps no records has run since."""
+        """Whether the store has run without records since."""
         return self.meta.get(KEY_RECORDED) != self.alive
 
     @property

@@ -4,14 +4,14 @@ import contextlib
 
 from gateway.cli.common.command import Invocation
 from gateway.common.base.destinations import DestinationId
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.manage.delivery.destination_states import DestinationState
 from gateway.manage.operations import destinations
 
 
 def states(cli: Invocation) -> dict[DestinationId, DestinationState]:
-    """Return none if the gateway is not running, or is of a release that has no such states."""
-    with contextlib.suppress(NoBrokerError, RefusedError, UsageError):
+    """Return none if the gateway is not running."""
+    with contextlib.suppress(NoBrokerError, RefusedError):
         return {DestinationId(state["kind"], state["name"]): state for state in cli.call(destinations.list_)}
     return {}
 

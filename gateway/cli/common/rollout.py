@@ -40,9 +40,7 @@ def regressions(before: Status, now: Status) -> list[str]:
     connected = {row["name"] for row in before["uplinks"] if row["state"] in UPLINK_UP}
     lost = [row for row in now["uplinks"] if row["name"] in connected and row["state"] not in UPLINK_UP]
     found = [f"the broker {row['name']} is no longer connected: {row['error'] or row['state']}" for row in lost]
-    return found + [
-        fault["text"] for fault in now.get("settings_faults", ()) if fault not in before.get("settings_faults", ())
-    ]
+    return found + [fault["text"] for fault in now["settings_faults"] if fault not in before["settings_faults"]]
 
 
 def require_healthy(gateway: Target, before: Status | None, wait_s: float) -> None:

@@ -21,9 +21,7 @@ def declared_options(broker: BrokerOptions, config: Path | None, data_dir: str |
     if config is not None:
         return load(SettingsOrigins(config)).source_options
     if (remote := chosen_remote()) is not None:
-        return options_of(
-            [_rule_of(row["settings"]) for row in remote.call(sources.list_)["sources"] if "settings" in row]
-        )
+        return options_of([_rule_of(row["settings"]) for row in remote.call(sources.list_)["sources"]])
     if data_dir is None and broker.host not in ("127.0.0.1", "::1", "localhost"):
         return NO_SOURCES
     with contextlib.suppress(SettingsError, UsageError, OSError):  # reading payloads needs no gateway

@@ -91,7 +91,7 @@ def diff(
         )
         lines = [shown(line) for line in difference_lines(differences)]
         with contextlib.suppress(NoBrokerError):
-            if pending := member.target.call(broker.status).get("restart_pending"):
+            if pending := member.target.call(broker.status)["restart_pending"]:
                 print_error(f"saved, but not active until a restart: {', '.join(pending)}")
     for line in [json.dumps(found, indent=2)] if cli.as_json else lines:
         typer.echo(line)

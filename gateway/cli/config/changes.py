@@ -62,7 +62,7 @@ def undo(
     if cli.printed_json(result):
         raise typer.Exit(1 if result["fault"] else 0)
     cli.say(f"Change {result['undone']} is undone.")
-    if resends := result.get("resends"):
+    if resends := result["resends"]:
         cli.say("\n".join([operations.OWN_ROWS, *(f"  {shown(for_target(command))}" for command in resends)]))
     if result["diff"]:
         print_outcome(result)

@@ -37,7 +37,7 @@ def upload(remote: Remote, imported: Imported, force: bool, keep_users: bool, dr
         except OSError as error:
             raise UsageError(f"{error.filename}: cannot be read: {error.strerror}; nothing was changed") from None
         after = _with_certificate(remote, values, Path(folder) / "ca.crt")
-        known = remote.call(broker.status).get("settings_faults", [])
+        known = remote.call(broker.status)["settings_faults"]
         result = remote.call(imports.mosquitto, file, keep_users, dry_run)
         for line in result["diff"]:
             typer.echo(shown(line))
@@ -47,7 +47,7 @@ def upload(remote: Remote, imported: Imported, force: bool, keep_users: bool, dr
             return
         typer.echo("restarting")
         try:
-            faults = restarted(after, time.monotonic()).get("settings_faults", [])
+            faults = restarted(after, time.monotonic())["settings_faults"]
         finally:
             if after != remote:
                 _follow(after)

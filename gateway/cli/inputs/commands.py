@@ -335,7 +335,7 @@ def _report(cli: Invocation, done: str, changed: inputs.ChangedInput, edited: Co
 def _values(values: list[TagValue]) -> Any:
     lines = []
     for tag in values:
-        read_as = tag.get("read_as")
+        read_as = tag["read_as"]
         address = f"{tag['address']} ({read_as})" if read_as else tag["address"]
         value = "" if tag["value"] is None else json_text(tag["value"])
         quality = tag["error"] or _QUALITIES[tag["quality"]]

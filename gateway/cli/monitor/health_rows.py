@@ -38,7 +38,7 @@ def every_reason(reasons: Sequence[Reason], sources: Iterable[SourceSummary]) ->
     further = {
         (reason["code"], reason["subject"]): reason
         for source in sources
-        for reason in source.get("reasons", ())
+        for reason in source["reasons"]
         if reason["code"] in counted and (reason["code"], reason["subject"]) not in told
     }
     return sorted([*reasons, *further.values()], key=lambda reason: VERDICTS.index(reason["level"]))

@@ -36,7 +36,7 @@ _COLUMNS: Final[dict[str, Callable[[Report], str]]] = {
 
 
 def _counted(found: Report) -> list[GapRow]:
-    ignored = {row["name"] for row in found["destinations"] if row.get("ignored")}
+    ignored = {row["name"] for row in found["destinations"] if row["ignored"]}
     return [gap for gap in found["gaps"] if gap["destination"] not in ignored]
 
 

@@ -23,7 +23,7 @@ def remember(gaps: Iterable[GapRow]) -> None:
     """A user without a writable home folder has seen nothing."""
     known = recall()
     already = set(known)
-    if new := [gap["id"] for gap in gaps if gap.get("open") and gap["id"] not in already]:
+    if new := [gap["id"] for gap in gaps if gap["open"] and gap["id"] not in already]:
         with contextlib.suppress(OSError):
             _path().parent.mkdir(parents=True, exist_ok=True)
             _path().write_text("\n".join([*known, *new][-IDS_MAX:]))

@@ -42,7 +42,7 @@ def replace(
     replaced = cli.call(replacement.replace, name, topic, node, address, fields or None, counter or None, finish)
     lines = [f"{replaced['name']}: its values continue the series of {replaced['series']}", *replaced["notes"]]
     lines += [f"  {for_target(command)}" for command in replaced["resends"]]
-    for found in replaced.get("counters", ()):
+    for found in replaced["counters"]:
         command = shlex.join(["forebay", "source", "replace", replaced["name"], "--counter", found["name"]])
         lines += [f"{replacement.counter_offer(found)} After the swap, run:", f"  {for_target(command)}"]
     cli.say("\n".join(map(shown, lines)), **replaced)

@@ -21,10 +21,10 @@ LINES_MAX: Final = 10  # of one kind; --json has all
 
 def source_table(sources: Sequence[SourceSummary], silences: Mapping[str | None, str]) -> RenderableType:
     headings = ["name", "topic or node", "silence", "state", "per s", "in 24 h", "last seen"]
-    has_groups = any(source.get("group") for source in sources)
+    has_groups = any(source["group"] for source in sources)
     rows = [
         (
-            f"{source['label']} ({source['name']})" if source.get("label") else source["name"],
+            f"{source['label']} ({source['name']})" if source["label"] else source["name"],
             topics_text(source["topics"], 1),
             silences.get(source["declaration"], "-"),
             _state(source),
@@ -39,7 +39,7 @@ def source_table(sources: Sequence[SourceSummary], silences: Mapping[str | None,
 
 
 def _state(source: SourceSummary) -> str:
-    pause = source.get("pause")
+    pause = source["pause"]
     if pause is None or pause["is_for_all"]:
         return source["state"]
     return pause_text(pause) if source["state"] == PAUSED else f"{source['state']}, {pause_text(pause)}"
@@ -58,16 +58,16 @@ def refusal_table(refusals: list[RefusalRow]) -> RenderableType:
 
 def detail_rows(source: ShownSource) -> Iterator[tuple[str, str]]:
     yield "source", f"{source['name']} ({source['kind']})"
-    if source.get("label"):
+    if source["label"]:
         yield "label", source["label"]
-    if source.get("group"):
+    if source["group"]:
         yield "group", source["group"]
     yield "state", source["state"]
-    if pause := source.get("pause"):
+    if pause := source["pause"]:
         yield "pause", pause_text(pause) + (", with all machines" if pause["is_for_all"] else "")
-    if source.get("working_hours", ALWAYS) != ALWAYS:
+    if source["working_hours"] != ALWAYS:
         yield "working hours", source["working_hours"]
-    if cause := source.get("cause"):
+    if cause := source["cause"]:
         yield "cause", cause
         yield "next step", for_target(source["next_step"] or "")
     if source["login"]:
@@ -79,7 +79,7 @@ def detail_rows(source: ShownSource) -> Iterator[tuple[str, str]]:
     yield "topics", topics_text(source["topics"], LINES_MAX) or "none yet"
     if source["uncollected"]:
         yield "not collected", topics_text(source["uncollected"], LINES_MAX)
-    for field in source.get("stopped_fields", [])[:LINES_MAX]:
+    for field in source["stopped_fields"][:LINES_MAX]:
         yield "stopped", what_stopped(field)
     yield "destinations", ", ".join(source["destinations"]) or "none"
     if source["certificate_expires"]:

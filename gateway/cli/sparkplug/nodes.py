@@ -70,9 +70,9 @@ def _facts(row: NodeRow) -> list[tuple[str, str]]:
             f"unreadable, {row['resends']} retransmitted after a reconnect",
         ),
     ]
-    if row.get("without_birth"):
+    if row["without_birth"]:
         facts.append(("no birth", WITHOUT_BIRTH))
-    if row.get("doubts"):
+    if row["doubts"]:
         now = "; it still does, so its data counts as history until a rebirth" if row["in_doubt"] else ""
         facts.append(("in doubt", f"the evidence for its current birth conflicted {row['doubts']} times{now}"))
     if open_loss is not None:
@@ -92,9 +92,9 @@ def _can(row: NodeRow) -> str:
 
 
 def _state(row: NodeRow) -> str:
-    if row.get("in_doubt"):
+    if row["in_doubt"]:
         return "in doubt"
-    if row.get("without_birth"):
+    if row["without_birth"]:
         return "online, no birth"
     if row["connected"]:
         return "online" if row["born"] else "connected"

@@ -175,7 +175,7 @@ class _Directory:
         self._replaced_nodes: set[str] = set()  # by filter
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
         self._latest_clients: dict[str, KnownClient] = {}  # the one heard last, by the name of its source
-        self._cut_off = set(facts.get("cut_off", ()))
+        self._cut_off = set(facts["cut_off"])
         for login in accounts.devices:
             self._add_login(login, login, DEVICE)["has_account"] = True
         for login in accounts.without_role:
@@ -404,7 +404,7 @@ class _Directory:
         ]
 
     def _activity(self, source: SourceSummary, active_since: int) -> str:
-        connection = self._facts.get("inputs", {}).get(source["input"] or "", CONNECTED)
+        connection = self._facts["inputs"].get(source["input"] or "", CONNECTED)
         if connection != CONNECTED:
             return connection
         nodes = [self._facts["nodes"].get(node_of(topic)) for topic in source["topics"]]

@@ -94,7 +94,7 @@ class Walk:
         for node in replay.nodes.values():
             node.tick(self.now)
             self.serve(node, replay.head == len(self.log))
-            assert node.refused == []
+            assert node.notices.refused == []
         assert replay.refused == []
 
     def serve(self, node: NodeReplay, ready: bool) -> None:

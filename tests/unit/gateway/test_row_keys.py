@@ -21,11 +21,10 @@ def test_plain_key_of_any_row_takes_one_declaration(tmp_path):
     assert done.returncode == 0, done.stderr
     outcome = json.loads(done.stdout)
 
-    line = "| `copies` | `1` | 1 to 9 | How many. Since 9.0.0. |\n"
+    line = "| `copies` | `1` | 1 to 9 | How many. |\n"
     assert outcome.pop("reference") == [line] * 5
     expected = {
         "added": {"colour": "green", "copies": 3, "polite": False},
-        "gated": ["colour", "copies", "polite"],
         "shown": {"colour": "green", "copies": "3", "polite": ""},
         "edited": {"colour": "blue"},
     }

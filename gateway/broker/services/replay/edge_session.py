@@ -70,7 +70,7 @@ class EdgeSession:
         self._is_finishing = False  # the session has ended in order, and waits for the last confirmation
         self._awaits_confirmation = False  # a ping for a confirmation is unanswered
         self._confirm_at = 0
-        self._sent_history = node.sent_history  # as of the last write
+        self._sent_history = node.sender.sent_history  # as of the last write
         self._bytes_being_confirmed = 0  # the part of ``history_bytes`` whose confirmation is awaited
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -91,8 +91,8 @@ class EdgeSession:
             node.advance(context.utc())
         if out := node.drain():
             size = link.publish(out)
-            if node.sent_history != self._sent_history:
-                self._sent_history = node.sent_history
+            if node.sender.sent_history != self._sent_history:
+                self._sent_history = node.sender.sent_history
                 self.history_bytes += size
         if node.finished:
             self._finish()

@@ -111,12 +111,6 @@ def read_table(text: str) -> list[Tag]:
     return checked(Tag(**cells) for cells in cells_of_lines(rows, header, columns, _REQUIRED))
 
 
-def header_of(text: str) -> list[str]:
-    """Return the headings of a table that has a name and an address, or else none."""
-    found = find_header(text, _is_header)
-    return [] if found is None else found[0]
-
-
 def find_header(text: str, is_header: Callable[[list[str]], bool]) -> tuple[list[str], Lines] | None:
     """Find the separator and the header of a table. Return the header, and the lines that follow it."""
     for separator in SEPARATORS:

@@ -15,7 +15,9 @@ import pytest
 from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote
 from gateway.cli.main import main
+from gateway.common.status.broker import Status
 from tests.support.process.command import Result, reusing_commands
+from tests.support.records import whole
 
 
 class Terminal(io.TextIOWrapper):
@@ -26,7 +28,8 @@ class Terminal(io.TextIOWrapper):
 class Scripted:
     """``answers`` has the result of each operation, or an error to raise, or a function of the addressed ``Remote``.
 
-    A tuple has one answer for each call, and its last one repeats. Any other operation fails the test.
+    A tuple has one answer for each call, and its last one repeats. Any other operation fails the test. Keys that
+    a result must have are added with empty values.
     """
 
     def __init__(self, answers=None):
@@ -83,7 +86,7 @@ class Scripted:
             answer = answer(remote)
         if isinstance(answer, BaseException):
             raise answer
-        return copy.deepcopy(answer)
+        return whole(operation.function.__annotations__["return"], copy.deepcopy(answer))
 
 
 def printed(result: Result) -> list[str]:
@@ -93,5 +96,5 @@ def printed(result: Result) -> list[str]:
 
 
 def healthy(**changes):
-    """Return the parts of a status by which a change is judged."""
-    return {"safe_mode": None, "read_only": "", "store": {"error": "", "full": False}, "uplinks": []} | changes
+    """Return a status without faults, apart from the changes."""
+    return whole(Status, changes)

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.common.base.topics import check_filter, matches
-from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, overlap
+from gateway.common.base.topics import check_filter, matches, overlap
+from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic
 
 
 @pytest.mark.parametrize("topic", ["press/+/temp", "press/#", "#", "a+"])

@@ -195,9 +195,16 @@ def judged(**gateway: Any) -> dict[str, Any]:
         "nodes": [],
         "host_id": "",
         "uplinks": [],
+        "timestamped": [],
     }
     completeness = {"rows": [], "now": 1_700_000_000_000, "queues": []}
-    return {"doctor": doctor, "health": {"alarms": [], "source_names": {}}, "completeness": completeness}
+    return {
+        "doctor": doctor,
+        "health": {"alarms": [], "source_names": {}},
+        "completeness": completeness,
+        "surveyed": None,
+        "value_samples": [],
+    }
 
 
 async def part(control: Control, server: ControlServer | None = None) -> None:

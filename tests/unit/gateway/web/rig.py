@@ -14,6 +14,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access as AccessFile
 from gateway.common.settings.table import SettingsOrigins, load
 from gateway.common.util.log import Log
+from gateway.manage.machines.source_directory import NO_FACTS
 from gateway.web.access import COOKIE, Access, Roles
 from gateway.web.access_log import AccessLog
 from gateway.web.app import application
@@ -40,7 +41,7 @@ class Rig:
         sources = SettingsOrigins(self.config if config is not None else None, (f"data_dir={folder}", *sets))
         settings = load(sources, {})
         self.passwords = Passwords(settings.passwords)
-        self.answers: dict[str, Any] = {"report": report(), "reload": []}
+        self.answers: dict[str, Any] = {"report": report(), "reload": [], "source_facts": NO_FACTS}
         self.asked: list[dict[str, Any]] = []
         self.text = io.StringIO()
         self.cookie = ""

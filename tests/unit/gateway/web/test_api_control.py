@@ -11,6 +11,7 @@ from gateway.broker.net.login_lockout import FAILURES_MAX
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.web.api import BYTES_MAX
 from tests.support.process.asgi import Said, called
+from tests.unit.gateway.web.reports import judged, report
 from tests.unit.gateway.web.rig import FAR, Rig
 
 QUESTIONS = {"status", "sessions", "session", "uplinks", "doctor", "settings", "sparkplug_nodes"}
@@ -37,7 +38,10 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
     async with Rig(tmp_path, config=FILE) as rig:
         reader, operator = token(tmp_path, READ_ONLY), token(tmp_path, OPERATOR)
         for name in sorted(QUESTIONS | CHANGES - {"config"}):
-            rig.answers[name] = {"answer": name}
+            is_examined = name in ("status", "doctor")  # the operation adds to their answers
+            rig.answers |= judged() | {"status": report()["status"]}
+            if not is_examined:
+                rig.answers[name] = {"answer": name}
             for who in (reader, operator):
                 said = await ask(rig, who, {"cmd": name, "client_id": "c1"})
                 if who == reader and name in CHANGES:
@@ -46,10 +50,14 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
                         "code": "forbidden",
                         "error": f"the token read-only is read-only: {name} requires the operator role",
                     }
+                elif is_examined:
+                    assert said.status == 200
                 else:
                     assert (said.status, json.loads(said.text)) == (200, {"result": {"answer": name}})
         assert {command["cmd"] for command in rig.asked} == QUESTIONS | {
             "health",
+            "surveyed",
+            "completeness",
             "history_flush",
             "value_samples",
             "source_facts",
@@ -73,7 +81,7 @@ async def test_broker_refusal_and_stopped_broker_return_http_errors(tmp_path: Pa
         said = await ask(rig, token(tmp_path, READ_ONLY), {"cmd": "session", "client_id": "x"})
         assert (said.status, json.loads(said.text)) == (409, {"error": "no session of x", "code": "refused"})
     async with Rig(tmp_path, broker=False) as rig:
-        said = await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"})
+        said = await ask(rig, token(tmp_path, OPERATOR), {"cmd": "session", "client_id": "c1"})
         assert said.status == 503
         assert "no broker is running" in said.text
 
@@ -81,7 +89,13 @@ async def test_broker_refusal_and_stopped_broker_return_http_errors(tmp_path: Pa
 async def test_control_api_is_refused_without_tls(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         for where in (FAR, {"client": "127.0.0.1", "server": "127.0.0.1"}):
-            said = await ask(rig, token(tmp_path / str(where), OPERATOR), {"cmd": "status"}, scheme="http", **where)
+            said = await ask(
+                rig,
+                token(tmp_path / str(where), OPERATOR),
+                {"cmd": "session", "client_id": "c1"},
+                scheme="http",
+                **where,
+            )
             assert said.status == 403
         assert rig.asked == []
 
@@ -89,16 +103,16 @@ async def test_control_api_is_refused_without_tls(tmp_path: Path) -> None:
 async def test_invalid_token_reveals_nothing_and_locks_nobody_out(tmp_path: Path) -> None:
     """A web UI cookie or password is not accepted as a token."""
     async with Rig(tmp_path) as rig:
-        rig.answers["status"] = 1
+        rig.answers["session"] = 1
         good = token(tmp_path, OPERATOR)
         rig.passwords.add("ann", b"right")
         await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)
         for wrong in ("", "x", good[:-1], good.upper(), "right") * 2:
-            said = await ask(rig, wrong, {"cmd": "status"})
+            said = await ask(rig, wrong, {"cmd": "session", "client_id": "c1"})
             assert said.status == 401
             assert said.headers["www-authenticate"].startswith("Bearer")
         assert rig.asked == []
-        assert (await ask(rig, good, {"cmd": "status"})).status == 200
+        assert (await ask(rig, good, {"cmd": "session", "client_id": "c1"})).status == 200
         assert (await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)).status == 303
         assert "10.0.0.5 requested remote control without a valid token" in rig.text.getvalue()
         assert good[:-1] not in rig.text.getvalue()
@@ -106,21 +120,21 @@ async def test_invalid_token_reveals_nothing_and_locks_nobody_out(tmp_path: Path
 
 async def test_valid_token_works_during_a_password_lockout_and_does_not_end_it(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
-        rig.answers["status"] = 1
+        rig.answers["session"] = 1
         rig.passwords.add("ann", b"right")
         for _ in range(FAILURES_MAX):
             await rig.post("/login", form={"user": "ann", "password": "wrong"}, **FAR)
-        assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"})).status == 200
+        assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "session", "client_id": "c1"})).status == 200
         assert (await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)).status == 429
 
 
 async def test_revoked_token_is_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
-        rig.answers["status"] = 1
+        rig.answers["session"] = 1
         good = token(tmp_path, READ_ONLY)
-        assert (await ask(rig, good, {"cmd": "status"})).status == 200
+        assert (await ask(rig, good, {"cmd": "session", "client_id": "c1"})).status == 200
         Tokens(tmp_path / "tokens").revoke(READ_ONLY)
-        assert (await ask(rig, good, {"cmd": "status"})).status == 401
+        assert (await ask(rig, good, {"cmd": "session", "client_id": "c1"})).status == 401
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]", b'"status"', b"[" * 5000, b" " * (BYTES_MAX + 1)])
@@ -133,7 +147,9 @@ async def test_malformed_requests_return_400(tmp_path: Path, body: bytes) -> Non
 
 async def test_control_api_refuses_a_get_request_with_405(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
-        assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"}, method="GET")).status == 405
+        assert (
+            await ask(rig, token(tmp_path, OPERATOR), {"cmd": "session", "client_id": "c1"}, method="GET")
+        ).status == 405
 
 
 async def test_settings_are_changed_in_the_file_and_in_the_broker(tmp_path: Path) -> None:

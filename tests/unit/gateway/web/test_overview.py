@@ -20,6 +20,7 @@ from gateway.web.navigation import TABS
 from gateway.web.views import advice, problems
 from gateway.web.views.rates import STALE_S, Rates
 from tests.support.process.waiting import until
+from tests.unit.gateway.manage.doctor.problem_rig import STORE
 from tests.unit.gateway.web.reports import by_role, judged, session, uplink
 from tests.unit.gateway.web.rig import Rig
 
@@ -190,7 +191,7 @@ async def test_a_destination_has_the_cause_of_the_health_in_the_list_and_on_its_
     async with Rig(tmp_path, config=CONFIG) as rig:
         offline = catalogue.COLLECTOR_OFFLINE.found("historian")
         rig.answers |= judged()
-        rig.answers["doctor"]["store"] = {"kept_bytes": 0}
+        rig.answers["doctor"]["store"] = STORE
         rig.answers["health"]["alarms"] = [offline.as_row()]
         rig.answers["sessions_by_role"] = by_role(session("historian", connected=False, subscriptions=READS))
         assert "historian MQTT client: line/# offline " in await words(rig, "/destinations")

@@ -109,6 +109,8 @@ async def fill(rig: Rig) -> None:
         **judged(),
         "doctor": doctor(),
         "health": {"alarms": alarms, "source_names": {}},
+        "surveyed": None,
+        "value_samples": [],
         "sessions_by_role": by_role(
             *(session(name(number), subscriptions=filters[:1]) for number in range(MANY)),
             senders=[session(name(MANY + number)) for number in range(MANY)],

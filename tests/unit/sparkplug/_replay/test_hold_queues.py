@@ -32,7 +32,7 @@ def test_new_node_waits_three_seconds_for_its_session(node):
     node.tick(T0 + 3000)
     assert (node.holding, node.wanted, node.needed_from) == (True, True, 0)
     node.tick(T0 + 3001)
-    assert (node.holding, node.seen) == (False, 2)
+    assert (node.holding, node.progress.seen_offset) == (False, 2)
     take(node, 3, nbirth(T0 + 1))
     assert not node.holding, "a birth behind a backlog does not wait"
 
@@ -63,7 +63,7 @@ def test_wait_for_a_birth_counts_from_the_first_message_and_leaves_nothing_behin
     node.tick(T0 + 4999)
     assert node.holding
     node.tick(T0 + 5000)
-    assert (node.holding, node.needs_birth) == (False, True)
+    assert (node.holding, node.notices.needs_birth) == (False, True)
     take_early(node, 4, "b")
     take(node, 5, dbirth(T0, 1, "b"))
     assert not node.holding
@@ -76,6 +76,6 @@ def test_everything_waits_until_each_source_has_a_live_birth(node):
     take(node, 4, dbirth(T0, 1, "a"))
     take(node, 5, dbirth(T0, 2, "b"), late=True)
     node.source_lost(T0)
-    assert (node.seen, node.cache.alive) == (1, True)
+    assert (node.progress.seen_offset, node.cache.alive) == (1, True)
     node.stop_holding(T0)
-    assert node.seen == 5
+    assert node.progress.seen_offset == 5

@@ -133,7 +133,7 @@ def test_node_lost_without_an_ndeath_comes_back_online_with_its_next_value() -> 
     rig.source.data()
     rig.node.start(1, T0)
     assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
-    assert (rig.host.live, rig.node.needs_birth) == (rig.source.latest, True)
+    assert (rig.host.live, rig.node.notices.needs_birth) == (rig.source.latest, True)
 
 
 def test_first_messages_of_a_new_node_wait_for_its_session_and_are_sent_as_live() -> None:
@@ -159,11 +159,11 @@ def test_number_of_backlog_resends_caused_by_rebirth_requests_is_limited() -> No
         assert rig.node.command(None, rebirth_request(), T0) is None
         answers.append(rig.catch_up())
     assert answers == [["NBIRTH", "DBIRTH", "ddata"]] * REWINDS_MAX + [["NBIRTH", "DBIRTH"]]
-    assert rig.node.unrepeated == 1
+    assert rig.node.notices.unrepeated == 1
     rig.source.data(times=2)
     for _ in range(2):
         rig.node.command(None, rebirth_request(), T0)
-    assert rig.node.unrepeated == 3
+    assert rig.node.notices.unrepeated == 3
 
 
 def test_rebirth_requests_with_nothing_to_resend_do_not_count_toward_the_limit() -> None:
@@ -174,7 +174,7 @@ def test_rebirth_requests_with_nothing_to_resend_do_not_count_toward_the_limit()
     rig.source.data()
     rig.sent()
     rig.node.command(None, rebirth_request(), T0)
-    assert (rig.catch_up(), rig.node.unrepeated) == (["NBIRTH", "DBIRTH", "ddata"], 0)
+    assert (rig.catch_up(), rig.node.notices.unrepeated) == (["NBIRTH", "DBIRTH", "ddata"], 0)
 
 
 def test_history_message_that_raises_an_error_does_not_block_later_ones(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,7 +210,7 @@ def test_oversized_message_is_refused_once_and_leaves_no_gap() -> None:
         rig.node.start(session, T0, max_bytes=300)
         assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
         rig.node.rewind(False)
-    assert [(record.offset, why) for record, why in rig.node.refused] == [(3, TOO_LARGE)]
+    assert [(record.offset, why) for record, why in rig.node.notices.refused] == [(3, TOO_LARGE)]
 
 
 def test_a_birth_beyond_the_limits_is_refused_with_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -219,7 +219,7 @@ def test_a_birth_beyond_the_limits_is_refused_with_its_data(monkeypatch: pytest.
     rig.source.layout["plc"] = {f"tag {alias}": alias for alias in range(2, 40)}
     rig.source.birth("plc")
     rig.source.data()
-    assert [record.offset for record, _ in rig.replay.refused + rig.node.refused] == [3, 4]
+    assert [record.offset for record, _ in rig.replay.refused + rig.node.notices.refused] == [3, 4]
 
 
 def test_dead_node_is_evicted_at_the_node_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,7 +242,8 @@ def test_data_after_an_unreadable_birth_does_not_get_the_old_names() -> None:
     rig.source.publish("spBv1.0/g/DBIRTH/n/plc", Pb(uuid=COMPRESSED, body=b"damaged").SerializeToString())
     rig.source.data()
     assert rig.catch_up() == ["DDEATH"]
-    assert ([record.offset for record, _ in rig.node.refused], rig.node.needs_birth) == ([3, 4], True)
+    assert [record.offset for record, _ in rig.node.notices.refused] == [3, 4]
+    assert rig.node.notices.undefined_metrics  # so a rebirth is requested
     rig.source.births()
     rig.catch_up()
     assert rig.host.live == rig.source.latest
@@ -281,13 +282,16 @@ def test_any_number_of_births_survives_rewinds_and_restarts() -> None:
     assert len(rig.node.cache.sources["plc"].epochs) <= EPOCHS_MAX
     for session in range(1, 100):
         rig.node.start(session, T0)
-        start = rig.node.position
+        start = rig.node.progress.sent_offset
         rig.replay.recall(rig.log[start : start + 7], start, min(start + 7, len(rig.log)), T0)
         rig.sent()
         rig.node.ask()
         rig.node.confirmed(session * 20_000)
         rig.node.host_seen(session * 20_000 + 10_000)
-        assert (rig.node.refused, rig.node.progress.stored_count) == ([], len(rig.log) - rig.node.safe)
+        assert (rig.node.notices.refused, rig.node.progress.stored_count) == (
+            [],
+            len(rig.log) - rig.node.progress.delivered_offset,
+        )
         snapshot, rig.replay = json.loads(json.dumps(snapshot_of(rig.node))), Replay(True, 10_000)
         rig.replay.restore(NodeId("g", "n"), snapshot, len(rig.log))
     assert rig.host.got == set(rig.source.made)
@@ -305,7 +309,7 @@ def test_evicted_birth_is_not_replaced_by_an_older_one_when_rereading() -> None:
         rig.node.start(1, T0)
         rig.catch_up()
         assert rig.host.got <= set(rig.source.made)
-        assert [record.offset for record, _ in rig.node.refused] == ([] if stored else [birth.offset + 1])
+        assert [record.offset for record, _ in rig.node.notices.refused] == ([] if stored else [birth.offset + 1])
 
 
 def test_source_lost_without_a_death_is_replayed_as_an_offline_period() -> None:
@@ -397,7 +401,7 @@ def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, ch
     rig.add(rig.source.topic("DATA", "plc"), payload, T0, True, Origin.REQUEUED)
     rig.catch_up()
     assert [one.name for one in rig.host.got if one.value == 777] == ["a"] * named
-    assert len(rig.node.refused) == (not named)
+    assert len(rig.node.notices.refused) == (not named)
 
 
 @pytest.mark.parametrize("live_first", [False, True])
@@ -520,7 +524,7 @@ def test_data_before_a_new_birth_waits_for_it_and_is_named_where_the_births_agre
     for name in "ab":
         add_old(rig, T0, True, Origin.UNSEEN, 2, name=name)
     early = rig.source.made[-2:]
-    assert (rig.catch_up(), rig.node.refused, rig.replay.history_start()) == ([], [], None)
+    assert (rig.catch_up(), rig.node.notices.refused, rig.replay.history_start()) == ([], [], None)
     if layout is None:
         rig.replay.with_next_birth = lambda record: record
         rig.node.tick(T0)
@@ -531,7 +535,7 @@ def test_data_before_a_new_birth_waits_for_it_and_is_named_where_the_births_agre
     rig.catch_up()
     assert "".join(one.name for one in early if one in rig.host.got) == named
     assert rig.host.got <= set(rig.source.made)
-    assert [why for _, why in rig.node.refused] == [AMBIGUOUS] * (2 - len(named))
+    assert [why for _, why in rig.node.notices.refused] == [AMBIGUOUS] * (2 - len(named))
 
 
 @pytest.mark.parametrize("live", [False, True])
@@ -604,7 +608,7 @@ def test_rebirth_request_voids_earlier_confirmations(answered_before):
     rig.catch_up()
     rig.node.confirmed(20_000)
     rig.node.host_seen(30_000)
-    assert (rig.replay.floor(), rig.node.unconfirmed, rig.node.host_missed) == (2, True, True)
+    assert (rig.replay.floor(), rig.node.unconfirmed, rig.node.notices.host_missed) == (2, True, True)
 
 
 def test_delivery_lets_rebirth_requests_repeat_data_again():
@@ -716,7 +720,8 @@ def test_settings_reach_known_and_new_nodes():
     rig.replay.configure(False, 77, keep_timestamps=True)
     rig.add(*nbirth())
     assert [
-        (node.live_first, node.window.length_ms, node.sender.keep_timestamps) for node in rig.replay.nodes.values()
+        (node.control.live_first, node.window.length_ms, node.sender.keep_timestamps)
+        for node in rig.replay.nodes.values()
     ] == [(False, 77, True)] * 2
 
 
@@ -736,7 +741,7 @@ def test_dead_node_is_not_evicted_before_delivery_and_its_counts_outlast_it(monk
     rig.node.end()
     rig.add(*nbirth())
     assert rig.replay.forgotten == []
-    history = rig.after_delivery().node.sent_history
+    history = rig.after_delivery().node.sender.sent_history
     rig.add(*nbirth())
     assert (list(rig.replay.nodes), rig.replay.sent_live, rig.replay.sent_history) == ([ID], 1, history)
 
@@ -753,7 +758,12 @@ def test_source_limit_counts_restored_sources_and_lets_known_ones_be_born_again(
 
 def test_restored_offsets_end_with_the_stream():
     node = Replay(True, 0).restore(ID, snapshot_of(live_rig().node), 1)
-    assert (node.safe, node.position, node.last, node.seen) == (1, 1, 1, 1)
+    assert (
+        node.progress.delivered_offset,
+        node.progress.sent_offset,
+        node.progress.last_offset,
+        node.progress.seen_offset,
+    ) == (1, 1, 1, 1)
 
 
 @pytest.mark.parametrize(("offset", "defined"), [(2, True), (3, False)])
@@ -768,7 +778,7 @@ def test_replay_continues_after_dropped_messages(offset, position):
     rig = StreamReplayRig()
     rig.source.data(times=2)
     rig.node.dropped(offset)
-    assert rig.node.safe == rig.node.position == position
+    assert rig.node.progress.delivered_offset == rig.node.progress.sent_offset == position
 
 
 def test_history_read_for_a_later_offset_does_not_skip_a_backlog():
@@ -782,6 +792,4 @@ def test_history_read_for_a_later_offset_does_not_skip_a_backlog():
 def test_undefined_metric_asks_for_a_birth_until_that_is_reset():
     rig = live_rig()
     rig.source.send("DATA", "plc", [Pb.Metric(alias=9)])
-    assert (rig.node.needs_birth, rig.node.notices.undefined_metrics) == (True, {"plc/alias 9": 3})
-    rig.node.needs_birth = False
-    assert not rig.node.needs_birth
+    assert rig.node.notices.undefined_metrics == {"plc/alias 9": 3}

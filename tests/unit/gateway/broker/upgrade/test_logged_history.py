@@ -19,7 +19,7 @@ from gateway.broker.upgrade.steps import bring_forward
 from gateway.common.status.history import CRASH, DISK, QUOTA, RESET, WRITE
 from gateway.common.system.clock import KEY_WALL_MS
 from tests.support.history_files import T0
-from tests.unit.gateway.broker.history.test_opening import NOW, last_run, start
+from tests.unit.gateway.broker.history.starts import NOW, last_run, start
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.small_log import small_log
 
@@ -93,7 +93,7 @@ def test_a_failure_after_the_manifest_and_a_repeat_change_nothing(tmp_path):
 
 
 def test_an_unusable_folder_does_not_stop_the_gateway_and_claims_no_history(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(Folder, "save", Mock(side_effect=OSError("no room")))
+    monkeypatch.setattr(Folder, "save", Mock(spec=Folder.save, side_effect=OSError("no room")))
     with small_log(tmp_path / DATABASE, logged(9)) as database:
         assert start_after_steps(database, tmp_path).holes == [(0, NOW, RESET)]
     assert "no room" in caplog.text

@@ -75,8 +75,9 @@ def test_retained_log_is_merged_once_whatever_the_format_says(path, latest, min_
 
 
 def test_a_failure_in_the_middle_leaves_the_old_store(path, latest, monkeypatch):
+    failing = Mock(spec=write_batch.write_state, side_effect=sqlite3.OperationalError("interrupted"))
     with monkeypatch.context() as patch:
-        patch.setattr(write_batch, "write_state", Mock(side_effect=sqlite3.OperationalError("interrupted")))
+        patch.setattr(write_batch, "write_state", failing)
         with pytest.raises(StoreError):
             Opened(path)
     assert (min_reader_of(path), query(path, "SELECT count(*) FROM retained_log")) == (COMPRESSED, [(2,)])
@@ -116,7 +117,8 @@ def test_a_row_that_is_misread_once_is_not_skipped(path, monkeypatch):
     append_retained_log(path, retained(1, range(2)))
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
         [row] = retained_log.rows(database)
-        monkeypatch.setattr(retained_log, "rows", Mock(side_effect=[[row._replace(changes=None)], [row]]))
+        reads = [[row._replace(changes=None)], [row]]
+        monkeypatch.setattr(retained_log, "rows", Mock(spec=retained_log.rows, side_effect=reads))
         with pytest.raises(ReadError):
             bring_forward(database, path.parent)
     assert min_reader_of(path) == COMPRESSED

@@ -75,7 +75,7 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
 def test_json_output_has_the_password_and_configuration_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
     assert told.pop("change")["lines"][0].startswith("h: collector added (product other, topics #")
-    assert told.keys() == {"name", "client_id", "password", "set", "file", "raised", "changed", "running", "undated"}
+    assert told.keys() == {"name", "client_id", "password", "set", "file", "changed", "running", "undated"}
     assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
 
 

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from gateway.common.installation import settings_gate
 from gateway.common.settings.file import changed_lines
 from tests.unit.gateway.cli.scripted import Scripted, printed
 
@@ -38,7 +37,6 @@ def test_secrets_are_never_shown_and_survive_an_export(forebay, output):
     Path("wanted.toml").write_text(exported.replace("a/#", "b/#"))
     assert forebay("config", "apply", "wanted.toml", "--yes", *CONFIG).code == 0
     assert saved() == [row | {"topics": ["b/#"]} for row in rows]
-    assert settings_gate.new_keys(Path("forebay.toml").read_text()) >= {"output", "output.exact_times"}
 
 
 def test_the_login_for_a_proxy_is_stored_and_removed_with_it(output):

@@ -2,9 +2,11 @@
 
 import json
 
+from gateway.common.status.report import GapRow
 from gateway.manage.doctor.gaps import check
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
+from tests.support.records import whole
 from tests.unit.gateway.cli.scripted import Scripted
 
 
@@ -45,7 +47,7 @@ def test_a_script_closes_only_the_gaps_that_it_was_shown(forebay, tmp_path, monk
 def test_gaps_are_closed_in_batches_and_one_that_has_grown_meanwhile_stays(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr("gateway.cli.monitor.acknowledge.IDS_PER_REQUEST", 2)
-    *gaps, grown = ({"id": id, "open": True} for id in ("a-1", "b-1", "c-1", "c-2"))
+    *gaps, grown = (whole(GapRow, {"id": id, "open": True}) for id in ("a-1", "b-1", "c-1", "c-2"))
     gateway = Scripted({"report.report": ({"gaps": gaps}, {"gaps": [grown]}), "report.acknowledge": (2, 0)})
     assert json.loads(gateway.run("report --acknowledge seen --json").out) == {
         "acknowledged": 2,
@@ -71,12 +73,6 @@ def test_a_printed_step_closes_only_the_gaps_of_its_own_problem(tmp_path, monkey
         gateway.run(found.step.rpartition("forebay ")[2] + " --json")
     closed = [sent["gaps"] for sent in gateway.sent("report.acknowledge")]
     assert closed == [["a-1"], ["b-1"], ["c-1"], ["d-1", "e-1"], ["f-1"]]
-
-
-def test_single_gaps_are_refused_for_a_release_that_would_close_them_all():
-    gateway = Scripted({"report.report": {"gaps": [{"open": True, "destination": "a", "cause": "evicted"}]}})
-    assert gateway.run("report --acknowledge seen --gap evicted@a").code == 1
-    assert gateway.sent("report.acknowledge") == []
 
 
 def test_a_name_without_an_open_gap_is_pointed_out():

@@ -12,6 +12,6 @@ def test_following_continues_after_the_last_entry():
 
 
 def test_audit_marks_what_was_refused():
-    entry = {"time_ms": 0, "author": "anna", "address": "", "operation": "login", "details": ""}
+    entry = {"time_ms": 0, "author": "anna", "address": "", "operation": "login", "details": "", "result": "ok"}
     gateway = Scripted({"support.audit_log": [entry, entry | {"address": "pc", "result": "refused"}]})
     assert printed(gateway.run("audit")) == ["00:00:00.000Z anna: login", "00:00:00.000Z anna from pc: login (refused)"]

@@ -13,19 +13,25 @@ from tests.unit.gateway.cli.scripted import Scripted, printed
 
 def test_a_gap_names_its_destination_and_sources_as_the_pages_do(capsys):
     gap = {"destination": "output:history", "source": "#", "from": 0, "to": 0, "cause": "table_lost", "messages": None}
-    report_text.print_gaps([gap | {"dead_lettered": False, "merged": False}], {"output:history": "output history"})
+    report_text.print_gaps(
+        [gap | {"dead_lettered": False, "merged": False, "open": False, "acknowledged": None}],
+        {"output:history": "output history"},
+    )
     assert capsys.readouterr().out.splitlines()[-1].startswith("output history  any  ")
 
 
 def test_a_report_without_destinations_has_no_caveat_about_acknowledgements(capsys):
     found = {"verdict": COMPLETE, "running": True, "from": 0, "to": 0, "merged_before": None, "totals_exact": True}
-    report_text.print_report(found | {"destinations": [], "gaps": [], "interruptions": []}, "", False, list)
+    report_text.print_report(
+        found | {"destinations": [], "gaps": [], "interruptions": [], "recorded_from": None}, "", False, list
+    )
     assert capsys.readouterr().out.strip().endswith("There was no destination in this period.")
 
 
 TOTALS = {"received": 21, "acknowledged": 6, "sent": 5, "queued": 4, "dead_lettered": 3, "dropped": 2}
 DESTINATION = TOTALS | {"name": "db", "verdict": "incomplete", "ended": False, "hours": [], "proof": "stored"}
 GAP = {
+    "id": "gap",
     "destination": "db",
     "source": "oven",
     "from": 1500,
@@ -116,7 +122,7 @@ def test_many_sources_are_counted_and_a_whole_group_has_one_name():
     row = {"declared": None, "estimated": False, "last_seen": None, "collected": True}
     sources = [row | {"source": f"press{n}", "messages": 0} for n in range(12)]
     sources += [row | {"source": f"meter{n}", "messages": 2, "collected": n > 0} for n in range(20)]
-    assert printed(reporting(sources=sources).run("report"))[-4:-1] == [
+    assert printed(reporting(sources=sources).run("report"))[-5:-2] == [
         "1|not collected|2|meter0",
         "12|sent nothing|0|Line 2 (all 12 machines)",
         "19|sent messages|38|meter1, meter2, meter3 and 16 more",
@@ -128,7 +134,12 @@ def test_a_group_is_not_named_for_another_with_the_same_labels(capsys):
     row = {"declared": None, "estimated": False, "last_seen": None, "collected": True, "messages": 0}
     found = {"verdict": COMPLETE, "running": True, "from": 0, "to": 0, "merged_before": None, "totals_exact": True}
     found["sources"] = [row | {"source": f"B{n}", "title": f"Press {n}"} for n in range(12)]
-    report_text.print_report(found | {"destinations": [], "gaps": [], "interruptions": []}, "", False, lambda: machines)
+    report_text.print_report(
+        found | {"destinations": [], "gaps": [], "interruptions": [], "recorded_from": None},
+        "",
+        False,
+        lambda: machines,
+    )
     assert "Press 0, Press 1, Press 2 and 9 more" in capsys.readouterr().out
 
 

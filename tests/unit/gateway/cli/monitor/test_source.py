@@ -2,7 +2,6 @@
 
 import pytest
 
-from gateway.common.errors import RefusedError
 from tests.unit.gateway.cli.scripted import Scripted, printed
 
 
@@ -11,8 +10,9 @@ from tests.unit.gateway.cli.scripted import Scripted, printed
 )
 def test_reading_options_are_added_to_those_of_the_same_source(option, values):
     rows = [{"name": name, "settings": {"values": {"time_zone": "CET", "time_field": name}}} for name in ("a", "oven")]
+    declared = {"name": "oven", "declaration": "oven"}
     gateway = Scripted(
-        {"sources.overview": RefusedError("too old"), "sources.list": {"sources": rows}, "sources.set": {"file": "f"}}
+        {"sources.overview": {"sources": [declared]}, "sources.list": {"sources": rows}, "sources.set": {"file": "f"}}
     )
     gateway.run(f"source set oven {option}")
     assert gateway.sent("sources.set") == [{"name": "oven", "values": values}]
@@ -32,6 +32,7 @@ def test_details_have_the_latest_gaps_and_what_is_not_collected():
         "state": "ok",
         "login": "plc",
         "input": None,
+        "working_hours": "always",
         "messages": 5,
         "last_seen": 1000,
         "clients": [{"client_id": "c", "connected": False}],

@@ -3,11 +3,15 @@
 import pytest
 
 from gateway.cli.monitor import status
+from gateway.common.status.broker import Status
+from tests.support.records import whole
+from tests.unit.gateway.manage.doctor.problem_rig import STORE
 from tests.unit.gateway.web.reports import report
 
 
 def rows(**changes):
-    return dict(status._rows(report()["status"] | changes))
+    answer = report()["status"] | {"health": {"verdict": "ok"}} | changes
+    return dict(status._rows(whole(Status, answer | {"store": STORE | answer["store"]})))
 
 
 def test_figures_of_a_busy_gateway():

@@ -23,7 +23,7 @@ def error_of(tmp_path: Path, text: str, *sets: str, **environ: str) -> str:
 
 
 def test_default_settings_match_the_default_limits_of_the_core() -> None:
-    loaded, core = load(SettingsOrigins(sets=("board=none",)), {}).limits(), Limits()
+    loaded, core = load(SettingsOrigins(sets=("board=none", "store.share_commits=false")), {}).limits(), Limits()
     core.pending_bytes_max = core.waiting_bytes_max // 32 * 3 // 2  # derived, not a setting
     core.users = loaded.users  # not a setting, and compared by identity
     assert vars_of(loaded) == vars_of(core)

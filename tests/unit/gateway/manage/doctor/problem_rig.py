@@ -17,6 +17,7 @@ from gateway.common.base.limits import Collector
 from gateway.common.problems.catalogue import from_row
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.table import Settings
+from gateway.common.status.history import HistoryStatus
 from gateway.common.util.log import Log
 from gateway.manage.doctor import doubts, gaps
 from gateway.manage.doctor.doctor import examine
@@ -24,12 +25,14 @@ from gateway.manage.doctor.health import for_alarms, judge, problems_of
 from tests.support.core.report_rig import ReportRig
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
+from tests.support.records import whole
 from tests.unit.gateway.manage.doctor.scene import scene
 
 OFFLINE_AFTER_S = 60
 CHECK_MS = 5000
 SHARES = ("retained", "retained_ram", "delayed", "sessions", "births", "wills")
 STORE = {
+    "history": whole(HistoryStatus, {}),
     "used_bytes": 0,
     "kept_bytes": 0,
     "max_bytes": 1000,

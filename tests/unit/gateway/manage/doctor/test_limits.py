@@ -10,6 +10,7 @@ from gateway.broker.server.diagnostics import with_stream_rates
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Session
 from tests.support.core.report_rig import ReportRig
+from tests.unit.gateway.manage.doctor.problem_rig import STORE
 from tests.unit.gateway.manage.doctor.scene import codes, only, report, scene
 
 LARGER_DISK = "free some space, or put data_dir on a larger disk"
@@ -177,12 +178,12 @@ def test_the_disk_budget_keeps_its_released_json_fields() -> None:
 def test_disk_quota_check_uses_the_measured_compression() -> None:
     plant = scene(gateway={"store_max": 1 << 30, "message_bytes": 1259}, session={"rate": 100.0})
     assert codes(plant) == ["disk_budget"]
-    assert codes(dataclasses.replace(plant, store={"stored_share": 0.2})) == []
+    assert codes(dataclasses.replace(plant, store=STORE | {"stored_share": 0.2})) == []
 
 
 @pytest.mark.parametrize(("kind", "expected"), [("btrfs", ["store_on_btrfs"]), ("ext4", []), ("", [])])
 def test_store_on_btrfs_is_reported(kind: str, expected: list[str]) -> None:
-    assert codes(dataclasses.replace(scene(), store={"file_system": kind})) == expected
+    assert codes(dataclasses.replace(scene(), store=STORE | {"file_system": kind})) == expected
 
 
 def test_a_small_quota_is_reported_with_its_released_fields() -> None:
@@ -203,7 +204,9 @@ def test_remaining_room_is_divided_by_the_rate_of_the_busiest_persistent_queue(g
         for name, rate in (("slow", 1.0), ("clean", 9.0))
     }
     found = only(
-        dataclasses.replace(scene(gateway=gateway, session={"rate": 2.0}, sessions=others), store={"stored_share": 0.5})
+        dataclasses.replace(
+            scene(gateway=gateway, session={"rate": 2.0}, sessions=others), store=STORE | {"stored_share": 0.5}
+        )
     )
     assert (found.code, found.found.fields["lasts"]) == (code, "5 min")
 
@@ -299,7 +302,7 @@ def test_disk_must_hold_the_inflow_of_all_queues(gateway, code):
         plant = scene(gateway=gateway, session={"rate": 1.0})
         (session,) = plant.sessions.values()
         sessions = plant.sessions | {f"other{number}": session for number in range(1, collectors)}
-        return codes(dataclasses.replace(plant, store=store, sessions=sessions))
+        return codes(dataclasses.replace(plant, store=STORE | store, sessions=sessions))
 
     assert (codes_at(50, collectors=2), codes_at(100, collectors=2)) == ([], [code])
     assert codes_at(100, collectors=1) == [], "a burst is no lasting rate"

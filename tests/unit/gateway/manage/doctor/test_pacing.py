@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 from gateway.manage.doctor.pacing import check, wear
+from tests.unit.gateway.manage.doctor.problem_rig import STORE
 from tests.unit.gateway.manage.doctor.scene import codes, scene
 
 PACING = {"limited": [], "interval_ms": 250, "fixed": True, "allowance_bytes": None}
@@ -39,4 +40,4 @@ def test_sharing_is_offered_if_the_release_has_it(change, is_offered):
 @pytest.mark.parametrize(("change", "expected"), [({}, ["flash_wear"]), ({"shared": True}, [])])
 def test_longer_pacing_is_not_advised_with_shared_commits(change, expected):
     plant = scene(gateway={"flash_years": 1.0, "flash_day_bytes": 1 << 30})
-    assert codes(dataclasses.replace(plant, store={"pacing": PACING | change})) == expected
+    assert codes(dataclasses.replace(plant, store=STORE | {"pacing": PACING | change})) == expected

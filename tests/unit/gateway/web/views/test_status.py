@@ -39,7 +39,8 @@ def test_diagnostics_list_drop_reasons_by_descending_count() -> None:
     ("lasts_s", "text"), [(None, None), (90, "1 minute"), (5400, "1.5 hours"), (97_200, "27 hours")]
 )
 def test_overview_shows_the_time_until_the_buffer_is_full(lasts_s: int | None, text: str | None) -> None:
-    given = with_store(lasts_s=lasts_s)
+    given = with_store()
+    given["status"]["first_limit"] = lasts_s and {"lasts_s": lasts_s, "destination": None}
     assert overview.tank(given, [], [])["lasts"] == text
 
 

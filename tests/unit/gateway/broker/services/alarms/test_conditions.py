@@ -11,8 +11,11 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.catalogue import from_row
 from gateway.common.problems.problem import Key
 from gateway.common.settings.table import Settings
+from gateway.common.status.history import HistoryStatus
+from tests.support.records import whole
 
 STORE = {
+    "history": whole(HistoryStatus, {}),
     "used_bytes": 0,
     "kept_bytes": 0,
     "max_bytes": 1000,

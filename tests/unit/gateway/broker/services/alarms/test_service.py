@@ -17,9 +17,19 @@ from gateway.broker.services.base import Context
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
 from gateway.common.settings.table import Settings
+from gateway.common.status.history import HistoryStatus
 from tests.support.core.core_rig import broker
+from tests.support.records import whole
 
-EMPTY = {"used_bytes": 0, "kept_bytes": 0, "max_bytes": 1000, "full": False, "evicting": False, "error": None}
+EMPTY = {
+    "history": whole(HistoryStatus, {}),
+    "used_bytes": 0,
+    "kept_bytes": 0,
+    "max_bytes": 1000,
+    "full": False,
+    "evicting": False,
+    "error": None,
+}
 FULL = EMPTY | {"full": True}
 
 

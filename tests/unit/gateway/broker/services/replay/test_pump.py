@@ -97,7 +97,7 @@ async def test_exception_aborts_one_node_while_the_others_are_still_served(rig: 
 
 
 async def test_messages_that_cannot_be_resent_to_the_host_are_counted_and_logged(rig: PumpRig) -> None:
-    rig.pump.replay.nodes[NodeId("g", "n")].unrepeated = 4
+    rig.pump.replay.nodes[NodeId("g", "n")].notices.unrepeated = 4
     await rig.until(lambda: rig.log.noise.called)
     assert "node g/n; it may have missed up to 4 messages" in rig.log.noise.call_args.args[1]
     assert rig.pump.view()["unrepeated"] == 4

@@ -20,8 +20,8 @@ class Rig:
     def __init__(self, monkeypatch):
         self.now, self.links = 0, []
         self.watch = Mock(dial=AsyncMock(), error="", version=4)
-        self.node = Mock(id=ID, sent_history=0, finished=False, unconfirmed=False, connected=False, drain=list)
-        self.node.notices.next_server = False
+        self.node = Mock(id=ID, finished=False, unconfirmed=False, connected=False, drain=list)
+        self.node.notices.next_server, self.node.sender.sent_history = False, 0
         self.pump = pump = Mock()
         pump.replay.nodes, pump.checkpoints.next_bd_seq.side_effect = {ID: self.node}, itertools.count()
         pump.context.turn.now, pump.context.utc = lambda: self.now, lambda: T0
@@ -137,7 +137,7 @@ async def test_an_answer_frees_only_the_history_that_was_sent_before_its_ping(ri
     rooms = [rig.upstream.room()]
     rig.node.drain = lambda: [(topic("NDATA"), bytes(100))]
     for _ in range(2):
-        rig.node.sent_history += 1
+        rig.node.sender.sent_history += 1
         await rig.serve()
         rooms.append(rig.upstream.room())
     rig.answer_ping()
@@ -186,7 +186,7 @@ async def test_a_dropped_request_for_the_next_server_is_not_obeyed_later(rig):
 
 async def test_window_grows_only_when_full_and_shrinks_once_for_each_slow_round_trip(rig):
     await rig.start()
-    rig.node.drain, rig.node.sent_history = lambda: [(topic("NDATA"), bytes(17_000))], 1
+    rig.node.drain, rig.node.sender.sent_history = lambda: [(topic("NDATA"), bytes(17_000))], 1
     await rig.serve()
     assert rig.upstream.room() == 0
     rig.now = 100

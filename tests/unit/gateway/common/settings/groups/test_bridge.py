@@ -14,8 +14,8 @@ def test_each_bridge_setting_is_passed_to_the_core_limits() -> None:
     assert (limits.bridge_elide, limits.bridge_death_time, limits.command_expiry_ms) == (True, True, 5000)
 
 
-def test_writes_are_deferred_for_a_single_collector_unless_set_explicitly() -> None:
+def test_without_shared_commits_writes_are_deferred_for_a_single_collector_unless_set_explicitly() -> None:
     for text, expected in (("auto", (False, True)), ("true", (True, True)), ("false", (False, False))):
-        limits = load(SettingsOrigins(sets=(f"bridge.elide={text}",)), {}).limits()
+        limits = load(SettingsOrigins(sets=(f"bridge.elide={text}", "store.share_commits=false")), {}).limits()
         assert (limits.bridge_elide, limits.bridge_elide_single) == expected
     assert load(SettingsOrigins(), {}).bridge_elide == "auto"

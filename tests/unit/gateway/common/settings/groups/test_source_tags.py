@@ -2,7 +2,6 @@ from decimal import Decimal
 
 import pytest
 
-from gateway.common.installation.settings_gate import new_keys
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups import source_tags
 from gateway.common.settings.groups.source import SourceRules
@@ -132,7 +131,6 @@ def test_two_values_of_a_message_never_get_one_name(addresses, outranked):
     assert tags.outranked(addresses) == outranked
 
 
-def test_keys_are_shown_and_wait_for_a_confirmed_update():
+def test_keys_are_shown_as_they_were_given():
     given = {"name": "m", "topic": "a/2", "series": "a/1", "tags": "name,address\nP,ai1\n"}
     assert table_of(SourceRules().show_row(SourceRules().row(given, ""))) == given
-    assert {"source.tags", "source.series"} <= new_keys('[[source]]\ntags = ""\nseries = "a"')
