@@ -88,8 +88,8 @@ class Snapshot:
     pair: PairStatus | None = None
     webhook: WebhookStatus | None = None
     decoded: DecodedStatus | None = None
-    # The client id patterns and uplink sessions that get arrival times; None = the gateway is too old to send them.
-    timestamped: frozenset[str] | None = None
+    # The client id patterns and uplink sessions that get arrival times.
+    timestamped: frozenset[str] = frozenset()
     mapping: MappingStatus | None = None
     input_memory: str = ""  # why there is too little
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))

@@ -20,7 +20,7 @@ class Client:
     since_ms: int = 0  # since it connected or disconnected
     assigned: bool = False
     is_gateway: bool = False  # it has announced itself as the uplink of another Forebay gateway
-    times_trusted: bool | None = None  # None = the gateway is too old to tell
+    times_trusted: bool = False
     clean: bool = False
     keep_alive_s: int = 60
     expiry_s: int | None = None  # as the client requested it

@@ -15,9 +15,8 @@ from gateway.manage.doctor.snapshot_index import Case
 
 def check(case: Case) -> Iterator[Finding]:
     stamped = case.snapshot.timestamped
-    if stamped is not None:
-        yield from _untrusted_gateways(case, stamped)
-        yield from _queues_without_times(case, stamped)
+    yield from _untrusted_gateways(case, stamped)
+    yield from _queues_without_times(case, stamped)
 
 
 def _gets_times(case: Case, client_id: str, stamped: frozenset[str]) -> bool:
@@ -34,7 +33,7 @@ def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Finding
     }
     for name in sorted(publishers):
         client = case.clients.get(name)
-        if client is not None and client.connected and client.times_trusted is False:
+        if client is not None and client.connected and not client.times_trusted:
             yield finding_of(catalogue.GATEWAY_UNTRUSTED.found(name, fix=_how_to_trust(client)), publisher=name)
 
 

@@ -51,9 +51,10 @@ def test_long_run_of_log_rows_is_delivered_in_order_around_a_destroyed_row(tmp_p
     with closing(journaled(Opened(path, durability="os"))) as store:
         last = Batch(0)
         last.spans = [(1, 1100)]
+        last.retained, last.measure = {"none": None}, True  # a measured delete goes straight to SQLite
         for batch in (*map(readings, range(1, 1101)), last):
             assert store.commit(batch) is None
-    assert query(path, "SELECT first, upto FROM span") == [(1, 1100)]
+        wait_for(lambda: query(path, "SELECT first, upto FROM span") == [(1, 1100)], "the span is stored")
     query(path, "UPDATE segment SET records = zeroblob(50) WHERE id = 700")
     with Broker(path.parent) as broker, collector(broker, 1) as wire:
         assert drain(broker, wire) == [reading(id) for id in range(1, 1101) if id != 700]

@@ -12,7 +12,7 @@ from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.system.disks import collector, drain, leave_behind, number_of, numbered, status
-from tests.unit.gateway.broker.store.plant import decompress_rows
+from tests.unit.gateway.broker.store.plant import decompress_rows, downgrade
 
 COUNT = 40
 
@@ -100,6 +100,7 @@ def test_damage_is_logged_and_counted_once(database: Path, name: str) -> None:
 
 
 def test_changes_by_an_older_version_are_not_damage(database: Path) -> None:
+    downgrade(database, 3)
     stamp = "UPDATE meta SET value = value + 1 WHERE key = 'clock.wall_ms'"
     sql(f"DELETE FROM subscription; DELETE FROM retained; {stamp}")(database)
     for _ in range(2):

@@ -67,6 +67,7 @@ def doctor() -> dict[str, Any]:
         "clients": [dataclasses.asdict(client) for client in clients],
         "keepers": [dataclasses.asdict(keeper) for keeper in keepers],
         "flows": flows,
+        "timestamped": [],
         "flows_left_out": 0,
         "nodes": [],
         "host_id": "",

@@ -14,6 +14,7 @@ from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER, min_reader_of
 from gateway.broker.store.db.totals import ROWS_SID, SET_COUNTER
 from gateway.broker.upgrade.steps import bring_forward
+from gateway.common.system.clock import KEY_WALL_MS
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.pages import PAGE, overwrite, pages_of
 from tests.unit.gateway.broker.store.plant import append_retained_log, downgrade, flip, on_disk, query, retained
@@ -53,7 +54,9 @@ def damaged(snapshot):
 @pytest.mark.parametrize("schema", [3, 4])
 def test_old_rows_stand_beside_new_rows(path, schema):
     downgrade(path, schema)
-    query(path, SET_COUNTER, ROWS_SID, "bridge", 7)  # a count that 0.2.0 has not updated
+    query(path, "INSERT INTO meta VALUES (?, 1)", KEY_WALL_MS)  # by a release that does not update the row counts
+    for table in ("bridge", "retained"):
+        query(path, SET_COUNTER, ROWS_SID, table, 7)
     with closing(Opened(path)) as store:
         assert (store.snapshot.meta[KEY_MIN_READER], store.snapshot.damage) == (JOURNALED, [])
         assert store.commit(segment(4, [bytes(999)])) is None

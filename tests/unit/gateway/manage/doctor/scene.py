@@ -30,10 +30,13 @@ def scene(
     plc, historian = dataclasses.replace(plc, **publisher or {}), dataclasses.replace(historian, **collector or {})
     held = dataclasses.replace(held, **{"client_id": historian.client_id, **(session or {})})
     topic = dataclasses.replace(topic, **{"publisher": plc.client_id, "targets": {held.client_id: 1}, **(route or {})})
+    sessions = {held.client_id: held, **others.get("sessions", {})}
+    declared = [rule.client_id for rule in (gateway or {}).get("collectors", ())]
     return Snapshot(
         gateway=dataclasses.replace(Gateway(message_bytes=60), **gateway or {}),
         clients={plc.client_id: plc, historian.client_id: historian, **others.get("clients", {})},
-        sessions={held.client_id: held, **others.get("sessions", {})},
+        sessions=sessions,
+        timestamped=frozenset([*sessions, *declared]),
         routes=(topic, *others.get("routes", ())),
         nodes=others.get("nodes", ()),
         uplinks=others.get("uplinks", ()),

@@ -26,7 +26,7 @@ def test_no_note_without_a_queue_of_undated_messages(plant):
     assert fixes("hist*", **plant) == []
 
 
-@pytest.mark.parametrize("change", [{"connected": False}, {"times_trusted": None}, {"is_gateway": False}])
+@pytest.mark.parametrize("change", [{"connected": False}, {"times_trusted": True}, {"is_gateway": False}])
 def test_only_a_connected_gateway_is_known_to_be_untrusted(change):
     line = {"is_gateway": True, "times_trusted": False, "version": "5.0", "user": "line4"}
     assert fixes("historian", publisher=line) == ["forebay uplink admit line4"]

@@ -51,7 +51,10 @@ def test_only_a_misconfigured_setup_has_findings() -> None:
 
 
 def test_queue_without_arrival_times_gets_a_note() -> None:
-    for sets, fix in (((), "--timestamp"), (('collector=[{ name = "historian" }]',), "set historian --timestamp")):
+    for sets, fix in (
+        ((), "--timestamp"),
+        (('collector=[{ name = "historian", queue_qos0 = false }]',), "set historian --timestamp"),
+    ):
         found = examined(clean=False, sets=sets)
         (finding,) = found["findings"]
         assert (finding["code"], finding["severity"]) == ("arrival_time_missing", "note")
