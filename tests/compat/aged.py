@@ -21,8 +21,9 @@ def what_it_holds(gateway):
     def run(command):
         return gateway.cli(f"{command} {FILE}")
 
+    lines = run("history export --since 200d --until 1d --format csv --topic spBv1.0/works/#").splitlines()
     return {
-        "values": run("history export --since 200d --until 1d --format csv --topic spBv1.0/works/#").splitlines(),
+        "values": [line for line in lines if "the history has a hole" not in line],  # a note depends on the time now
         "messages": run("history export --since 200d --until 1d --topic works/#").splitlines(),
         "holes": json.loads(run("history show --json"))["holes"],
         "dead letters": gateway.control(cmd="session", client_id=life.DEAD_LETTER_QUEUE)["result"]["queue_messages"],

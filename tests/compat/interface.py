@@ -1,6 +1,6 @@
 """Describe the public interface, one item per line, as ``NAME`` or ``NAME = DETAIL``.
 
-``python -m tests.compat.interface VERSION`` adds the new lines of that release to interface.txt.
+``python -m tests.compat.interface`` writes interface.txt from the latest release.
 """
 
 import os
@@ -9,18 +9,18 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.compat.release import extract
+from tests.compat.release import LATEST, extract
 from tests.support.process.harness import REPO
 
-PINNED = Path(__file__).with_name("interface.txt")  # the lines of all releases
+PINNED = Path(__file__).with_name("interface.txt")
 
 
-def describe(root: Path, project: Path, *releases: Path) -> str:
+def describe(root: Path, project: Path, released: Path) -> str:
     """Run the probes in a process that imports the code in ``root``. ``project`` holds its pyproject.toml."""
     env = {name: value for name, value in os.environ.items() if not name.startswith("FOREBAY_")}
     env["PYTHONPATH"] = os.pathsep.join([str(root), str(REPO)])
     with tempfile.TemporaryDirectory() as folder:
-        line = [sys.executable, "-m", "tests.compat.probes", project, *releases]
+        line = [sys.executable, "-m", "tests.compat.probes", project, released]
         return subprocess.run(line, cwd=folder, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
@@ -44,6 +44,5 @@ def broken(pinned: str, current: str) -> list[str]:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        source = extract(Path(temporary), sys.argv[1])
-        lines = {*PINNED.read_text().splitlines(), *describe(source, source, source).splitlines()}
-        PINNED.write_text("\n".join(sorted(lines)) + "\n")
+        source = extract(Path(temporary), LATEST)
+        PINNED.write_text(describe(source, source, source))

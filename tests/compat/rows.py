@@ -1,27 +1,25 @@
-"""Read the exact rows and points that a gateway's outputs store for each kind of value.
+"""Read the exact rows and points that a gateway's outputs store for each kind of value."""
 
-``python -m tests.compat.rows VERSION`` writes rows-VERSION.txt from the code of that release.
-"""
-
+import contextlib
 import json
 import re
-import sys
-import tempfile
 import zlib
 from pathlib import Path
 
-from tests.compat.release import Gateway, configure, extract
+from tests.compat.release import RELEASES, Gateway, configure, since
 from tests.compat.scenario import put
 from tests.compat.value_kinds import DEVICE_MS, MESSAGES, PINNED_MS
-from tests.support.peers.databases import PASSWORD, USER, WAIT_S, Influx, Postgres
+from tests.support.peers.databases import PASSWORD, USER, WAIT_S
 from tests.support.process.waiting import wait_for
 
 OUTPUTS = ("influxdb", "postgresql")
 RANDOM_GATEWAY_NAME = "forebay-[0-9a-f]{8}"  # in the tag "gateway" of a point
 
 
-def pinned_file(version):
-    return Path(__file__).with_name(f"rows-{version}.txt")
+def pinned(version):
+    """Return the lines of the newest file rows-VERSION.txt that is not newer than this release."""
+    files = [Path(__file__).with_name(f"rows-{release}.txt") for release in RELEASES if version in since(release)]
+    return [file for file in files if file.exists()][-1].read_text().splitlines()
 
 
 def declare_outputs(released, folder, influx, postgres):
@@ -41,12 +39,29 @@ def publish_each_kind(gateway):
     wait_until_stored(gateway)
 
 
-def wait_until_stored(gateway):
+def wait_until_stored(gateway, outputs=OUTPUTS):
     def is_drained():
-        sessions = [gateway.control(cmd="session", client_id=f"output:{name}")["result"] for name in OUTPUTS]
+        sessions = [gateway.control(cmd="session", client_id=f"output:{name}")["result"] for name in outputs]
         return not any(session["queue_messages"] or session["inflight"] for session in sessions)
 
     wait_for(is_drained, "the outputs have stored everything", WAIT_S)
+
+
+@contextlib.contextmanager
+def outage(*databases):
+    """Lock the outputs out, so that their messages stay queued."""
+    for database in databases:
+        database.set_password("another")
+    yield
+    for database in databases:
+        database.set_password(PASSWORD)
+
+
+def resend_everything(gateway):
+    """The command's exit code is 1 if a kill or a restore may have left a hole. The rows show whether one has."""
+    for output in OUTPUTS:
+        gateway.cli(f"resend {output} --since 400d -c forebay.toml", codes=(0, 1))
+    wait_until_stored(gateway)
 
 
 def stored(influx, postgres):
@@ -61,14 +76,14 @@ def stored(influx, postgres):
             rows.append({"measurement": series["name"], "tags": tags, **point})
     for row, time_ms in postgres.query("SELECT to_json(v), extract(epoch FROM time) * 1000 FROM forebay_values v"):
         rows.append({"source": row["source"], "name": row["name"], **row, "time": int(time_ms)})
-    return sorted(rows, key=repr)
+    return sorted(({name: value for name, value in row.items() if value is not None} for row in rows), key=repr)
 
 
 def as_lines(rows):
     """Describe rows in a form that is the same in each run."""
     lines = []
     for row in rows:
-        columns = {name: _shortened(value) for name, value in row.items() if value is not None}
+        columns = {name: _shortened(value) for name, value in row.items()}
         after_ms = row["time"] - DEVICE_MS
         columns["time"] = PINNED_MS + after_ms if 0 <= after_ms < 1000 else "arrival"
         lines.append(re.sub(RANDOM_GATEWAY_NAME, "forebay-random", json.dumps(columns)))
@@ -79,16 +94,3 @@ def _shortened(value):
     if isinstance(value, str) and len(value) > 200:
         return f"{len(value)} characters with CRC {zlib.crc32(value.encode()):08x}"
     return value
-
-
-def pin(version):
-    with tempfile.TemporaryDirectory() as temporary, Influx() as influx, Postgres() as postgres:
-        released = extract(Path(temporary), version)
-        with Gateway(released, declare_outputs(released, released / "site", influx, postgres)) as gateway:
-            publish_each_kind(gateway)
-            gateway.broker.sigterm()
-        pinned_file(version).write_text("\n".join(as_lines(stored(influx, postgres))) + "\n")
-
-
-if __name__ == "__main__":
-    pin(sys.argv[1])

@@ -131,13 +131,13 @@ def fill(gateway: Gateway, label: str, first: bool = True) -> str:
     return token
 
 
-def verify(root: Path, folder: Path, tokens: dict[str, str]) -> None:
+def verify(root: Path, folder: Path, tokens: dict[str, str], **process: Any) -> None:
     """Start the code in ``root`` and receive every batch. ``tokens`` maps the labels, oldest first, to their tokens."""
     address = tomllib.loads((folder / "forebay.toml").read_text())["uplink"][0]["addresses"][0]
     with Broker(folder / "remote", port=int(address.rpartition(":")[2])) as remote:
         cloud = Peer(TcpHost(remote), "cloud")
         subscribe_and_leave(cloud.connect("receiver", **PERSISTENT), "uplink/#")
-        with Gateway(root, folder, web=True) as gateway:
+        with Gateway(root, folder, web=True, **process) as gateway:
             _verify_queues(gateway, list(tokens))
             _verify_other_messages(gateway, list(tokens))
             assert_receives(cloud.connect("receiver", **PERSISTENT), payloads(*tokens))

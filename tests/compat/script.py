@@ -192,6 +192,7 @@ class Script(contextlib.ExitStack):
     def _plain(self, text):
         """Replace what differs in each run."""
         text = re.sub(r"(127\.0\.0\.1:|port )\d+", r"\1PORT", text.replace(str(self.folder), "FOLDER"))
+        text = re.sub(r'"files/\d+-', '"files/N-', text)  # a backup numbers its files
         return re.sub(r"forebay-(\w+-test-)?[0-9a-f]{6,}", "forebay-ID", text)
 
     def connect(self, client_id, clean=True, **login):

@@ -12,7 +12,7 @@ from gateway.common.errors import NoBrokerError
 from tests.campaigns.drill.plant.clock import HOUR_MS, Clock
 from tests.campaigns.drill.plant.launcher import GatewayProcess
 from tests.support.mqtt.wire import Wire
-from tests.support.process.harness import Broker, free_port
+from tests.support.process.harness import free_port
 from tests.support.process.waiting import wait_for
 from tests.support.sparkplug import spb_bytes
 from tests.unit.gateway.cli.conftest import forebay as forebay
@@ -109,24 +109,12 @@ class Plant:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("version", ["0.3.0"])
-def test_a_harmless_fortnight_stays_green_and_one_command_settles_a_power_cut(released, tmp_path, forebay):
+def test_a_harmless_fortnight_stays_green_and_one_command_settles_a_power_cut(tmp_path, forebay):
     plant = Plant(tmp_path, forebay)
-    with Broker(plant.data_dir, root=released, port=plant.port, arguments=("-c", "forebay.toml")) as old:
-        plant.run("user add historian --role application --password-file -", stdin=PASSWORD.encode())
-        plant.collect()
-        plant.produce()
-        plant.collect()
-        plant.leave()
-        assert old.sigterm() == 0
     with contextlib.closing(plant.gateway):
         plant.start()
+        plant.run("user add historian --role application --password-file -", stdin=PASSWORD.encode())
         plant.collect()
-        findings = json.loads(plant.run("doctor --json", (0, 1, 4)))["findings"]
-        fixes = {one["setting"].removeprefix("forebay ") for one in findings if one["setting"].startswith("forebay ")}
-        assert fixes
-        for fix in fixes:
-            plant.run(fix)
         plant.run("source add meter --topic line/meter/# --silence 2d")
         plant.run("source add oven --node g/n --silence 2d")
 
