@@ -24,9 +24,13 @@ from tests.support.process.waiting import wait_for
 
 DOWNTIME_MS = 60_000
 AFTER_A_REBOOT = """
-import select, time
+import time
+read = time.clock_gettime_ns
+time.clock_gettime_ns = lambda clock: read(clock) + OFFSET_MS * 10**6 * (clock == time.CLOCK_REALTIME)
+time.time_ns = lambda: time.clock_gettime_ns(time.CLOCK_REALTIME)
+time.time = lambda: time.time_ns() / 1e9
+
 from gateway.common.system import clock
-time.sleep = lambda seconds: select.select([], [], [], seconds)  # the real one fails under libfaketime
 offset_at_start = clock.offset_at_start
 clock.boot_id = lambda: "a later boot"
 clock.ntp_synchronised = lambda: True
@@ -45,8 +49,7 @@ class Thawed:
             archive.extractall(top)
         self.top, self.facts = top, json.loads((top / "facts.json").read_text())
         self.now_ms = self.facts["frozen_ms"] + DOWNTIME_MS
-        offset_s = (self.now_ms - utc_ms()) // 1000
-        self.process = {"faketime": f"{offset_s:+}", "env": running_first(top, AFTER_A_REBOOT)}
+        self.process = {"env": running_first(top, f"OFFSET_MS = {self.now_ms - utc_ms()}{AFTER_A_REBOOT}")}
 
     def gateway(self, name):
         return Gateway(gateway_root(), self.top / name, **self.process)
