@@ -1,7 +1,7 @@
 """A flashed gateway installs this build's bundle, rolls back, installs it again, and keeps its queues, history, users,
 settings and address throughout.
 
-``FOREBAY_OLD_IMAGE`` names the image to start from: 0.5.0 or later, with the file name from its build, and trusting the
+``FOREBAY_OLD_IMAGE`` names the image to start from: 0.9.0 or later, with the file name from its build, and trusting the
 same keys. The default is this build's. ``make image TASK=upgrade FROM=COMMIT`` builds such an image.
 The tests are steps: each continues where the previous one ended.
 """
@@ -43,7 +43,7 @@ ADD_TEMPORARY_VLAN = (
     f"ip link add link $(ip -o address show to {ADDRESS} | cut -d' ' -f2) name temporary type vlan id 7"
     " && ip address add 10.0.7.9/24 dev temporary && ip link set temporary up"
 )
-NEW_SETTING = "config set store.accepted_life_years=7"  # which 0.5.0 would not start with
+NEW_SETTING = "config set store.accepted_life_years=7"
 
 
 @dataclass
@@ -57,7 +57,6 @@ class Site:
     first_state: list[object] = field(default_factory=list)
     published: int = 0
     collected: int = 0
-    published_on_trial: range = range(0)
 
     def cli(self, line: str) -> str:
         return self.laptop.run(f"--gateway line {line}")
@@ -124,8 +123,6 @@ def test_the_old_version_is_set_up_and_queues_messages(site: Site) -> None:
     gateway = site.gateway
     gateway.ports[PORT] = gateway.ports.pop(1883)
     gateway.address = ADDRESS
-    if tuple(map(int, site.old_version.split(".")[:2])) < (0, 7):
-        gateway.kernel_options = []  # the gateway has a serial console by itself, and must keep it
     allow_ssh(gateway)
     gateway.grow(4 << 30)
     gateway.write("forebay.toml", CARD.encode())
@@ -149,17 +146,15 @@ def test_the_old_version_is_set_up_and_queues_messages(site: Site) -> None:
     site.first_state = site.state()
 
 
-def test_the_new_version_serves_the_queue_on_trial_and_refuses_a_new_setting(site: Site) -> None:
+def test_the_new_version_serves_the_queue_on_trial_and_refuses_a_change(site: Site) -> None:
     ssh(site.gateway, ADD_TEMPORARY_VLAN)
     site.install()
     status = site.laptop.until("--gateway line update status")
     assert (status["slot"], status["on_trial"]) == ("b", True), status
     assert status["version"] == site.new_version
-    first = site.published
     site.publish(DELIVERED)
     site.collect()
     site.publish()
-    site.published_on_trial = range(first, site.published)
     refused = site.laptop.attempt(f"--gateway line {NEW_SETTING}")
     assert refused.returncode and "not confirmed yet" in refused.stderr, refused
     assert site.history() == list(range(site.published))
@@ -175,10 +170,7 @@ def test_after_the_automatic_rollback_the_old_version_has_everything(site: Site)
     site.publish(DELIVERED)
     site.collect()
     site.publish()
-    # 0.5.0 does not read the files in which a later version has kept its history.
-    unseen = site.published_on_trial if site.old_version == "0.5.0" else ()
-    expected = [number for number in range(site.published) if number not in unseen]
-    assert [number for number in site.history() if number not in unseen] == expected
+    assert site.history() == list(range(site.published))
 
 
 def test_a_second_update_is_confirmed_and_keeps_everything(site: Site) -> None:
