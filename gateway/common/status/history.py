@@ -28,7 +28,7 @@ UNREADABLE: Final = "unreadable"
 
 CAUSES: Final = {
     NEW: "no earlier message was kept",
-    QUOTA: "store.max_bytes has no more room",
+    QUOTA: "the disk limit has no more room",
     DISK: "the file system is filling",
     SETTING: "application_log.history or keep_age limits it",
     INDEX: "it has as many files as it can list",

@@ -11,7 +11,6 @@ from unittest import mock
 
 import pytest
 
-from gateway.broker.history import room
 from gateway.broker.history.reader import Reading, Selection
 from tests.campaigns.crash.powercut import MODES, rebuild
 from tests.campaigns.crash.shimlog import build_shim, read_log, shim_env
@@ -120,5 +119,6 @@ def test_no_failing_call_loses_history(base, tmp_path):
 
 def test_move_needs_no_room_for_a_second_copy(base, tmp_path):
     shutil.copytree(base, tmp_path / "data")
-    with mock.patch.object(room, "disk_share", return_value=(base / "forebay.db").stat().st_size * 11 // 10):
+    limit = (base / "forebay.db").stat().st_size * 11 // 10
+    with mock.patch.dict(os.environ, FOREBAY_STORE_MAX_BYTES=str(limit)):
         assert kept_after_a_restart(tmp_path) == OLD

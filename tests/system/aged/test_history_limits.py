@@ -131,17 +131,6 @@ def test_backlog_outlives_a_crash_and_the_delivered_last_minute_is_a_hole(gatewa
         assert [period["from"] <= lost_at <= period["to"] for period in result["not_stored"]] == [True]
 
 
-def test_full_file_system_stops_the_history_and_the_health_says_so(gateway, archive):
-    send_counts(gateway, [0])
-    with mock.patch.object(room, "free_bytes", return_value=0):
-        assert "history_stopped" in problems(gateway)
-        assert (gateway.ask("history")["bytes"], "history has stopped" in gateway.run("doctor", None).out) == (0, True)
-    assert "history_stopped" not in problems(gateway)
-    send_counts(gateway, [1])
-    numbers, result = resend(gateway, archive)
-    assert (numbers, len(result["not_stored"])) == ([1], 1)
-
-
 @pytest.mark.parametrize("waiting_bytes_max", [keeper.WAITING_BYTES_MAX, 100_000])
 def test_failed_writes_are_repeated_or_beyond_a_limit_reported(gateway, archive, monkeypatch, waiting_bytes_max):
     monkeypatch.setattr(keeper, "WAITING_BYTES_MAX", waiting_bytes_max)

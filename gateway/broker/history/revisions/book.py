@@ -31,7 +31,6 @@ class Book:
         self.tags: dict[str, Timeline] = {}  # their tables and series
         self.forgotten_until = 0  # UTC ms before which the revisions may be missing
         self.removed_at = 0  # UTC ms since which the settings lack the destination
-        self.corrected: tuple[int, int] | None = None  # UTC ms between which all corrections by resends lie
         self._filters: dict[str, Filters] = {}  # by topic
         self._indexes: tuple[_Index, _Index] | None = None  # of ``options`` and ``tags``
 
@@ -71,10 +70,6 @@ class Book:
                 return Rules(options, texts.tag_set(filter, digest).for_topic(topic))
         return Rules(options, None)
 
-    def note_correction(self, first: int, end: int) -> None:
-        known_first, known_end = self.corrected or (first, end)
-        self.corrected = (min(first, known_first), max(end, known_end))
-
     def forget_oldest(self) -> None:
         """The book must have some change."""
         oldest = min((timeline for timeline in self.timelines() if timeline.changes), key=Timeline.first_change_utc)
@@ -97,7 +92,6 @@ class Book:
             "tags": {filter: timeline.packed() for filter, timeline in self.tags.items()},
             "forgotten_until": self.forgotten_until,
             "removed_at": self.removed_at,
-            "corrected": self.corrected,
         }
         return json.dumps(content, separators=(",", ":")).encode()
 
@@ -109,8 +103,6 @@ def unpack_book(packed: bytes) -> Book:
     book.options = {filter: unpack_timeline(steps) for filter, steps in content["options"].items()}
     book.tags = {filter: unpack_timeline(steps) for filter, steps in content["tags"].items()}
     book.forgotten_until, book.removed_at = int(content["forgotten_until"]), int(content["removed_at"])
-    if corrected := content.get("corrected"):
-        book.note_correction(int(corrected[0]), int(corrected[1]))
     return book
 
 

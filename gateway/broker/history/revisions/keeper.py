@@ -47,8 +47,6 @@ class RevisionKeeper:
             since = LogPosition(*map(max, first, correction.start))
             if correction.timeline.assign(correction.digest, since, until):
                 self._is_corrected = True
-                if (book := self.revisions.books.get(receiver)) is not None:
-                    book.note_correction(since.utc, until.utc)
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)
 
     def _corrections_for(self, receiver: str, topic: str, reread: tuple[str, ...]) -> list[Correction]:

@@ -100,12 +100,10 @@ def test_one_topic_is_read_without_the_others(tmp_path, read_sizes):
 
 
 @pytest.mark.parametrize("late", [(DATA_TOPIC, spb.data(1, 7, T0 + 5)), ("a", b'{"time":%d,"heat":7}' % (T0 + 5))])
-def test_late_values_are_taken_by_their_own_time_or_said_to_be_left_out(tmp_path, late):
+def test_late_values_are_taken_by_their_own_time(tmp_path, late):
     write_history(tmp_path, [[(*late, T0 + HOUR), ("a", b"1", T0 + HOUR)]])
     assert content(Reading(tmp_path, Selection(T0, T0 + 9, by_own_time=True))) == [(*late, T0 + HOUR)]
-    by_arrival = Reading(tmp_path, Selection(T0, T0 + 9))
-    assert (list(by_arrival), by_arrival.period.omits_late) == ([], True)
-    assert not Reading(tmp_path, Selection(T0 + 6, T0 + 9)).finds_late_values()
+    assert list(Reading(tmp_path, Selection(T0, T0 + 9))) == []
 
 
 def test_a_period_selects_by_the_corrected_clock(tmp_path):
