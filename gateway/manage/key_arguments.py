@@ -24,13 +24,13 @@ def range_of(kind: Kind) -> Range:
 
 
 def changed_keys(keys: Mapping[str, Key], arguments: Mapping[str, object]) -> dict[str, object]:
-    """Return the keys that are given. An empty one is None, which restores its default.
+    """Return the keys that are given. An empty one or a default is None, except for a switch, whose default can vary.
 
     Raises UsageError for a value that its key does not allow.
     """
     changes: dict[str, object] = {}
     for name, value in arguments.items():
-        if value == "":
+        if value in ("", keys[name].default) and value is not None and not isinstance(value, bool):
             changes[name] = None
         elif value is not None:
             try:

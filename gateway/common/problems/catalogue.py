@@ -510,7 +510,7 @@ INPUT_CLOCK: Final = Problem(
 _of_values: Final = functools.partial(Problem, delay_s=60, quiet_s=60)
 _READING: Final = (
     "correct the device; or give the source the reading options that `forebay doctor` suggests, "
-    "and resend the period with `--reread SOURCE`"
+    "and resend the period: `forebay resend DESTINATION --since TIME --reread SOURCE`"
 )
 _SHOW_VALUES: Final = Link("Show the values", "/values", "Correct the device, or the reading options of its source.")
 _SET_CLOCK: Final = "set the device's clock and time zone, or the gateway's; or date its values by arrival: `{command}`"

@@ -18,6 +18,7 @@ from gateway.common.base.acl import ANONYMOUS, ROLES, Acl, Rule
 from gateway.common.changes.differences import Difference as RecordedDifference
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings import sources
+from gateway.common.settings.earlier_settings import rows_of
 from gateway.common.settings.kinds import FilePath, quoted
 from gateway.common.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS
 from gateway.common.settings.rule_kinds import AclRules
@@ -81,6 +82,17 @@ def _lines(name: str, text: str) -> list[str]:
     return [f"{name} = {text}"] if rows is None else [f"{name} = [", *(f"  {row}," for row in rows), "]"]
 
 
+def _exported_value(settings: Settings, name: str) -> str:
+    """Format a value without its defaults. A key that overrides a kept shape stays, or that shape would return."""
+    text, kept = TABLE[name].kind.show(_value(settings, name)), settings.kept_shapes.get(name)
+    if not kept:
+        return text
+    rows = tomllib.loads(f"value = {text}")["value"]
+    for row, given in zip(rows, rows_of(settings.destination_tables[name]), strict=True):
+        row |= {key: given[key] for key in kept.get(row["name"], {}) if key in given and key not in row}
+    return _inline(rows)
+
+
 def exported(gateway: Gateway, with_machine: bool) -> str:
     """Return the settings that are set explicitly, and the ACL rules and roles, as TOML without secrets."""
     settings, names = _explicit(gateway)
@@ -89,7 +101,7 @@ def exported(gateway: Gateway, with_machine: bool) -> str:
     own = [] if with_machine else [name for name in names if _is_of_machine(settings, name)]
     lines = ["# For forebay config diff and config apply. *** stands for the secret that a gateway already has."]
     for name in names:
-        lines += [] if name in own else _lines(name, TABLE[name].kind.show(_value(settings, name)))
+        lines += [] if name in own else _lines(name, _exported_value(settings, name))
     access = Access(settings.access_file)
     for line in access.damage:
         gateway.warn(line)

@@ -28,4 +28,5 @@ def test_plain_key_of_any_row_takes_one_declaration(tmp_path):
         "shown": {"colour": "green", "copies": "3", "polite": ""},
         "edited": {"colour": "blue"},
     }
-    assert outcome == dict.fromkeys(("input", "collector", "uplink", "mapping", "source"), expected)
+    assert outcome.pop("collector") == expected | {"edited": {"colour": "blue", "polite": True}}, "a switch is stored"
+    assert outcome == dict.fromkeys(("input", "uplink", "mapping", "source"), expected)

@@ -39,7 +39,7 @@ def test_collectors_do_not_share_a_client_id_and_removal_keeps_the_others_rows(f
 
 def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     code, out, err = forebay("collector", "add", "telegraf", "line1", "-t", "line/1/#", "-c", str(file))
-    assert code == 0 and err.startswith("forebay: without --values") and err.count("\n") == 1
+    assert (code, err) == (0, "")
     assert "persistent_session = true" in out
     password = next(line.split('"')[1] for line in out.splitlines() if line.strip().startswith("password"))
     assert Passwords(tmp_path / "data" / "passwd").verify("line1", password.encode())
@@ -62,7 +62,7 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
         "client_id": "line1",
         "topics": ["line/1/#"],
         "user": True,
-    } | dict.fromkeys(("queue_qos0", "keep_queue", "by_login"), True)
+    } | dict.fromkeys(("values", "exact_times", "queue_qos0", "keep_queue", "by_login"), True)
     assert "line1" in forebay("collector", "list", "-c", str(file)).out
     code, out, err = forebay("collector", "remove", "line1", "-c", str(file))
     assert (code, err) == (0, "") and out.startswith("line1: removed\n") and "line1: collector removed" in out
@@ -145,7 +145,9 @@ def test_running_broker_admits_the_collector_at_once(forebay: Forebay, tmp_path:
 def test_decoded_option_replaces_sparkplug_topics_with_decoded_topics(
     forebay: Forebay, file: Path, topic: str, decoded: str
 ) -> None:
-    assert "--decoded" in forebay("collector", "add", "telegraf", "raw", "-t", topic, "-c", str(file)).err
+    assert (
+        "--decoded" in forebay("collector", "add", "telegraf", "raw", "--no-values", "-t", topic, "-c", str(file)).err
+    )
     assert forebay("collector", "add", "telegraf", "t", "-t", topic, "--decoded", "-c", str(file)).code == 0
     found = tomllib.loads(file.read_text())
     assert (found["decoded"], found["collector"][1]["topics"]) == ({"enabled": True}, [decoded])
@@ -210,19 +212,10 @@ def test_set_sends_only_the_given_keys(options, sent):
     assert gateway.sent("collectors.set") == [{"name": "db"} | sent]
 
 
-@pytest.mark.parametrize(
-    ("options", "typed", "values"),
-    [
-        ("-t a -t spBv1.0/#", "\n", True),
-        ("-t a", "n\n", None),
-        ("-t spBv1.0/#", "", None),
-        ("-t a --timestamp", "", None),
-        ("-t a --no-values", "", None),
-    ],
-)
-def test_telegraf_is_offered_values_only_where_times_would_be_lost(options, typed, values):
+@pytest.mark.parametrize(("options", "values"), [("", None), ("--values", True), ("--no-values", False)])
+def test_gateway_decides_the_form_unless_it_is_given(options, values):
     gateway = Scripted({"collectors.add": {"set": [], "file": "f"}})
-    gateway.run(f"collector add telegraf db {options} --outage 2h --max-inflight 7 --drain-rate 90", typed)
+    gateway.run(f"collector add telegraf db -t a {options} --outage 2h --max-inflight 7 --drain-rate 90")
     (sent,) = gateway.sent("collectors.add")
     assert [sent.get(key) for key in ("values", "outage_s", "max_inflight", "drain_rate")] == [values, 7200, 7, 90]
 

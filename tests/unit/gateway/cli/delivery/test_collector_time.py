@@ -33,7 +33,8 @@ def test_add_says_when_queued_values_would_lose_their_time(run) -> None:
         assert result.code == 0, result.err
         return "add the collector with --timestamp" in result.out
 
-    assert has_note(run("collector add telegraf a -t line/#"))
+    assert has_note(run("collector add telegraf a -t line/# --no-values"))
+    assert not has_note(run("collector add telegraf f -t line/#"))
     assert not has_note(run("collector add telegraf b -t line/# --timestamp"))
     assert not has_note(run("collector add telegraf c -t spBv1.0/# --decoded"))
     assert "MQTT 3.1.1" in run("collector add telegraf d -t line/# --timestamp-property").err
@@ -41,11 +42,11 @@ def test_add_says_when_queued_values_would_lose_their_time(run) -> None:
     assert r'"it\x27\x27\x27s"' in printed["processors"]["starlark"][0]["source"]
 
 
-def test_telegraf_needs_no_script_for_values_and_a_script_without_them_is_warned(run, tmp_path: Path) -> None:
-    assert "wrong time" in run("collector add telegraf a -t line/#").err
+def test_telegraf_needs_no_script_for_values(run, tmp_path: Path) -> None:
+    assert "processors" in tomllib.loads(run("collector add telegraf a -t line/# --payload json").out)
     added = run("collector add telegraf b -t line/# -t spBv1.0/# --decimal-comma")
     printed = tomllib.loads(added.out)
-    assert list(printed) == ["inputs"] and "wrong time" not in added.err
+    assert list(printed) == ["inputs"]
     (consumer,) = printed["inputs"]["mqtt_consumer"]
     assert (consumer["data_format"], consumer["topics"]) == ("influx", ["line/#", "spBv1.0/#"])
     assert "exclude" in run("collector add other c -t line/# --values --timestamp").err
@@ -57,7 +58,7 @@ def test_telegraf_needs_no_script_for_values_and_a_script_without_them_is_warned
     (uplink,) = stored["uplink"]
     assert (uplink["values"], uplink["rules"][0]["filter"]) == ({"time_zone": "UTC"}, "uns/g/#")
     assert run("collector set b --no-values").code == 0
-    assert "values" not in json.loads(run("collector list --json").out)[1]
+    assert json.loads(run("collector list --json").out)[1]["values"] is False
 
 
 def test_only_the_chosen_collector_gets_the_time_and_all_tools_agree_on_it(

@@ -166,6 +166,9 @@ def test_owner_can_give_up_a_kept_shape_and_is_told_the_effect(upgraded):
     upgraded.command("collector set json --sparkplug-values")
     upgraded.command("uplink set hq --set status_topics=local")
     assert shape(upgraded.start()) == PRESENT
+    exported = upgraded.command("config export")
+    upgraded.file.write_text(f'data_dir = "{upgraded.data}"\n{exported}')
+    assert shape(upgraded.start()) == PRESENT, "an export does not bring the kept shape back"
 
 
 def test_other_changes_keep_the_shape(upgraded):

@@ -1,11 +1,13 @@
 """``forebay output`` on a stopped gateway: what it saves, refuses and never shows."""
 
+import dataclasses
 import tomllib
 from pathlib import Path
 
 import pytest
 
 from gateway.common.settings.file import changed_lines
+from gateway.common.settings.table import SettingsOrigins, load
 from tests.unit.gateway.cli.scripted import Scripted, printed
 
 CONFIG = ("--config", "forebay.toml")
@@ -25,18 +27,22 @@ def saved():
     return tomllib.loads(Path("forebay.toml").read_text()).get("output", [])
 
 
+def effective():
+    return load(SettingsOrigins(Path("forebay.toml")), {}).output
+
+
 def test_secrets_are_never_shown_and_survive_an_export(forebay, output):
     before = Path("forebay.toml").read_text()
     assert output("add", *INFLUXDB, "--token-file", "secret", "--time-zone", "Europe/Berlin").code == 0
     assert output("add", *POSTGRESQL, "--password-file", "secret").code == 0
     assert output("set", "history", *PROXY).code == 0
-    rows, exported = saved(), forebay("config", "export", *CONFIG).out
+    rows, exported = effective(), forebay("config", "export", *CONFIG).out
     diff = changed_lines(before, Path("forebay.toml").read_text(), Path("forebay.toml"))
     shown = [output("show", "history"), output("show", "rows"), forebay("config", "show", *CONFIG), exported, diff]
     assert "s3cret" not in str(shown)
     Path("wanted.toml").write_text(exported.replace("a/#", "b/#"))
     assert forebay("config", "apply", "wanted.toml", "--yes", *CONFIG).code == 0
-    assert saved() == [row | {"topics": ["b/#"]} for row in rows]
+    assert effective() == [dataclasses.replace(row, topics=("b/#",)) for row in rows]
 
 
 def test_the_login_for_a_proxy_is_stored_and_removed_with_it(output):

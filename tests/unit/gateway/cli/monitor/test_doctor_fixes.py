@@ -43,7 +43,7 @@ NOT_RUN_HERE = {
     "uplink list",
     "uplink test",
     "config dismiss",  # tests/system/management/test_standby.py
-    "input set",  # tests/compat/test_inputs.py
+    "input set",
     "source add",
     "source set",
     "values",  # tests/unit/gateway/cli: delivery/test_collector_time.py, clients
