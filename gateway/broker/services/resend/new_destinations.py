@@ -48,7 +48,7 @@ class NewDestinations(Service):
             sid, output = self._port.sid_of(queue), self._outputs.get(queue)
             intake = self._intakes[sid] = Intake(self._port.filters([queue]), "" if output is None else output.place)
             if sid not in self._served:
-                # A release before 0.8.0 did not store what its queues take.
+                # A restored queue without a stored intake counts as served with its present one.
                 is_inherited = not before and self._port.is_restored(queue)
                 self._served[sid] = intake if is_inherited else _NOTHING
             if sid in before and before[sid].place != intake.place:

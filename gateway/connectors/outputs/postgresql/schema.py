@@ -243,7 +243,7 @@ END """
 
 
 def upgrade_view(names: Names) -> str:
-    """Return one statement that makes a view of 0.6.0 writable, if the login owns it.
+    """Return one statement that makes a view without triggers writable, if the login owns it.
 
     A view to which somebody has added a trigger, a rule or a column is left as it is.
     """
