@@ -90,6 +90,7 @@ class Snapshot:
     decoded: DecodedStatus | None = None
     # The client id patterns and uplink sessions that get arrival times.
     timestamped: frozenset[str] = frozenset()
+    paced: frozenset[str] = frozenset()  # the names of the collectors whose backlog follows the live traffic
     mapping: MappingStatus | None = None
     input_memory: str = ""  # why there is too little
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))

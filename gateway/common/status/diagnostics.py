@@ -82,7 +82,6 @@ class Session:
     drops: Mapping[str, int] = field(default_factory=dict)
     queues_qos0: bool | None = None  # because of its declaration; None = not reported
     keeps_queue: bool = False
-    is_paced: bool = False  # its backlog follows the live traffic
     unsubscribed: int = 0  # messages that wait for a subscription
 
 

@@ -125,7 +125,8 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
     name, product = session.client_id, case.product(session.client_id)
     row = "max_rate of that destination" if uplink_name(name) else f"drain_rate in the [[client_type]] row of {name}"
     if product.acknowledges_early and any(session.subscriptions.values()):
-        is_slowed = bool(session.drain_rate) or session.is_paced
+        rule = case.rule(name)
+        is_slowed = bool(session.drain_rate) or (rule is not None and rule.name in case.snapshot.paced)
         yield Finding(
             "collector_acknowledges_early",
             WARNING if not is_slowed else NOTE,

@@ -162,7 +162,6 @@ def session_row(core: Core, session: Session, now: i64) -> diagnostics.Session:
         drops=row["drops"],
         queues_qos0=session.policy.upgrades(""),
         keeps_queue=session.policy.keeps_queue,
-        is_paced=session.policy.paces and not session.policy.internal,
         unsubscribed=session.policy.unsubscribed_messages(now),
     )
 
