@@ -6,11 +6,47 @@ that name the break, such as "`--original`".
 
 import re
 
+_NOW_DEFAULTS = "leave out the keys that now are defaults"
+_RETIRED_NOTES = (
+    "collector_known_by_id",
+    "declaration_outdated",
+    "history_off",
+    "input_programming_connection",
+    "output_uncompressed",
+    "uplink_retains",
+    "uplink_unpaced",
+)
+
 # Lines of interface.txt, such as r"cli forebay resend --original\b"
-OF_INTERFACE: dict[str, str] = {}
+OF_INTERFACE: dict[str, str] = {
+    r"cli forebay collector (add|set) --(no-)?grow-window ": "`--grow-window`, `--no-grow-window`",
+    r"(json collector \w+ \S*\.|row-key collector\.|operation POST /collectors\S* \()grow_window\b": "`grow_window`",
+    r"cli forebay resend --original ": "`--original`",
+    r"operation \w+ /resend\S* \(original\)": "the API's `original`",
+    r"cli forebay (resend|history export) --own-times ": "`--own-times`",
+    r"operation \w+ /(resend|history)\S* \(own_times\)": "the API's `own_times`",
+    r"operation POST /collectors \(values\)": "`values` is now true for Telegraf",
+    r"(environment FOREBAY_STORE_FORMAT|setting store\.format|json api /settings \.result\.store\.format)": (
+        "`--set store.format` and `FOREBAY_STORE_FORMAT`"
+    ),
+    r"(doctor-code|problem) disk_free\b": "`disk_free` is now part of `disk_budget`",
+    r"json (board|size) \S*\.store\.max_bytes": "`forebay board` no longer lists `store.max_bytes`",
+    **{f"doctor-code {code}$": f"`{code}`" for code in _RETIRED_NOTES},
+    r"json (api /doctor/facts|control doctor) \S*\.(earlier_s7_inputs|\w+_uplinks|uncompressed_outputs)": (
+        "Its facts lack their lists"
+    ),
+    r"json collector add \.raised ": "lacks `raised`",
+    r"json (config export|uplink add) \S*\.(catch_up|max_inflight|queue_qos0|status_topics) ": _NOW_DEFAULTS,
+    r"problem (collector|uplink)_(loses|discards)_": "`messages_not_queued` is no longer raised",
+    r"problem collector_window_full ": "A collector behind a fixed window",
+}
 
 # Differences in the answers to script.py, as "STEP | PATH: ...", such as r"\w+: output show .* \| \.json\.gzip"
-OF_ANSWERS: dict[str, str] = {}
+OF_ANSWERS: dict[str, str] = {
+    r".* \| \.json\.change\.differences\S*\.(gzip|catch_up|max_inflight|queue_qos0): ": _NOW_DEFAULTS,
+    r".* \| \.json\S*\.grow_window: ": "`grow_window`",
+    r"setup: collector add .* \| \.json\.raised: ": "lacks `raised`",
+}
 
 
 def assert_lists_exactly(intended: dict[str, str], found: list[str]) -> None:

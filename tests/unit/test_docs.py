@@ -9,6 +9,7 @@ import pytest
 from typer.main import get_command
 
 from gateway import __version__
+from gateway.appliance.updates.minimum_version import MINIMUM
 from gateway.cli import command_reference
 from gateway.cli.main import app
 from gateway.common.problems.catalogue import PROBLEMS
@@ -29,6 +30,7 @@ WITH_EARLIER_RELEASES = (
     "store-format.md",
     "history-format.md",
 )
+WITH_MINIMUM_VERSION = ("update.md", "release.md", "contributing.md")  # from which an appliance can update
 FOR_DEVELOPERS = ("contributing.md", "architecture.md")  # they say how to stay compatible, but name no release
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 
@@ -76,6 +78,8 @@ def test_the_manual_describes_only_this_release() -> None:
         text = page.read_text().replace("\n", " ")
         phrases = [] if page.name in FOR_DEVELOPERS else ["earlier release", "Earlier release", "older release"]
         present = [words for words in numbers + phrases if words in text]
+        if page.name in WITH_MINIMUM_VERSION:
+            present = [words for words in present if words != MINIMUM]
         # An IP address can contain a release's number.
         found += [(page.name, words) for words in present if re.search(rf"(?<![\d.]){re.escape(words)}(?!\.?\d)", text)]
     assert found == []

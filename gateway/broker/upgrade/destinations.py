@@ -1,13 +1,15 @@
 """Record the shape of each destination that 0.9.0 or an earlier release has served, so that it keeps that shape.
 
-``gateway.common.settings.earlier_settings`` says what a shape is, and applies the record. Those releases ignore the
-record, so it is made again whenever one of them was the last to run the store, as after a rollback or a restore.
+``gateway.common.settings.earlier_settings`` says what a shape is. The record is in the store, so it follows each backup
+and restore. A file beside the store has a copy, which is read with the settings. The earlier releases ignore the
+record, so it is made again whenever one of them was the last to run the store, as after a rollback.
 """
 
 import json
 from collections.abc import Mapping
 from typing import Final
 
+from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import WRITE
 from gateway.common.base.identity import UNVERIFIED, Users
@@ -18,41 +20,48 @@ from gateway.common.settings.table import Settings
 from gateway.common.system.clock import KEY_WALL_MS
 from gateway.common.util.files import replace_durably
 
-_KEY_STAMP: Final = "shapes.wall_ms"  # in meta: a copy of each clock stamp, which the earlier releases do not update
+# In the store's metadata
+_KEY_SHAPES: Final = "shapes.kept"
+_KEY_STAMP: Final = "shapes.wall_ms"  # a copy of each clock stamp, which the earlier releases do not update
+
 _STATE_TOPICS: Final = ("spBv1.0/STATE/", "STATE/")
 _TLS_KEY: Final = "libpq_url"
 
 
-def stamp_rows(wall_ms: int) -> dict[str, int | str]:
-    """Return the metadata to save with each clock stamp."""
-    return {_KEY_STAMP: wall_ms}
+def stamp_rows(shapes: Shapes, stored: object, wall_ms: int) -> dict[str, int | str]:
+    """Return the metadata to save with each clock stamp. ``stored`` is the result of ``stored_record`` at the start."""
+    record = json.dumps(shapes)
+    return {_KEY_STAMP: wall_ms} if record == stored else {_KEY_STAMP: wall_ms, _KEY_SHAPES: record}
+
+
+def stored_record(snapshot: Snapshot) -> str:
+    return str(snapshot.meta.get(_KEY_SHAPES, ""))
 
 
 def keep_shapes(settings: Settings, snapshot: Snapshot, users: Users) -> None:
-    """Give the settings' destinations the shapes that they keep, and record these.
+    """Give the settings' destinations the shapes that they keep, and write the file with the copy.
 
-    Raises OSError if the record cannot be written. The settings have the shapes even then.
+    Raises OSError if the file cannot be written. The settings have the shapes even then.
     """
     shapes = _shapes_to_keep(settings, snapshot, users)
-    if shapes != settings.kept_shapes:
-        settings.keep_shapes(shapes)
+    settings.keep_shapes(shapes)
     if shapes != recorded_shapes(settings.data_dir):
         replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o644)
 
 
 def _shapes_to_keep(settings: Settings, snapshot: Snapshot, users: Users) -> Shapes:
-    meta, recorded = snapshot.meta, recorded_shapes(settings.data_dir)
-    was_run_without_record = meta.get(_KEY_STAMP) != meta.get(KEY_WALL_MS)
-    if recorded is not None and not was_run_without_record:
-        return recorded
-    is_new_store = KEY_WALL_MS not in meta and not snapshot.sessions
-    if is_new_store:
-        return {}
+    meta, copy = snapshot.meta, recorded_shapes(settings.data_dir) or {}
+    if KEY_RUNNING not in meta:  # the store is new, or has lost its metadata
+        return copy
+    if _KEY_SHAPES in meta and meta.get(_KEY_STAMP) == meta.get(KEY_WALL_MS):
+        return dict(json.loads(stored_record(snapshot)))
     shapes = former_shapes(settings.destination_tables)
     _leave_out_unused_outputs(shapes["output"], settings, snapshot)
     for row in rows_of(settings.destination_tables.get("collector")):
         needed = _needs_of_client(row["name"], settings, users)
         shapes["collector"][row["name"]] |= {key: value for key, value in needed.items() if key not in row}
+    for name, keys in copy.get("output", {}).items():  # an old backup may not know an output that has since stored rows
+        shapes["output"][name] = keys | shapes["output"].get(name, {})
     return {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in shapes.items()}
 
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 from gateway.common.base.limits import UNSET, ClientRule
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.output import SHAPE_KEYS as OUTPUT_SHAPE_KEYS
-from gateway.common.settings.groups.output import shape_keys
+from gateway.common.settings.groups.output import offered
 from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS
 
@@ -67,12 +67,11 @@ def rows_of(value: object) -> list[Row]:
 
 def brought_forward(table: str, row: Row, shapes: Shapes) -> dict[str, Any]:
     """Return a destination's row with the keys that it keeps, and without retired ones."""
-    kept = shapes.get(table, {}).get(str(row.get("name")), {})
-    if table == "output":  # the name may since have gone to another type of database
-        kept = {key: value for key, value in kept.items() if key in shape_keys(row.get("type"))}
-    present = {**kept, **row}
+    kept, former = shapes.get(table, {}).get(str(row.get("name")), {}), _former_shape(table, row)
+    # A kept key lapses once the row leaves no room for it, as with a preset or another type of database.
+    present = {key: value for key, value in kept.items() if key in former or key not in SHAPE_KEYS[table]} | dict(row)
     if table == "collector" and _MARK_OF_ADD in row:  # also on another gateway, which has no record of it
-        present = _former_shape(table, row) | present
+        present = former | present
         del present[_MARK_OF_ADD]
     if table == "uplink" and row.get("catch_up") == "undecided":
         del present["catch_up"]
@@ -97,7 +96,7 @@ def _former_shape(table: str, row: Row) -> dict[str, object]:
         elif takes_points:
             former = {"values": False}
     elif table == "output":
-        former = dict.fromkeys(shape_keys(row.get("type")), False)
-    elif "status_topics" not in PRESETS.get(str(row.get("preset")), NO_PRESET).defaults():
+        former = dict.fromkeys(offered(row.get("type"), OUTPUT_SHAPE_KEYS), False)
+    elif table == "uplink" and "status_topics" not in PRESETS.get(str(row.get("preset")), NO_PRESET).defaults():
         former = {"status_topics": "both"}
     return {key: value for key, value in former.items() if key not in row}

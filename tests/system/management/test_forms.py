@@ -136,7 +136,7 @@ def test_every_edit_form_submitted_unchanged_changes_nothing(site):
     ("table", "field", "text", "keys"),
     [
         ("uplink", "max_bytes", "1GiB", {"max_bytes": "1GiB"}),
-        ("uplink", "queue_qos0", "on", {"queue_qos0": True}),
+        ("uplink", "queue_qos0", "", {"queue_qos0": False}),
         ("uplink", "timestamp_field", "when", {"timestamp_field": "when"}),
         ("uplink", "sparkplug.primary_host", "h2", {"sparkplug": {"primary_host": "h2", "history": "in_order"}}),
         ("uplink", "payloads", "values", {"values": True, "timestamp": None}),

@@ -6,19 +6,19 @@ from unittest import mock
 import pytest
 import typer
 
-from gateway.appliance.updates.bundle import BundleError
+from gateway.appliance.updates.bundle import Bundle, BundleError
 from gateway.appliance.updates.update_history import ROLLED_BACK, Version
 from gateway.appliance.updates.updater import UpdateError, Updater
 from gateway.cli import appliance as command
 from gateway.common.installation.slots import REFUSED, TRIAL
 from tests.support.appliance.machine_root import machine_root
-from tests.unit.gateway.appliance.updates.test_update_steps import OLD, boot_next, healthy, installed, updates
+from tests.unit.gateway.appliance.updates.two_slots import OLD, boot_next, healthy, installed, updates
 
 
 @pytest.fixture
 def root(tmp_path, monkeypatch):
     monkeypatch.setattr("os.sync", lambda: None)
-    monkeypatch.setattr(command, "reboot", mock.Mock())
+    monkeypatch.setattr(command, "reboot", mock.create_autospec(command.reboot))
     return machine_root(tmp_path)
 
 
@@ -68,7 +68,7 @@ def test_old_version_is_neither_installed_nor_rolled_back_to(root):
         Updater(root).rollback(1)
     assert boot_next(root, "third") == "b"
 
-    bundle = mock.Mock(compatible="forebay-test", holds=Version("0.8.0", 4, 3))
+    bundle = mock.Mock(spec=Bundle, compatible="forebay-test", holds=Version("0.8.0", 4, 3))
     with pytest.raises(BundleError, match=r"expected 0\.9\.0 or later"):
         updates(root).require_fit(bundle, 1, no_rollback=True)
     bundle.holds = Version("0.9.0", 4, 3)

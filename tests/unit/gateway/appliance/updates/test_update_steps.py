@@ -6,22 +6,20 @@ import pytest
 
 from gateway.appliance.updates.bundle import Bundle, BundleError
 from gateway.appliance.updates.systemd_boot import FOLDER, LoaderError
-from gateway.appliance.updates.update_history import CONFIRMED, FAILED, KEPT_UNHEALTHY, ROLLED_BACK, Pending, Version
+from gateway.appliance.updates.update_history import CONFIRMED, FAILED, KEPT_UNHEALTHY, ROLLED_BACK, Pending
 from gateway.appliance.updates.update_steps import (
     DONE,
     LAST_WORDS,
     LEAVE,
     NOTHING,
     UNHEALTHY,
-    Updates,
     download_path,
     forget_download,
     loader_of,
 )
 from gateway.common.installation.slots import TRIAL, NoApplianceError, appliance
-from tests.support.appliance.machine_root import ENTRY, boots, kernel, machine_root
-
-OLD, NEW = Version("1.2.0", 3, 3), Version("1.3.0", 4, 3)
+from tests.support.appliance.machine_root import machine_root
+from tests.unit.gateway.appliance.updates.two_slots import NEW, OLD, boot_next, healthy, installed, updates
 
 
 @pytest.fixture
@@ -29,39 +27,8 @@ def root(tmp_path: Path) -> Path:
     return machine_root(tmp_path)
 
 
-def updates(root: Path) -> Updates:
-    where = appliance(root)
-    return Updates(where, OLD if where.slot == "a" else NEW, lambda: "now")
-
-
-def installed(root: Path, no_rollback: bool = False) -> None:
-    """Set up the state after installing the new version into slot b."""
-    bundle = root / "run/rauc/bundle/boot"
-    bundle.mkdir(parents=True, exist_ok=True)
-    (bundle / "vmlinuz").write_bytes(kernel("1.3.0"))
-    (bundle / "entry.conf").write_text(ENTRY.replace("=a", "=@").replace("/a/", "/@/"))
-    made = updates(root)
-    made.place("b")
-    made.journal.slots = {"a": OLD, "b": NEW}
-    made.journal.pending = Pending("b", "1.3.0", made.where.boot_id, no_rollback)
-    made.journal.write()
-
-
 def entries(root: Path) -> list[str]:
     return sorted(path.name for path in (root / "boot" / FOLDER).iterdir())
-
-
-def boot_next(root: Path, boot_id: str) -> str:
-    """Simulate the firmware's next boot."""
-    entry = updates(root).loader.entries()[0]  # type: ignore[union-attr]
-    if entry.left:
-        entry.path.rename(entry.path.with_name(f"{entry.slot}+{entry.left - 1}-{3 - entry.left + 1}.conf"))
-    boots(root, entry.slot, boot_id)
-    return entry.slot
-
-
-def healthy() -> str:
-    return ""
 
 
 def never() -> str:

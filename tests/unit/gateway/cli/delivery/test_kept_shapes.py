@@ -4,7 +4,8 @@ import tomllib
 
 import pytest
 
-from gateway.broker.upgrade.destinations import keep_shapes, stamp_rows
+from gateway.broker.store.db.totals import KEY_RUNNING
+from gateway.broker.upgrade.destinations import keep_shapes, stamp_rows, stored_record
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.base.identity import Users
@@ -71,6 +72,7 @@ class Site:
 
     def run_earlier_release(self):
         (self.data / "forebay.db").touch()
+        self.snapshot.meta[KEY_RUNNING] = 0
         self.snapshot.sessions = [(1, row.client_id, 0, 0, 0) for row in self.settings().output]
         self.snapshot.meta[KEY_WALL_MS] = self.snapshot.meta.get(KEY_WALL_MS, 0) + 1000
 
@@ -78,7 +80,8 @@ class Site:
         settings = self.settings()
         keep_shapes(settings, self.snapshot, self.users)
         self.run_earlier_release()
-        self.snapshot.meta |= stamp_rows(self.snapshot.meta[KEY_WALL_MS])
+        stored, wall_ms = stored_record(self.snapshot), self.snapshot.meta[KEY_WALL_MS]
+        self.snapshot.meta |= stamp_rows(settings.kept_shapes, stored, wall_ms)
         assert settings == self.settings(), "a command sees what the broker runs"
         return settings
 
@@ -129,13 +132,21 @@ def test_rows_that_a_rollback_or_an_old_backup_brings_keep_their_shape_too(site)
     assert shape(site.start()) == FORMER
 
 
-@pytest.mark.parametrize("content", [None, b"", b"[1]", b'{"output": {"pg": 1}}'])
-def test_lost_record_is_made_again(upgraded, content):
+@pytest.mark.parametrize("content", [None, b"", b"[1]", b'{"output": {"pg": 1}}', b"{}"])
+def test_store_renews_a_lost_copy_as_after_a_restore_of_only_the_data(upgraded, content):
+    upgraded.append(POSTGRESQL.format("new"))
+    upgraded.start()
     record = upgraded.data / SHAPES_FILE
     record.unlink()
     if content is not None:
         record.write_bytes(content)
-    assert shape(upgraded.start()) == FORMER
+    settings = upgraded.start()
+    assert (shape(settings), settings.output[2].partitioned) == (FORMER, True)
+
+
+def test_kept_key_gives_way_to_a_preset(upgraded):
+    upgraded.command("uplink set hq --preset hivemq")
+    assert upgraded.start().uplink[0].status_topics == "local"
 
 
 def test_shape_is_kept_although_the_record_cannot_be_written(site):

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.broker.core.session.by_login import collector_of
 from gateway.broker.features.source_port import SourcePort
-from gateway.common.base.acl import Realm
+from gateway.common.base.acl import READ, Acl, Realm, Rule
 from gateway.common.base.identity import UNVERIFIED, Users
 from gateway.mqtt.packets import Connect
 from tests.support.core.core_rig import connect, core_of
@@ -156,3 +156,14 @@ def test_without_any_logins_the_client_id_alone_gets_a_collectors_queue(user):
         rig.drain(client, 4)
         client.disconnect()
     assert rig.received() == rig.sent
+
+
+def test_first_rules_apply_to_a_client_that_has_got_a_queue_without_a_login():
+    rig = DeclaredCollectorRig(None)
+    limits = rig.b.limits
+    limits.users.passwords, limits.declared = None, [NEW]
+    rig.b.router.reload(limits, rig.b.now)
+    TimedClient(rig.b, "historian", 4, user=None, persistent=False)
+    limits.users.passwords, limits.acl = {"admin"}, Acl([Rule(True, READ, "line/#")], [], {})
+    rig.b.router.reload(limits, rig.b.now)
+    assert not core_of(rig.b).sessions["historian"].permissions.may_write("line/a")
