@@ -44,7 +44,7 @@ def test_trial_after_an_old_version_stops_provisioning_and_rolls_back(root, prev
 
 def test_trial_is_refused_again_if_its_rollback_has_failed(root):
     start_trial(root, "0.8.0")
-    with mock.patch("gateway.appliance.updates.update_steps.writable", side_effect=OSError("read-only")):
+    with mock.patch("gateway.appliance.updates.update_steps.writable", autospec=True, side_effect=OSError("read-only")):
         with pytest.raises(UpdateError, match="read-only"):
             command._leave_if_refused(root)
     assert (root / REFUSED).exists() and command.reboot.called
