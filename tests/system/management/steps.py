@@ -210,6 +210,9 @@ TRIALS = (
     Trial("queue drop --position", "1 message", typed=_drop_first_message),
     Trial("resend --correct-times", "queued", codes=(0, 1)),
     Trial("resend --from-folder", codes=(2,), words={"FOLDER": "old-card"}),  # none is mounted
+    Trial(
+        "resend DESTINATION", "queued", codes=(0, 1), words={"DESTINATION": "historian", "TIME": "1h", "SOURCE": "*"}
+    ),
     Trial("resend", "queued", codes=(0, 1)),  # the history begins later
     Trial("sessions list", "historian"),
     Trial("sessions ignore -- -laptop", ends="gap_undeclared", before=_lose_message_of_laptop),

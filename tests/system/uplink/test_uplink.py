@@ -91,7 +91,7 @@ def test_outbound_messages_are_forwarded(far: Server, near: Make, version: str) 
         got = reader.take(5, PATIENCE_S)
     got.sort(key=lambda packet: (packet["topic"], packet["payload"]))  # mosquitto sends QoS 2 on at its PUBREL
     assert [shown(packet) for packet in got] == [
-        ("site/line/a", b"0", 0, False),
+        ("site/line/a", b"0", 1, False),  # QoS 0 is queued, and forwarded at QoS 1
         ("site/line/a", b"1", 1, False),
         ("site/line/a", b"2", 2, False),
         ("site/line/b", b"kept", 1, True),
