@@ -84,7 +84,7 @@ class Client:
         self.peer: Peer = Peer()  # of this connection
         self.connections: int = 0  # total established
         self._address, self._tls, self._keepalive_s = (host, port), tls, keepalive_s
-        self._expiry_s, self._clean = expiry_s, clean
+        self._expiry_s = expiry_s
         self._on_connected, self._on_lost = on_connected, on_lost
         self._changed = asyncio.Event()
         self._closing = asyncio.Event()

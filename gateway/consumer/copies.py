@@ -66,7 +66,6 @@ class Copies:
         self.through_broker: bool = False
         self.journaled: int = 0  # copies that wait in the journal
         self.expired: int = 0  # copies that have expired there
-        self.unread: int = 0  # copies that had no subscriber
         self._publish = publish
         self._path = journal
         self._clock_ms = clock_ms
@@ -121,7 +120,6 @@ class Copies:
 
     def _note_unread(self, message: Outgoing, code: int) -> None:
         if code == reasons.NO_MATCHING_SUBSCRIBERS:
-            self.unread += 1
             _log.warning(
                 "no subscriber for %s: messages published there are discarded",
                 message.topic,

@@ -87,7 +87,6 @@ class Dispatcher:
         self._subscriptions = subscriptions
         self._transport = transport
         self._count_name, self._version = count_name, version
-        self._identifiers = version >= 5
         self._warned = 0  # about left deliveries, on this connection: 1 = nearly all slots, 2 = all
         self._warned_of_gateway_window = False
         self._handlings: dict[int, Handling] = {}  # by the id() of the registration
@@ -129,7 +128,6 @@ class Dispatcher:
         """Prepare for a new connection. Raises DeclarationError if this broker lacks a required feature."""
         if not identifiers:
             check_overlaps(self._subscriptions, "this broker has no subscription identifiers")
-        self._identifiers = identifiers
         self.copies.through_broker = delayed
         self.connections += 1
         self._warned = 0

@@ -39,11 +39,6 @@ def metric_of(value: Value) -> dict[str, Any]:
     }
 
 
-def as_json(values: list[Value], arrived: int) -> bytes:
-    """Return a document with the ``metric_of`` each value."""
-    return json_document(json_metrics(values), arrived)
-
-
 def json_document(metrics: bytes, arrived: int, error: str = "", payload: bytes = b"") -> bytes:
     """``error`` says why values of the ``payload`` are missing."""
     missing = f'"error":{_json(error)},"payload_base64":"{b64encode(payload).decode()}",' if error else ""
@@ -243,11 +238,6 @@ def fields_of(value: Value) -> str:
     if value.datatype == "Double":
         return f"value={number},{fields}"
     return f'value={number},digits="{number}",{fields}'
-
-
-def as_lines(topic: str, values: list[Value], serial: int) -> bytes:
-    """Return the points of a message that is written on its own."""
-    return ChecksumPoints(serial, ChecksumTies(), Origin("", serial, 0)).lines(topic, values)
 
 
 def cached_series_of(topic: str, name: str) -> str:

@@ -56,11 +56,6 @@ class Plan:
     modules_keep: tuple[str, ...]
 
     @property
-    def machine(self) -> str:
-        """The architecture name that Python and the kernel use."""
-        return ARCHITECTURES[self.arch]
-
-    @property
     def is_gpt(self) -> bool:
         return self.boot == EFI
 

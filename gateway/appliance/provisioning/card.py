@@ -101,14 +101,6 @@ class Card:
     serial_console: str = ""
     lock_publishers: bool | None = None  # None leaves the lock as it is
 
-    @property
-    def network(self) -> Network | None:
-        return self.networks[0] if self.networks else None
-
-    @property
-    def user(self) -> User | None:
-        return self.users[0] if self.users else None
-
 
 def parse(data: bytes) -> Card:
     """Parse a card file. Never raises."""

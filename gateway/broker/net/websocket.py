@@ -5,7 +5,6 @@ Packets need not align with frames [MQTT-6.0.0-2], so partial frames are forward
 
 import asyncio
 import ipaddress
-import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any, Final, cast, final
@@ -285,23 +284,11 @@ class ServerWebSocket(WebSocket):
 class ClientWebSocket(WebSocket):
     """The client side. ``opened`` resolves to the stream or to WebSocketError."""
 
-    def __init__(
-        self,
-        inner: asyncio.Protocol,
-        host: str,
-        path: str,
-        headers: Sequence[tuple[str, str]] = (),
-        handshake_s: float = HANDSHAKE_TIMEOUT_S,
-    ) -> None:
-        super().__init__(inner, ConnectionType.CLIENT, handshake_s)
+    def __init__(self, inner: asyncio.Protocol, host: str, path: str) -> None:
+        super().__init__(inner, ConnectionType.CLIENT, HANDSHAKE_TIMEOUT_S)
         self.opened: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
         self.refused_with = 0  # the HTTP status, if the server refuses the handshake
-        self._request = Request(
-            host=host,
-            target=path,
-            subprotocols=[SUBPROTOCOL],
-            extra_headers=[(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers],
-        )
+        self._request = Request(host=host, target=path, subprotocols=[SUBPROTOCOL])
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -347,29 +334,3 @@ def _own_host(origin: str, host: str) -> str:
         return name if name and name == urlsplit("//" + host).hostname else ""
     except ValueError:
         return ""
-
-
-async def dial(
-    inner: asyncio.Protocol,
-    host: str,
-    port: int,
-    *,
-    path: str = "/mqtt",
-    tls: ssl.SSLContext | None = None,
-    headers: Sequence[tuple[str, str]] = (),
-) -> Stream:
-    """Connect, and return the stream that ``inner.connection_made`` receives.
-
-    Raises OSError, including WebSocketError. The timeout starts once the socket is connected.
-    """
-    name = f"[{host}]" if ":" in host else host
-    default = 443 if tls is not None else 80
-    link = ClientWebSocket(inner, name if port == default else f"{name}:{port}", path, headers)
-    transport, _ = await asyncio.get_running_loop().create_connection(
-        lambda: link, host, port, ssl=tls, server_hostname=host if tls is not None else None
-    )
-    try:
-        return await link.opened
-    except asyncio.CancelledError:
-        transport.abort()
-        raise

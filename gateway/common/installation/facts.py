@@ -10,7 +10,6 @@ PATH: Final = Path("/run/forebay-boot.env")
 ABOUT: Final = Path("/usr/lib/forebay/image.json")
 OK: Final = "ok"
 REPAIRED: Final = "repaired"
-READ_ONLY: Final = "read-only"
 
 
 @final

@@ -82,11 +82,11 @@ def drop_unread(core: Core, backlog: Backlog, reason: str, segments: list[Segmen
         outcomes.dropped_unread(core, backlog.sid % PRIORITY_SID_STEP, reason, segments, count)
 
 
-def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = False, count: int = 1) -> None:
+def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = False) -> None:
     """Count and note the drop of a message before any queue. ``repeatable``: its publisher may send it again."""
-    core.counters.drop(0, reason, count)
+    core.counters.drop(0, reason, 1)
     if core.outcomes.on and not is_command(topic):
-        core.outcomes.add_loss(0, reason, UNCERTAIN if repeatable else LOST, topic, NOW, NOW, count)
+        core.outcomes.add_loss(0, reason, UNCERTAIN if repeatable else LOST, topic, NOW, NOW, 1)
         note_crash_risk(core, 0)
 
 

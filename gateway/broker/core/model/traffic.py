@@ -30,11 +30,10 @@ RunRow = tuple[int, int, int, int]
 
 @final
 class SourceTally:
-    """A source's current run of messages. ``expected`` has the filters of the declared sources that it belongs to."""
+    """A source's current run of messages."""
 
-    def __init__(self, name: str, expected: list[str]) -> None:
+    def __init__(self, name: str) -> None:
         self.name = name
-        self.expected = expected
         self.retired: bool = False  # routes must look up another one
         self.count: i64 = 0
         self.first: i64 = 0
@@ -48,7 +47,7 @@ class SourceTally:
 
 
 def _unresolved() -> SourceTally:
-    made = SourceTally("", [])
+    made = SourceTally("")
     made.retired = True
     return made
 
@@ -97,7 +96,7 @@ class Traffic:
         self.by_filter: dict[str, list[SourceTally]] = {}  # of each declared source
         self.cut_off: list[str] = []  # the sources that were sending at QoS 0 when the broker began to stop
         self._filters = Trie()
-        self._uncounted = SourceTally("", [])
+        self._uncounted = SourceTally("")
         self._uncounted.pause = _NO_LIMIT_MS
 
     def after_pause(self, tally: SourceTally, topic: str, now: i64) -> SourceTally:
@@ -142,7 +141,7 @@ class Traffic:
                 name = name if size < 2 * NAMES_MAX + PREFIXES_MAX or name in self.tallies else "#"
         found = self.tallies.get(name + suffix)
         if found is None:
-            found = SourceTally(name, expected)
+            found = SourceTally(name)
             self.tallies[name + suffix] = found
             for filter in expected:
                 self.by_filter[filter].append(found)

@@ -6,8 +6,8 @@ import pytest
 
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.conversion import Conversion
-from gateway.values.forms import as_json
 from gateway.values.reader import read
+from tests.support.value_forms import as_json
 
 T = 1_772_439_300_000
 

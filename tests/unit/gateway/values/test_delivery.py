@@ -11,6 +11,7 @@ from gateway.values import forms
 from gateway.values.model import PAYLOAD_BYTES_MAX
 from gateway.values.reader import read
 from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.value_forms import as_lines
 
 T = 1_767_225_600_000
 TAGS = json.dumps({"values": [{"id": "Temp", "v": 181.5, "q": False, "t": T - 5}, {"id": "On", "v": True, "t": 9}]})
@@ -129,7 +130,7 @@ def test_sparkplug_that_cannot_be_named_reaches_telegraf_whole_and_is_counted():
 
 
 def points(payload, serial=0, topic="t"):
-    return forms.as_lines(topic, read(topic, json.dumps(payload).encode(), T).values, serial).decode().splitlines()
+    return as_lines(topic, read(topic, json.dumps(payload).encode(), T).values, serial).decode().splitlines()
 
 
 def test_device_text_stays_text_and_each_field_has_one_type():

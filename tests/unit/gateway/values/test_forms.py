@@ -4,10 +4,11 @@ import json
 
 import pytest
 
-from gateway.values.forms import ExactPoints, as_json, as_lines, series_of, unread_lines
+from gateway.values.forms import ExactPoints, series_of, unread_lines
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
 from gateway.values.ties.undecided import DeliveryCounter
+from tests.support.value_forms import as_json, as_lines
 
 
 def test_long_topics_stay_apart_in_a_short_tag():

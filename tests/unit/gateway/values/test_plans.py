@@ -18,6 +18,7 @@ from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader
 from gateway.values.ties.readings import readings_in
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.support.value_forms import as_json
 from tests.unit.gateway.values.shapes import ARRIVED, SHAPES, general_lines
 
 TOPIC = "plant/line 1/press"
@@ -145,7 +146,7 @@ def matches_as_the_reader_reads(plan, payload, arrived):
     readings, only = readings_in(plan.topic, result.values).readings, match.only_reading()
     assert (only is None) if len(readings) > 1 else (for_ties(only) == for_ties(readings[0]))
     assert match.advance()
-    assert forms.as_json(match.result.values, arrived) == forms.as_json(result.values, arrived), payload
+    assert as_json(match.result.values, arrived) == as_json(result.values, arrived), payload
     assert general_lines(plan.topic, match.result.values, False) == general_lines(plan.topic, result.values, False)
     assert [value.from_device for value in match.result.values] == [value.from_device for value in result.values]
     return True

@@ -13,7 +13,7 @@ RULE = b":qemu-test:M::\\x7fELF:\\xff:/usr/bin/qemu:OPF"
 def plans() -> tuple[Plan, Plan]:
     """Return one plan for this machine's architecture and one for another."""
     found = [read_plan(IMAGES, "x86-64"), read_plan(IMAGES, "arm64")]
-    found.sort(key=lambda plan: plan.machine != os.uname().machine)
+    found.sort(key=lambda plan: ARCHITECTURES[plan.arch] != os.uname().machine)
     return found[0], found[1]
 
 
@@ -28,7 +28,7 @@ def test_native_architecture_needs_no_emulation(tmp_path: Path) -> None:
 
 def test_qemu_is_registered_once(tmp_path: Path) -> None:
     plan = plans()[1]
-    name = f"qemu-{plan.machine}"
+    name = f"qemu-{ARCHITECTURES[plan.arch]}"
     (tmp_path / f"{name}.conf").write_bytes(RULE + b"\n")
     (tmp_path / "register").touch()
     allow(plan.arch, tmp_path, tmp_path)
@@ -43,7 +43,7 @@ def test_error_names_a_missing_emulator(tmp_path: Path) -> None:
     plan = plans()[1]
     with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not found: .*apt-get install qemu-user-static arch-test"):
         allow(plan.arch, tmp_path, tmp_path)
-    (tmp_path / f"qemu-{plan.machine}.conf").write_bytes(RULE)
+    (tmp_path / f"qemu-{ARCHITECTURES[plan.arch]}.conf").write_bytes(RULE)
     with pytest.raises(BuildError, match="mount failed"):
         allow(plan.arch, tmp_path / "no/folder", tmp_path)
     (tmp_path / "register").mkdir()

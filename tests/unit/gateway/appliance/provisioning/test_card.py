@@ -42,11 +42,11 @@ def test_complete_sd_card_provisioning_file_is_parsed() -> None:
     card = parse(FULL)
     assert card.errors == []
     assert card.hostname == "line-4"
-    assert card.network is not None
-    assert card.network.address == "192.168.10.5/24"
+    assert card.networks
+    assert card.networks[0].address == "192.168.10.5/24"
     assert card.wifi is not None
-    assert card.user is not None
-    assert (card.user.name, card.user.password) == ("admin", "user-secret")
+    assert card.users
+    assert (card.users[0].name, card.users[0].password) == ("admin", "user-secret")
     assert [row["name"] for row in card.uplinks] == ["cloud"]
     assert [(preset.product, preset.name, preset.client_id) for preset in card.collectors] == [
         ("telegraf", "tele", "tele")
@@ -59,7 +59,7 @@ def test_shipped_provisioning_file_sets_only_the_lock_and_its_examples_are_valid
     card = parse(text)
     assert card.errors == []
     assert card.lock_publishers
-    assert (card.hostname, card.network, card.user, card.uplinks, card.settings) == ("", None, None, [], {})
+    assert (card.hostname, card.networks, card.users, card.uplinks, card.settings) == ("", (), [], [], {})
     text = re.sub(rb"# \[network]\n(# .*\n)+# interface.*\n", b"", text)  # [[network]] is its alternative
     text = text.replace(b"ssh-ed25519 AAAA...", b"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5")
     examples = b"\n".join(line.replace(b"# ", b"", 1) for line in text.splitlines())
@@ -69,9 +69,9 @@ def test_shipped_provisioning_file_sets_only_the_lock_and_its_examples_are_valid
     card = parse(examples)
     assert card.errors == []
     assert card.hostname
-    assert card.network is not None
+    assert card.networks
     assert card.wifi is not None
-    assert card.user is not None
+    assert card.users
     assert card.uplinks
     assert card.collectors
     assert card.outputs

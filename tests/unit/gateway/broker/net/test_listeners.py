@@ -15,11 +15,11 @@ from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.binding import ListenError, address_text, bind, is_loopback
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.listeners import TLS, UNIX, WS, Listener, bind_unix
-from gateway.broker.net.websocket import dial
 from gateway.common.base.limits import Limits
 from gateway.common.base.token_bucket import Bucket
 from gateway.common.util.log import Log
 from tests.support.mqtt import wire_format as mqtt
+from tests.unit.gateway.broker.net.websocket_client import dial
 
 
 @pytest.mark.parametrize(

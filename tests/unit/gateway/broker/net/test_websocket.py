@@ -12,8 +12,9 @@ import trustme
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request
 
-from gateway.broker.net.websocket import ClientWebSocket, ServerWebSocket, Stream, WebSocketError, dial, origin_allowed
+from gateway.broker.net.websocket import ClientWebSocket, ServerWebSocket, Stream, WebSocketError, origin_allowed
 from tests.unit.gateway.broker.net.stepped_loop import Transport
+from tests.unit.gateway.broker.net.websocket_client import dial
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 WAIT_S = 60
@@ -367,12 +368,11 @@ async def test_client_handshake_sends_the_expected_headers() -> None:
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     with pytest.raises(WebSocketError):
-        await dial(Side(), "127.0.0.1", port, path="/broker?x=1", headers=[("Authorization", "Bearer t")])
+        await dial(Side(), "127.0.0.1", port, path="/broker?x=1")
     head = heads[0].decode()
     assert head.startswith("GET /broker?x=1 HTTP/1.1\r\n")
     assert f"Host: 127.0.0.1:{port}\r\n" in head
     assert "Sec-WebSocket-Protocol: mqtt\r\n" in head
-    assert "Authorization: Bearer t\r\n" in head
     server.close()
 
 

@@ -42,8 +42,8 @@ def test_dropped_command_is_no_gap():
 @pytest.mark.parametrize(("repeatable", "kind"), [(False, LOST), (True, UNCERTAIN)])
 def test_incoming_drop_is_unrecorded_until_the_next_commit(repeatable, kind):
     core = bare_core()
-    drop_incoming(core, "disk", b"t", repeatable, 3)
-    assert taken_losses(core.outcomes) == [(0, "disk", kind, b"t", NOW, NOW, 3)]
+    drop_incoming(core, "disk", b"t", repeatable)
+    assert taken_losses(core.outcomes) == [(0, "disk", kind, b"t", NOW, NOW, 1)]
     assert is_unrecorded(core)
     core.health.failed("I/O error", START)
     assert not is_unrecorded(core), "nobody waits for a failing disk"

@@ -17,7 +17,6 @@ from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, Stamp, with_values
 from gateway.common.base.value_options import DEFAULTS
-from gateway.values import forms
 from gateway.values.reader import read
 from sparkplug._cache.stored_message import Record
 from sparkplug.datatypes import DataType
@@ -27,6 +26,7 @@ from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.core.pressure_rig import break_reads
 from tests.support.sparkplug.messages import T0, data, dbirth, metric, nbirth, ndeath, rich_metrics, topic
 from tests.support.sparkplug.value_rig import StreamDecoder, install
+from tests.support.value_forms import as_lines
 from tests.unit.gateway.broker.core.known_state import reload_with
 
 SCALARS = [
@@ -114,7 +114,7 @@ def decoded_lines(messages):
     decoder, lines = StreamDecoder(Shape("uns", True, 128)), b""
     for offset, (name, payload) in enumerate(messages, 1):
         for output in decoder.decode(Record(offset, name, payload, T0)).outputs:
-            lines += forms.as_lines(output.topic, read(output.topic, output.payload, T0).values, offset)
+            lines += as_lines(output.topic, read(output.topic, output.payload, T0).values, offset)
     return lines.decode().splitlines()
 
 

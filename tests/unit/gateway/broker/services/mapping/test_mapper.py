@@ -55,7 +55,7 @@ class MapperRig:
         return self.mapper.take(self.records[-1])
 
     def wait(self, until=3000):
-        self.mapper.expire(until)
+        finish(self.mapper.expire_in_steps(until))
         return self.take()
 
     def restart(self):
@@ -63,7 +63,7 @@ class MapperRig:
         self.mapper.now, self.mapper.utc_offset = now, T
         warnings = self.mapper.restore(dict(self.stored))
         for record in self.records:
-            self.mapper.recall(record)
+            finish(self.mapper.recall_in_steps(record))
         return warnings
 
     def take(self):
@@ -198,7 +198,7 @@ def test_changes_of_many_devices_are_batched(spread_ms, rebirths):
     rig.kinds.clear()
     for n in range(400):
         rig.put(f"d{n}", {"x": 1, "y": n}, 1 + n * spread_ms // 400)
-    rig.mapper.expire(10**6)
+    finish(rig.mapper.expire_in_steps(10**6))
     assert rig.kinds == {"NBIRTH": rebirths, "DBIRTH": rebirths * 400, "DDATA": 400}  # x does not wait
 
 
@@ -313,7 +313,7 @@ def test_silent_node_metrics_become_null_while_a_device_lives():
     rig.put("a", 1)
     rig.put("own/x", 2)
     rig.wait()
-    rig.mapper.expire(10**9)
+    finish(rig.mapper.expire_in_steps(10**9))
     assert rig.take() == [("NDATA/n", {"x": (None, 10_000)})]
 
 
@@ -398,7 +398,7 @@ def test_every_value_is_published_in_sequence_or_its_message_is_refused(steps):
         at += pause
         if not rig.put(device, document, at):
             expected |= {(device, name, value, T + at) for name, value in document.items() if value is not None}
-    rig.mapper.expire(at + 20_000)
+    finish(rig.mapper.expire_in_steps(at + 20_000))
     got, born, seq, defined = set(), {}, 0, {}
     for topic, payload in rig.sent:
         kind, _, *device = topic.split("/")
@@ -482,7 +482,7 @@ def test_each_sample_of_a_message_is_published_once():
     rig = MapperRig(values=True)
     numbers = [1, 2, 3, 2**60, 5, 6]
     assert rig.put("a", {"name": "x", "samples": [[T + at, one] for at, one in enumerate(numbers)][::-1]}) == ""
-    rig.mapper.expire(3000)
+    finish(rig.mapper.expire_in_steps(3000))
     sent = [(one.timestamp - T, one.value) for _, payload in rig.sent for one in payload.metrics if one.name == "x"]
     assert sorted(sent) == list(enumerate(numbers))
     assert [topic[:6] for topic, _ in rig.sent] == ["NBIRTH", "DBIRTH", "DDATA/", "NBIRTH", "DBIRTH", "DDATA/"]
@@ -679,7 +679,7 @@ def test_silence_counts_from_the_last_message_that_was_not_requeued(restarts):
     rig.put("a", 3, 8000, Origin.REQUEUED)
     if restarts:
         rig.restart()
-    rig.mapper.expire(60_000)
+    finish(rig.mapper.expire_in_steps(60_000))
     assert (rig.sent[-1][0], rig.sent[-1][1].timestamp) == ("NDEATH/n", T + 14_000)
     rig.take()
     rig.restart()
@@ -756,7 +756,7 @@ def test_delayed_rebirth_has_a_utc_time_and_omits_dead_devices():
     for device, document, at in [("dead", 1, 0), ("a", 1, 9000), ("a", {"y": 1}, 11_000)]:
         rig.put(device, document, at)
     rig.take()
-    rig.mapper.expire(12_000)
+    finish(rig.mapper.expire_in_steps(12_000))
     assert [(topic, payload.timestamp - T) for topic, payload in rig.sent] == [
         ("NBIRTH/n", 11_500),
         ("DBIRTH/n/a", 11_500),
@@ -820,7 +820,7 @@ def test_restart_deletes_a_stored_device_that_is_no_longer_produced(change, real
     "act",
     [
         pytest.param(lambda mapper: mapper.rebirth(*mapper.nodes.values()), id="request"),
-        pytest.param(lambda mapper: mapper.expire(3000), id="due rebirth"),
+        pytest.param(lambda mapper: finish(mapper.expire_in_steps(3000)), id="due rebirth"),
         pytest.param(lambda mapper: mapper.forget_stale("m", T + 1), id="forgetting"),
     ],
 )

@@ -12,6 +12,7 @@ from gateway.connectors.outputs.postgresql.statements import TYPES
 from gateway.values import forms
 from gateway.values.model import GOOD
 from gateway.values.scalars import value_of
+from tests.support.value_forms import as_lines
 
 T = 1_767_225_600_000
 TEXTS = st.text(' ,="\\\n\0%4Aü{}values', min_size=1)
@@ -25,7 +26,7 @@ def arrays_of(points):
 @given(TEXTS, TEXTS, READINGS, TEXTS)
 def test_names_survive_and_all_fields_are_known(topic, name, reading, unit):
     value = value_of(name, reading, T, GOOD, unit)
-    first, second = points_of(forms.as_lines(topic, [value, value], 1))
+    first, second = points_of(as_lines(topic, [value, value], 1))
     assert first == second
     assert series_of(FIELDS.fullmatch(first)["tags"]) == (topic, value.name, 0)
     assert "\0" not in "".join(arrays_of([first, second]))
@@ -41,7 +42,7 @@ def test_a_long_or_unreadable_payload_has_a_row_for_each_part():
 @pytest.mark.parametrize("metric", ["m", 'a"b', 'a="b'])
 @pytest.mark.parametrize("text", ["a", "a=", "a\rb", "a\\", "a\nvalues,topic=t value=1 1\nvalues,", 'a"\nvalues,b="'])
 def test_a_text_that_looks_like_points_stays_one(metric, text):
-    lines = [forms.as_lines("t", [value_of(metric, reading, T, GOOD, "")], 1) for reading in (1, text, 2)]
+    lines = [as_lines("t", [value_of(metric, reading, T, GOOD, "")], 1) for reading in (1, text, 2)]
     assert points_of(b"".join(lines)) == [line.removeprefix(b"values") for line in lines]
 
 
@@ -56,7 +57,7 @@ def test_anything_else_is_refused():
 @given(TEXTS, st.floats(allow_nan=False, allow_infinity=False))
 def test_a_number_gives_the_same_row_alone_and_beside_a_text(name, number):
     values = [value_of(f"{name} value=,quality=192i ", reading, T, GOOD, "") for reading in (number, "text")]
-    points = points_of(forms.as_lines("t", values, 1))
+    points = points_of(as_lines("t", values, 1))
     mixed = Rows(points, "north")
     mixed.keep([0])
     assert Rows(points[:1], "north").arrays(TYPES) == mixed.arrays(TYPES)
