@@ -151,3 +151,10 @@ class Gateway:
 
     def warn_of_unconfirmed_reload(self, error: NoAnswerError) -> None:
         self.warn(f"{error}: the change is saved, but may not apply until the broker is reloaded or restarted")
+
+
+def current_settings(gateway: Gateway) -> Settings:
+    try:
+        return gateway.settings  # the web process may have started before a collector was declared
+    except SettingsError:
+        return gateway.active

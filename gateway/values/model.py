@@ -14,6 +14,7 @@ Scalar: TypeAlias = bool | int | float | str | None
 GOOD: Final = 192
 UNCERTAIN: Final = 64
 BAD: Final = 0
+QUALITY_NAMES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 
 PAYLOAD_BYTES_MAX: Final = 4_194_304
 DEPTH_MAX: Final = 64  # steps of the reader, which takes up to four for a level of JSON

@@ -29,11 +29,9 @@ from gateway.connectors.collect.output import Row
 from gateway.connectors.collect.value_table import ValueTable, entry_of
 from gateway.manage.value_review.review import explain
 from gateway.values.forms import metric_of
-from gateway.values.model import BAD, GOOD, UNCERTAIN
+from gateway.values.model import QUALITY_NAMES
 from gateway.values.recent import Message, Recent
 from sparkplug.topic import node_topic
-
-_QUALITIES = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 
 
 @with_value_options()
@@ -123,7 +121,7 @@ class _Printer:
                     metric["name"],
                     json_text(metric["value"]),
                     metric["unit"] or "",
-                    _QUALITIES.get(metric["quality"], metric["quality"]),
+                    QUALITY_NAMES.get(metric["quality"], metric["quality"]),
                     utc_text(metric["timestamp"]),
                     metric["dated_by"],
                 )

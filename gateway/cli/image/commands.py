@@ -18,12 +18,14 @@ from gateway.common.errors import RefusedError
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
 
+BoardOption = Annotated[
+    str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
+]
+
 
 @app.command()
 def build(
-    board: Annotated[
-        str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
-    ],
+    board: BoardOption,
     packages: Annotated[
         list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.", show_default=False)
     ],
@@ -42,13 +44,9 @@ def build(
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     from gateway.appliance.image.build import build as build_image
     from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import BuildError, boards, read_plan
+    from gateway.appliance.image.plan import BuildError, read_plan
 
-    known = boards(tree / "images")
-    if board not in known:
-        raise UsageError(
-            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
-        )
+    _require_board(board, tree)
     for package in packages:
         if not package.is_file():
             raise UsageError(f"--deb {package}: expected a .deb file")
@@ -90,9 +88,7 @@ def verify(
 
 @app.command("bundle")
 def bundle_command(
-    board: Annotated[
-        str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
-    ],
+    board: BoardOption,
     out: Annotated[Path, typer.Option("--out", help="Output folder of forebay image build.")] = OUT,
     signing: SigningOption = None,
     tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
@@ -101,13 +97,9 @@ def bundle_command(
     """Create a signed update bundle from an image build, with an index for a web server."""
     from gateway.appliance.image.bundling import make_bundle
     from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import BuildError, boards, read_plan
+    from gateway.appliance.image.plan import BuildError, read_plan
 
-    known = boards(tree / "images")
-    if board not in known:
-        raise UsageError(
-            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
-        )
+    _require_board(board, tree)
     try:
         plan, signer = read_plan(tree / "images", board), find_signing(signing, out, print_error)
         version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
@@ -115,6 +107,16 @@ def bundle_command(
         say(as_json, str(bundle), bundle=bundle)
     except BuildError as error:
         raise RefusedError(str(error)) from None
+
+
+def _require_board(board: str, tree: Path) -> None:
+    from gateway.appliance.image.plan import boards
+
+    known = boards(tree / "images")
+    if board not in known:
+        raise UsageError(
+            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
+        )
 
 
 app.command("flash")(flash_command)

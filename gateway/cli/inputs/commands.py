@@ -44,12 +44,11 @@ from gateway.manage.operations import inputs
 from gateway.manage.tag_editing.cells import guarded
 from gateway.manage.tag_import.answers import KEYS_USED
 from gateway.manage.tag_import.tag_import import list_tags
-from gateway.values.model import BAD, GOOD, UNCERTAIN
+from gateway.values.model import QUALITY_NAMES
 
 app = typer.Typer(help=f"Read PLCs over {ALL_PROTOCOLS}.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
-_QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
 GroupOption = Annotated[
     str | None, typer.Option(metavar="TEXT", help="Its line or hall, such as 'Line 2'.", show_default=False)
@@ -338,6 +337,6 @@ def _values(values: list[TagValue]) -> Any:
         read_as = tag["read_as"]
         address = f"{tag['address']} ({read_as})" if read_as else tag["address"]
         value = "" if tag["value"] is None else json_text(tag["value"])
-        quality = tag["error"] or _QUALITIES[tag["quality"]]
+        quality = tag["error"] or QUALITY_NAMES[tag["quality"]]
         lines.append((tag["name"], address, value, tag["unit"], quality, time_of(tag["time"])))
     return table(("name", "address", "value", "unit", "quality", "time"), lines)

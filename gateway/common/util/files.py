@@ -24,17 +24,24 @@ def locked(path: Path) -> Iterator[None]:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield
         return
-    import fcntl
-
     if not path.parent.is_dir():
         make_folder(path.parent)
         copy_owner(path.parent, path.parent.parent)
-    folder = os.open(path.parent, os.O_RDONLY)
+    with folder_lock(path.parent, alone=True):
+        yield
+
+
+@contextmanager
+def folder_lock(folder: Path, alone: bool) -> Iterator[None]:
+    """Wait for a folder's lock, and hold it for the block. Unless ``alone``, others may share it. Raises OSError."""
+    import fcntl  # Windows lacks it
+
+    descriptor = os.open(folder, os.O_RDONLY)
     try:
-        fcntl.flock(folder, fcntl.LOCK_EX)
+        fcntl.flock(descriptor, fcntl.LOCK_EX if alone else fcntl.LOCK_SH)
         yield
     finally:
-        os.close(folder)
+        os.close(descriptor)
 
 
 def lock_now(descriptor: int) -> None:

@@ -15,13 +15,13 @@ from gateway.common.base.topics import SHARE
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.collector import is_sparkplug
-from gateway.common.settings.table import Settings, SettingsError
+from gateway.common.settings.table import Settings
 from gateway.common.status.report import GapRow, Report
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import is_relative, parse_time
 from gateway.manage.delivery.report_events import Row, alarm_delays_ms, assign_events, name_machines
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import read_records, topics_of
 
 DEFAULT_PERIOD: Final = "7d"
@@ -85,13 +85,6 @@ def query_of(
             (row.topic, own) for row in settings.machines.inputs() if (own := row.source.hours) is not None
         ),
     )
-
-
-def current_settings(gateway: Gateway) -> Settings:
-    try:
-        return gateway.settings  # the web process may have started before a collector was declared
-    except SettingsError:
-        return gateway.active
 
 
 def _declared(settings: Settings) -> tuple[Declared, ...]:

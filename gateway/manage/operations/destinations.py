@@ -4,14 +4,13 @@ from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.control import commands
 from gateway.manage.delivery.destination_states import DestinationState, find_destinations, state_of
 from gateway.manage.doctor.examination import examine
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.operation import operation
 
 
 @operation("GET", "/destinations", READ_ONLY)
 def list_(gateway: Gateway) -> list[DestinationState]:
     """List the databases, collectors, uplinks and other subscribers, each with its state, cause and next step."""
-    from gateway.manage.delivery.stored_report import current_settings
 
     reasons = examine(gateway).reasons
     sessions = gateway.ask(commands.sessions_by_role)["receivers"]

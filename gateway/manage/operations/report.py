@@ -33,12 +33,11 @@ from gateway.manage.delivery.destination_names import label_of
 from gateway.manage.delivery.gap_ids import gap_id
 from gateway.manage.delivery.stored_report import (
     add_events,
-    current_settings,
     query_of,
     read_stored,
     read_while_stopped,
 )
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import read_machines, read_records, traffic_rows
 from gateway.manage.operation import Download, operation
 

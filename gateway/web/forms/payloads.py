@@ -13,7 +13,7 @@ from gateway.common.settings.kinds import Boolean
 from gateway.common.util.units import count
 from gateway.manage.operations import topics
 from gateway.manage.operations.topics import Sample
-from gateway.values.model import BAD, GOOD, UNCERTAIN
+from gateway.values.model import GOOD, QUALITY_NAMES
 from gateway.web.forms.fields import BLOCK, CHOICE, SWITCH, TEXT, Field, FieldError, folded, group_of, spread
 from gateway.web.forms.form import Content, Job, Link, Note, Printed, Table
 from gateway.web.render import Values
@@ -23,7 +23,6 @@ VALUES: Final = "values"
 WAIT_S: Final = 4  # for a live message
 SHOWN_CHARS_MAX: Final = 300
 _APPLY: Final = "apply?"  # begins the step of a button that applies options
-_QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 _LABELS: Final = {
     "arrival_time": "Ignore the device's clock",
     "time_zone": "Device time zone",
@@ -212,7 +211,7 @@ def table(title: str, metrics: Iterable[Values]) -> Table:
             _cut(metric["name"]),
             _cut(json.dumps(metric["value"], ensure_ascii=False)),
             metric.get("unit") or "",
-            str(_QUALITIES.get(metric.get("quality", GOOD), metric.get("quality") or "")),
+            str(QUALITY_NAMES.get(metric.get("quality", GOOD), metric.get("quality") or "")),
             clock_of(metric["timestamp"] or 0),
         )
         for metric in metrics

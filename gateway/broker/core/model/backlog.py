@@ -273,11 +273,11 @@ def placeholder(reader: Owner | None = None) -> Backlog:
     return backlog
 
 
-def with_content(delivery: Delivery, topic: bytes, payload: bytes) -> Delivery:
-    """Return a copy of a delivery with another topic and payload. It has the same packet id, but no queue."""
+def with_content(delivery: Delivery, payload: bytes, props: bytes) -> Delivery:
+    """Return a copy of a delivery with another payload and properties. It has the same packet id, but no queue."""
     message = delivery.message
     made = Delivery(
-        Message(topic, payload, message.qos, message.retain, message.props, message.expires_at),
+        Message(message.topic, payload, message.qos, message.retain, props, message.expires_at),
         delivery.qos,
         delivery.retain,
         delivery.identifiers,

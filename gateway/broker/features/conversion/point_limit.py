@@ -32,8 +32,8 @@ def first_part(session: Session, connection: Connection, delivery: Delivery, lin
         end = _end_of_points(payload, room)
         points = room
         if end < len(payload):
-            inflight.keep_unsent(with_content(lines, lines.message.topic, payload[end:]))
-            lines = with_content(lines, lines.message.topic, payload[:end])
+            inflight.keep_unsent(with_content(lines, payload[end:], lines.message.props))
+            lines = with_content(lines, payload[:end], lines.message.props)
     inflight.set_points(delivery, points)
     return lines
 

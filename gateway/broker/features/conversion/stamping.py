@@ -16,7 +16,7 @@ from mypy_extensions import i64
 from gateway.broker.core.log import outcomes
 from gateway.broker.core.log.arrival import note_undated_sent, time_for_sending
 from gateway.broker.core.model.arrival_clock import CLOCK_NAMES
-from gateway.broker.core.model.backlog import Delivery
+from gateway.broker.core.model.backlog import Delivery, with_content
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, PROVISIONAL, SYNCHRONISED, UNDATED, Message
 from gateway.broker.core.model.session import Connection
@@ -59,7 +59,7 @@ def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -
         return _sparkplug_variants(core, connection, delivery, arrived, clock == SYNCHRONISED, now)
     if stamp.values is not None and _is_output(connection):
         lines = _as_values(core, connection, delivery, stamp.values, arrived, clock == SYNCHRONISED, now)
-        return [_with_content(delivery, lines, _note_for_output(message, arrived))]
+        return [with_content(delivery, lines, _note_for_output(message, arrived))]
     if message.is_sparkplug and stamp.place != LINE_VALUES:
         return _raw_sparkplug_variants(core, connection, delivery, arrived, clock == SYNCHRONISED)
     in_payload = stamp.place == PAYLOAD and clock != UNDATED and not is_sparkplug(message.topic)
@@ -74,17 +74,17 @@ def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -
     found: list[Delivery | None]
     if stamp.values is not None:
         converted = _as_values(core, connection, delivery, stamp.values, arrived, clock == SYNCHRONISED, now)
-        found = [_with_content(delivery, converted, props), _with_content(delivery, message.payload, props_with_time)]
+        found = [with_content(delivery, converted, props), with_content(delivery, message.payload, props_with_time)]
     elif in_payload:
         payload = with_time(message.payload, stamp, utc_ms)
         found = [
-            None if payload is None else _with_content(delivery, payload, props),
-            _with_content(delivery, message.payload, props_with_time),
+            None if payload is None else with_content(delivery, payload, props),
+            with_content(delivery, message.payload, props_with_time),
         ]
     else:
-        found = [_with_content(delivery, message.payload, props)]
+        found = [with_content(delivery, message.payload, props)]
     if len(message.props) and (RECEIVED_KEY in message.props or CLOCK_KEY in message.props):
-        found.append(_with_content(delivery, message.payload, time_properties(message.props, 0, "")))
+        found.append(with_content(delivery, message.payload, time_properties(message.props, 0, "")))
     return found
 
 
@@ -115,7 +115,7 @@ def _raw_sparkplug_variants(
     props = _ingest_properties(delivery.message, arrived, synchronised)
     if connection.stamping.sends_definitions:
         props += decisions.sparkplug_properties(core, connection, delivery, arrived)
-    return [_with_content(delivery, delivery.message.payload, props)]
+    return [with_content(delivery, delivery.message.payload, props)]
 
 
 def _sparkplug_variants(
@@ -139,22 +139,9 @@ def _sparkplug_variants(
                 message.topic.decode(), payload, conversion.error, arrived, message.serial()
             )
     if _is_output(connection):
-        return [_with_content(delivery, converted, _note_for_output(message, arrived))]
+        return [with_content(delivery, converted, _note_for_output(message, arrived))]
     props = _ingest_properties(message, arrived, synchronised) if connection.version == V5 else b""
-    return [_with_content(delivery, converted, props), _with_content(delivery, payload, props)]
-
-
-def _with_content(delivery: Delivery, payload: bytes, props: bytes) -> Delivery:
-    message = delivery.message
-    made = Delivery(
-        Message(message.topic, payload, message.qos, message.retain, props, message.expires_at),
-        delivery.qos,
-        delivery.retain,
-        delivery.identifiers,
-        None,
-    )
-    made.packet_id = delivery.packet_id
-    return made
+    return [with_content(delivery, converted, props), with_content(delivery, payload, props)]
 
 
 def _as_values(

@@ -2,15 +2,15 @@
 
 import os
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Final
 
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.totals import DAMAGE_FOUND
 from gateway.common.system.clock import KEY_WALL_MS
-from gateway.common.util.files import lock_now, rename_durably
+from gateway.common.util.files import folder_lock, lock_now, rename_durably
 
 FOLDER: Final = "history"
 RESTORED: Final = "history.restored"  # a restore writes here, so that two histories are never mixed
@@ -32,17 +32,9 @@ def logged_coverage(meta: Mapping[str, int | str]) -> str:
     return str(meta.get(KEY_LEGACY_COVERAGE, "")) if is_known else ""
 
 
-@contextmanager
-def without_moves(folder: Path) -> Iterator[None]:
+def without_moves(folder: Path) -> AbstractContextManager[None]:
     """Keep the broker from moving messages from its log to the files, where a reader of both could miss them."""
-    import fcntl
-
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_SH)
-        yield
-    finally:
-        os.close(descriptor)
+    return folder_lock(folder, alone=False)
 
 
 def is_being_read(folder: Path) -> bool:

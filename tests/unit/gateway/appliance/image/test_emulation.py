@@ -21,7 +21,7 @@ def test_native_architecture_needs_no_emulation(tmp_path: Path) -> None:
     own = plans()[0]
     if os.uname().machine in ARCHITECTURES.values():
         (tmp_path / "register").touch()
-        (tmp_path / f"qemu-{own.machine}.conf").write_bytes(RULE)
+        (tmp_path / f"qemu-{ARCHITECTURES[own.arch]}.conf").write_bytes(RULE)
         allow(own.arch, tmp_path, tmp_path)
         assert (tmp_path / "register").read_bytes() == b""
 

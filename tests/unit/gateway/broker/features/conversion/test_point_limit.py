@@ -16,7 +16,7 @@ def test_parts_end_between_points_and_each_has_the_whole_room():
     (delivery,) = session.inflight.by_id.values()
     room = session.inflight.room_for_points(session.connection.window)
     point = MEASUREMENT.encode() + b',metric=a\\ b text="one\\"\ntwo" 5\n'
-    rest = with_content(delivery, b"t", point * (2 * room + 3))
+    rest = with_content(delivery, point * (2 * room + 3), b"")
     for count in (room, room, 3):
         part = first_part(session, session.connection, delivery, rest)
         assert (len(part.message.payload), part.packet_id, session.inflight.points) == (
@@ -40,5 +40,5 @@ def test_qos_2_and_a_text_that_looks_like_points_are_not_split(qos, ends_within_
     )
     if ends_within_text:
         body = MEASUREMENT.encode() + b',metric=a text="%s" 5\n' % body
-    part = first_part(session, session.connection, delivery, with_content(delivery, b"t", body))
+    part = first_part(session, session.connection, delivery, with_content(delivery, body, b""))
     assert (len(part.message.payload), session.inflight.take_unsent(delivery)) == (len(body), None)
