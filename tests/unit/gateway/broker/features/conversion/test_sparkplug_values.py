@@ -253,7 +253,7 @@ def test_backlog_from_before_a_rebirth_keeps_its_names_over_a_restart():
 @pytest.mark.parametrize("seq", [1, 7])
 @pytest.mark.parametrize("restarts", [False, True])
 def test_no_birth_stands_in_for_a_late_one_that_has_made_room(seq, restarts):
-    plant = NamedValuesRig()
+    plant = NamedValuesRig(store_bytes_max=1 << 30)
     plant.send(nbirth(T0 + 9000, bd_seq=1, metrics=[metric("a", 2, 4), metric("b", 1, 5)]))
     plant.send(nbirth(metrics=[metric("a", 1, 1), metric("b", 2, 2)]), data(T0 + 2, seq, 6))
     core = core_of(plant.b)
