@@ -90,6 +90,14 @@ def test_early_acknowledging_collector_is_reported_as_safe_only_while_it_runs() 
         assert [(flow.buffered, flow.loses) for flow in found.flows] == [("only_while", ("collector_killed",))]
 
 
+def test_paced_collector_that_acknowledges_early_is_only_a_note() -> None:
+    rule = CollectorRule(name="red", client_id="node-red-line", product="node-red", topics=())
+    declared = scene(collector={"client_id": rule.client_id}, gateway={"collectors": (rule,)})
+    for paced, severity in ((frozenset(), "warning"), (frozenset({"red"}), "note")):
+        findings = report(dataclasses.replace(declared, paced=paced)).findings
+        assert [found.severity for found in findings if found.code == "collector_acknowledges_early"] == [severity]
+
+
 def test_drain_rate_below_the_traffic_rate_is_reported() -> None:
     roomy = {"store_max": 1 << 39}
     assert codes(scene(session={"drain_rate": 100, "rate": 150.0}, gateway=roomy)) == ["drain_slow"]
