@@ -5,11 +5,14 @@ from pathlib import Path
 from typing import final
 
 from gateway.broker.net.admission import Logins
+from gateway.broker.net.binding import is_loopback
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import HEALTH_ID, Access
 from gateway.common.base.acl import DEVICE, Realm
-from gateway.common.base.identity import Users
-from gateway.common.base.limits import Limits
+from gateway.common.base.identity import UNVERIFIED, Users
+from gateway.common.base.limits import Collector, Limits, has_logins
+from gateway.common.settings.earlier_settings import rows_of
+from gateway.common.settings.ports import ports_of
 from gateway.common.settings.realm_kinds import RealmRow
 from gateway.common.settings.table import Settings
 
@@ -44,6 +47,10 @@ class UserFiles:
         limits.users = self._users(settings, self.passwords)
         users = {path: self._users(settings, file) for path, file in self._others.items()}
         limits.realms = {row.id: self._realm(row, settings, limits.users, users) for row in self._realms}
+        limits.declared = [
+            collector._replace(keep_queue=False) if _may_be_anonymous(collector, limits, settings) else collector
+            for collector in limits.declared
+        ]
 
     def logins(self, settings: Settings) -> dict[int, Logins]:
         """Return how each realm authenticates."""
@@ -81,3 +88,24 @@ class UserFiles:
         users.outputs = {row.client_id for row in settings.output if is_own}
         users.reserved |= {name: name for name in (*users.inputs, *users.outputs)}
         return users
+
+
+def _may_be_anonymous(collector: Collector, limits: Limits, settings: Settings) -> bool:
+    """Tell whether a kept queue, which admits only its user, could lock out a collector that connects without a login.
+
+    An owner who writes ``keep_queue`` into the row accepts that.
+    """
+    is_client_id_enough = not has_logins(limits) and limits.acl is None
+    if is_client_id_enough or limits.users.proof_for(collector.user) != UNVERIFIED:
+        return False
+    rows = rows_of(settings.destination_tables.get("collector"))
+    is_chosen = any(row["name"] == collector.user and "keep_queue" in row for row in rows)
+    return not is_chosen and _admits_anonymous(settings)
+
+
+def _admits_anonymous(settings: Settings) -> bool:
+    if settings.allow_anonymous == "true" or settings.listeners_anonymous:
+        return True
+    hosts = [port.host for port in ports_of(settings) if not port.is_management]
+    has_local = settings.listeners_unix is not None or any(map(is_loopback, hosts))
+    return settings.allow_anonymous == "auto" and has_local

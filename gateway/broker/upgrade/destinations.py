@@ -6,13 +6,11 @@ record, so it is made again whenever one of them was the last to run the store, 
 """
 
 import json
-from collections.abc import Mapping
 from typing import Final
 
 from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import WRITE
-from gateway.common.base.identity import UNVERIFIED, Users
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.settings.earlier_settings import SHAPES_FILE, Shapes, former_shapes, recorded_shapes, rows_of
 from gateway.common.settings.groups.collector import AS_HOST
@@ -38,18 +36,18 @@ def stored_record(snapshot: Snapshot) -> str:
     return str(snapshot.meta.get(_KEY_SHAPES, ""))
 
 
-def keep_shapes(settings: Settings, snapshot: Snapshot, users: Users) -> None:
+def keep_shapes(settings: Settings, snapshot: Snapshot) -> None:
     """Give the settings' destinations the shapes that they keep, and write the file with the copy.
 
     Raises OSError if the file cannot be written. The settings have the shapes even then.
     """
-    shapes = _shapes_to_keep(settings, snapshot, users)
+    shapes = _shapes_to_keep(settings, snapshot)
     settings.keep_shapes(shapes)
     if shapes != recorded_shapes(settings.data_dir):
         replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o644)
 
 
-def _shapes_to_keep(settings: Settings, snapshot: Snapshot, users: Users) -> Shapes:
+def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
     meta, copy = snapshot.meta, recorded_shapes(settings.data_dir) or {}
     if KEY_RUNNING not in meta:  # the store is new, or has lost its metadata
         return copy
@@ -58,8 +56,8 @@ def _shapes_to_keep(settings: Settings, snapshot: Snapshot, users: Users) -> Sha
     shapes = former_shapes(settings.destination_tables)
     _leave_out_unused_outputs(shapes["output"], settings, snapshot)
     for row in rows_of(settings.destination_tables.get("collector")):
-        needed = _needs_of_client(row["name"], settings, users)
-        shapes["collector"][row["name"]] |= {key: value for key, value in needed.items() if key not in row}
+        if _is_sparkplug_host(row["name"], settings):  # its row has never said so
+            shapes["collector"][row["name"]] |= {key: value for key, value in AS_HOST.items() if key not in row}
     for name, keys in copy.get("output", {}).items():  # an old backup may not know an output that has since stored rows
         shapes["output"][name] = keys | shapes["output"].get(name, {})
     return {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in shapes.items()}
@@ -73,11 +71,6 @@ def _leave_out_unused_outputs(shapes: dict[str, dict[str, object]], settings: Se
             shapes[output.name] = {key: value for key, value in shapes[output.name].items() if key == _TLS_KEY}
 
 
-def _needs_of_client(name: str, settings: Settings, users: Users) -> Mapping[str, object]:
-    """Return the opt-outs without which a collector's program could not connect as before."""
+def _is_sparkplug_host(name: str, settings: Settings) -> bool:
     own_rules = [rule for rule in Access(settings.access_file).rules if rule.username == name and rule.allow]
-    if any(rule.access & WRITE and rule.topic.startswith(_STATE_TOPICS) for rule in own_rules):
-        return AS_HOST
-    if users.proof_for(name) == UNVERIFIED:  # it has no user, and a kept queue may admit only its user
-        return {"keep_queue": False}
-    return {}
+    return any(rule.access & WRITE and rule.topic.startswith(_STATE_TOPICS) for rule in own_rules)

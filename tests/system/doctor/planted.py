@@ -332,7 +332,7 @@ CASES: Final = (
             Paho(s.port, f"{n}-hist", subscribe=(f"{n}/other/#",)),
             [Paho(s.port, f"{n}-line", f"{n}/other/1")],
         ),
-        {"collector": '[{ name = "c14", client_id = "c14-hist", topics = ["c14/#"] }]'},
+        {"collector": '[{ name = "c14", client_id = "c14-hist", topics = ["c14/#"], keep_queue = false }]'},
     ),
     Case("c15", "subscription_refused", "forebay acl allow read 'c15/#'", "gateway", plain(), {"acl": "allow write #"}),
     # all is right

@@ -8,7 +8,6 @@ from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.broker.upgrade.destinations import keep_shapes, stamp_rows, stored_record
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE, Rule
-from gateway.common.base.identity import Users
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.settings.earlier_settings import SHAPES_FILE
 from gateway.common.settings.table import SettingsOrigins, load
@@ -56,8 +55,7 @@ class Site:
         self.file, self.data, self._forebay = folder / "forebay.toml", folder / "data", forebay
         self.data.mkdir()
         self.file.write_text(f'data_dir = "{self.data}"\n{ROWS}')
-        self.snapshot, self.users = Snapshot(), Users()
-        self.users.passwords = {"raw", "points", "json", "scada"}
+        self.snapshot = Snapshot()
 
     def settings(self):
         return load(SettingsOrigins(self.file), {})
@@ -78,7 +76,7 @@ class Site:
 
     def start(self):
         settings = self.settings()
-        keep_shapes(settings, self.snapshot, self.users)
+        keep_shapes(settings, self.snapshot)
         self.run_earlier_release()
         stored, wall_ms = stored_record(self.snapshot), self.snapshot.meta[KEY_WALL_MS]
         self.snapshot.meta |= stamp_rows(settings.kept_shapes, stored, wall_ms)
@@ -154,7 +152,7 @@ def test_shape_is_kept_although_the_record_cannot_be_written(site):
     (site.data / SHAPES_FILE).mkdir()
     settings = site.settings()
     with pytest.raises(IsADirectoryError):
-        keep_shapes(settings, site.snapshot, site.users)
+        keep_shapes(settings, site.snapshot)
     assert shape(settings) == shape(site.settings()) == FORMER
 
 
@@ -198,15 +196,14 @@ def test_export_carries_the_shape_and_the_unchanged_file_shows_no_drift(upgraded
     assert shape(load(SettingsOrigins(exported), {})) == FORMER
 
 
-def test_sparkplug_host_and_collector_without_a_user_can_connect_as_before(site):
-    site.append('[[collector]]\nname = "scada"\ntopics = ["spBv1.0/#"]\n[[collector]]\nname = "guest"\n')
+def test_sparkplug_host_can_connect_as_before(site):
+    site.append('[[collector]]\nname = "scada"\ntopics = ["spBv1.0/#"]\n')
     access = Access(site.data / "access.toml")
     with access.change():
         access.rules.append(Rule(True, READ | WRITE, "spBv1.0/STATE/host", "scada"))
     site.run_earlier_release()
-    scada, guest = site.start().collector[3:]
-    assert (scada.keep_queue, scada.by_login, guest.keep_queue) == (False, False, False)
-    assert scada.queue_qos0 and guest.queue_qos0
+    scada = site.start().collector[3]
+    assert (scada.keep_queue, scada.by_login, scada.queue_qos0) == (False, False, True)
 
 
 def test_file_with_retired_keys_loads_on_a_new_gateway_and_its_telegraf_keeps_raw_payloads(tmp_path):

@@ -7,6 +7,8 @@ import pytest
 
 from gateway.appliance.provisioning.effects import Places
 from gateway.broker.core.outbound.permissions import rule_of
+from gateway.broker.server.realms import UserFiles
+from gateway.common.auth.passwords import Passwords
 from gateway.common.settings.table import SettingsOrigins, load
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import collectors, outputs, uplinks
@@ -146,3 +148,25 @@ def test_default_is_on_and_an_opt_out_is_stored(forebay, tmp_path, name, key):
     assert f"{key} = false" in file.read_text()
     assert after("set", "d", opt_out.replace("no-", "", 1))
     assert not after("set", "d", opt_out)
+
+
+@pytest.mark.parametrize(
+    ("users", "settings", "key", "is_kept"),
+    [
+        (["admin"], "", "", False),
+        (["admin"], 'listen = ["0.0.0.0:1883"]\nallow_anonymous = true', "", False),
+        (["admin"], 'listen = ["0.0.0.0:1883"]', "", True),
+        (["admin"], "", "keep_queue = true", True),
+        (["admin", "d"], "", "", True),
+        ([], "", "", True),
+    ],
+)
+def test_kept_queue_does_not_lock_out_a_collector_that_may_have_no_login(tmp_path, users, settings, key, is_kept):
+    file = new_file(tmp_path / "site", f'{settings}\n[[collector]]\nname = "d"\ntopics = ["#"]\n{key}')
+    loaded = load(SettingsOrigins(file), {})
+    loaded.data_dir.mkdir()
+    for user in users:
+        Passwords(loaded.passwords).add(user, b"12345678")
+    limits = loaded.limits()
+    UserFiles(loaded, lambda *_: False).fill(limits, loaded)
+    assert (limits.declared[0].keep_queue, limits.declared[0].queue_qos0) == (is_kept, True)
