@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import random
 import shutil
 import sqlite3
 import sys
@@ -20,7 +21,7 @@ from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.common.base.store_batch import Batch
 from tests.support.process.waiting import wait_for
 from tests.unit.gateway.broker.store.opened import Opened
-from tests.unit.gateway.broker.store.plant import journaled, readings, retained
+from tests.unit.gateway.broker.store.plant import journaled, readings, retained, settle
 from tests.unit.gateway.broker.store.segments import segment
 
 IDS = list(range(1, 13))
@@ -58,7 +59,15 @@ def bursts(step: int = 1) -> Iterator[None]:
 
 
 def batch(id: int) -> Batch:
-    return segment(id, [b"<%d.%d>" % (id, n) + bytes(1000) for n in range(5)])
+    """Return messages that do not compress, so that the row spans pages and shows its markers in the file."""
+    noise = random.Random(id)
+    return segment(id, [b"<%d.%d>" % (id, n) + noise.randbytes(1000) for n in range(5)])
+
+
+def past_the_journal(commit: Batch) -> Batch:
+    """Add a measured delete, which makes the store write the batch and the journal's commits to SQLite."""
+    commit.retained, commit.measure = {"none": None}, True
+    return commit
 
 
 def rows(ids=IDS) -> list[tuple[int, bytes]]:
@@ -89,6 +98,18 @@ def assert_whole(path: Path) -> None:
 def reset(path: Path, saved: Path) -> None:
     shutil.rmtree(path.parent)
     shutil.copytree(saved, path.parent)
+
+
+def bad_pages(path: Path, saved: Path) -> Iterator[None]:
+    """Restore the saved store in each loop iteration, with the next page of its database unreadable."""
+    startup.RETRY_S = startup.BAD_SECTOR_S = commits._BLOCKED_S = 0
+    for offset in range(0, (saved / path.name).stat().st_size, 4096):
+        reset(path, saved)
+        fail(f"#{path.stat().st_ino}", offset, 4096)
+        path.with_name("inode").hardlink_to(path)
+        yield
+        assert path.with_name("inode").stat().st_nlink == 2, "the original file is kept"
+        heal()
 
 
 @scenario
@@ -139,7 +160,7 @@ def burst_while_serving(path: Path) -> None:
         fail()
         assert one.read(1, 2) == [(1, None), (2, None)]
         assert one.commit(batch(14)) is None, "appending needs no read"
-        deleting = batch(15)
+        deleting = past_the_journal(batch(15))
         deleting.dead_segments = [1]
         assert one.commit(deleting) in (None, "disk read error: Input/output error")
         heal()
@@ -153,8 +174,9 @@ def burst_while_serving(path: Path) -> None:
 def burst_during_checkpoints(path: Path) -> None:
     maintenance._CHECKPOINT_BYTES = maintenance._METER_S = 0
     with closing(filled(path)) as one:
+        settle(one)
         fail("-wal")
-        assert one.commit(batch(12)) is None
+        assert one.commit(past_the_journal(batch(12))) is None
         wait_for(lambda: "checkpoint: disk read error" in one.store.stats().last_error, "no error is shown")
         assert one.commit(batch(12)) is None
     heal()
@@ -199,7 +221,7 @@ def bad_sector_in_target_lists(path: Path) -> None:
         hidden = [id for id, _, targets in one.snapshot.segments if not targets]
         assert hidden == [id for id, records in one.read(*IDS) if records is None]
         assert 6 in hidden and len(hidden) < 5
-        deleting = batch(13)
+        deleting = past_the_journal(batch(13))
         deleting.dead_segments = [6, 12]
         assert one.commit(deleting) is None
         assert one.read(13) == rows([13])
@@ -212,19 +234,30 @@ def bad_sector_in_target_lists(path: Path) -> None:
 def bad_sector_in_any_page_does_not_keep_the_store_down(path: Path) -> None:
     filled(path).close()
     saved = shutil.copytree(path.parent, path.parent.with_name("saved"))
-    startup.RETRY_S = startup.BAD_SECTOR_S = commits._BLOCKED_S = 0
-    for offset in range(0, path.stat().st_size, 4096):
-        reset(path, saved)
-        fail(f"#{path.stat().st_ino}", offset, 4096)
-        path.with_name("inode").hardlink_to(path)
+    for _ in bad_pages(path, saved):
         with closing(Opened(path, durability="os")) as one:
             error = one.commit(batch(13))
         assert error is None or error.startswith("database damaged"), error
         with closing(Opened(path, durability="os")) as one:
             assert one.commit(batch(13)) is None
             assert len(set(one.read(*IDS)) & set(rows())) >= 8
-        assert path.with_name("inode").stat().st_nlink == 2, "the original file is kept"
-        heal()
+
+
+@scenario
+def bad_sector_in_any_page_of_a_compressed_store_after_a_crash(path: Path) -> None:
+    with closing(journaled(Opened(path, durability="os"))) as one:
+        for each in (*(readings(id, 2) for id in range(1, 30)), past_the_journal(readings(30, 2)), readings(31, 2)):
+            assert one.commit(each) is None
+        settle(one)
+        saved = shutil.copytree(path.parent, path.parent.with_name("crashed"))
+    for _ in bad_pages(path, saved):
+        for id in (32, 33):  # the first start may still find the page in the write-ahead log
+            with closing(Opened(path, durability="os")) as one:
+                error = one.commit(past_the_journal(readings(id, 2)))
+            assert error is None or error.startswith("database damaged"), error
+        with closing(Opened(path, durability="os")) as one:
+            assert one.commit(past_the_journal(readings(34, 2))) is None
+            assert one.read(34) == [(34, readings(34, 2).records)]
 
 
 @scenario
