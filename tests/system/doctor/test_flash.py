@@ -124,7 +124,8 @@ def high_priority(disk: CountedDisk) -> Iterator[None]:
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[CountedDisk]:
-    with counted_disk(tmp_path / "card", int(160 * MIB + SECONDS * RATE * 400)) as made:
+    """A disk with room for a disk limit above 64 MiB. Below that limit, the store empties its journal more often."""
+    with counted_disk(tmp_path / "card", int(320 * MIB + SECONDS * RATE * 400)) as made:
         yield made
 
 
