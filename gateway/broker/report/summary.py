@@ -170,8 +170,10 @@ class _GapIndex:
             _Upstream(verdict, is_engine, attribution.reach(group)) for (verdict, is_engine), group in groups.items()
         ]
 
-    def verdicts_for(self, destination: Destination) -> list[str]:
+    def verdicts_for(self, destination: Destination, period_end: int) -> list[str]:
         verdicts = [_verdict_of(self._own[destination.id])] if destination.id in self._own else []
+        if destination.start > period_end + PADDING_MS:
+            return verdicts  # a long gap before its queue may reach its start, but only after the period
         upstream = [group for group in self._upstream if group.may_concern(destination)]
         return verdicts + [group.verdict for group in upstream if group.reach.concerns(*_life(destination))]
 
@@ -285,7 +287,7 @@ class _Summary:
     def _rows(self, selected: list[Destination], index: _GapIndex, interrupted: Reach[Gap]) -> list[DestinationRow]:
         rows = []
         for destination in selected:
-            causes = index.verdicts_for(destination)
+            causes = index.verdicts_for(destination, self._query.last)
             if self._query.strict and interrupted.concerns(*_life(destination)):
                 causes.append(INCOMPLETE)
             if (row := self._row(destination, causes, bool(index.unrecorded))) is not None:

@@ -163,6 +163,13 @@ def test_a_period_with_a_fixed_start_needs_records_from_then_on(site):
     assert verdicts == ["complete", "unknown"]
 
 
+def test_a_period_before_the_records_has_no_destination_that_began_with_them():
+    site = ReportRig()
+    site.collector()
+    report = site.report(site.utc - 2 * HOUR, last=site.utc - HOUR, fixed_start=True)
+    assert (report["verdict"], causes(report), report["destinations"]) == ("unknown", ["no_records"], [])
+
+
 def test_delayed_messages_are_queued_for_their_subscribers(site):
     site.collector("other", "hall/#")
     site.put("$delayed/3600/line/t", count=3)
