@@ -21,7 +21,7 @@ SUMMARIES: Final = {
     "doctor": "Explain the health, check whether an outage would lose values, and suggest fixes.",
     "report": "Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or "
     "acknowledged.",
-    "resend": "Queue a period again from the history. Exit code 1 unless all of it was queued.",
+    "resend": "Queue a period again from the history, to write the same rows. Exit code 1 unless all of it was queued.",
     "history": "Show, export or erase the delivered messages that are kept for a resend.",
     "alarms": "List the active alarms. Exit code 1 if a notification fails, or the webhook has not accepted "
     "every notice.",

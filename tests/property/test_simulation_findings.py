@@ -140,6 +140,7 @@ def test_messages_recovered_from_a_log_gap_are_not_requeued_after_a_restart():
 
 def test_full_store_postpones_log_gap_recovery_for_an_offline_session():
     b = with_readable_gap()
+    b.limits.store_bytes_max = 1 << 30
     pretend_usage(b, b.limits.store_bytes_max)
     b.hold()
     b.advance(2000)

@@ -2,7 +2,7 @@
 
 ``gateway.common.settings.earlier_settings`` says what a shape is. The record is in the store, so it follows each backup
 and restore. A file beside the store has a copy, which is read with the settings. The earlier releases ignore the
-record, so it is made again whenever one of them was the last to run the store, as after a rollback.
+record, so it is extended whenever one of them was the last to run the store, as after a rollback.
 """
 
 import json
@@ -12,7 +12,14 @@ from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import WRITE
 from gateway.common.base.store_batch import Snapshot
-from gateway.common.settings.earlier_settings import SHAPES_FILE, Shapes, former_shapes, recorded_shapes, rows_of
+from gateway.common.settings.earlier_settings import (
+    SHAPE_KEYS,
+    SHAPES_FILE,
+    Shapes,
+    former_shapes,
+    recorded_shapes,
+    rows_of,
+)
 from gateway.common.settings.groups.collector import AS_HOST
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import KEY_WALL_MS
@@ -26,9 +33,13 @@ _STATE_TOPICS: Final = ("spBv1.0/STATE/", "STATE/")
 _TLS_KEY: Final = "libpq_url"
 
 
-def stamp_rows(shapes: Shapes, stored: object, wall_ms: int) -> dict[str, int | str]:
-    """Return the metadata to save with each clock stamp. ``stored`` is the result of ``stored_record`` at the start."""
-    record = json.dumps(shapes)
+def stamp_rows(settings: Settings, stored: str, wall_ms: int) -> dict[str, int | str]:
+    """Return the metadata to save with each clock stamp. ``stored`` is the result of ``stored_record`` at the start.
+
+    The record also names the destinations that have today's shape, so that they keep it over a rollback.
+    """
+    served: Shapes = {table: {row.name: {} for row in getattr(settings, table)} for table in SHAPE_KEYS}
+    record = json.dumps({table: rows | settings.kept_shapes.get(table, {}) for table, rows in served.items()})
     return {_KEY_STAMP: wall_ms} if record == stored else {_KEY_STAMP: wall_ms, _KEY_SHAPES: record}
 
 
@@ -36,12 +47,19 @@ def stored_record(snapshot: Snapshot) -> str:
     return str(snapshot.meta.get(_KEY_SHAPES, ""))
 
 
+def must_wait(settings: Settings, snapshot: Snapshot) -> bool:
+    """Tell whether an old store is started without its settings file, so that its destinations are not known yet."""
+    has_no_rows = settings.sources.config is None and not settings.destination_tables
+    return has_no_rows and KEY_RUNNING in snapshot.meta and _KEY_SHAPES not in snapshot.meta
+
+
 def keep_shapes(settings: Settings, snapshot: Snapshot) -> None:
     """Give the settings' destinations the shapes that they keep, and write the file with the copy.
 
     Raises OSError if the file cannot be written. The settings have the shapes even then.
     """
-    shapes = _shapes_to_keep(settings, snapshot)
+    found = _shapes_to_keep(settings, snapshot)
+    shapes = {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in found.items()}
     settings.keep_shapes(shapes)
     if shapes != recorded_shapes(settings.data_dir):
         replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o644)
@@ -51,8 +69,9 @@ def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
     meta, copy = snapshot.meta, recorded_shapes(settings.data_dir) or {}
     if KEY_RUNNING not in meta:  # the store is new, or has lost its metadata
         return copy
-    if _KEY_SHAPES in meta and meta.get(_KEY_STAMP) == meta.get(KEY_WALL_MS):
-        return dict(json.loads(stored_record(snapshot)))
+    known: Shapes = json.loads(stored_record(snapshot) or "{}")
+    if known and meta.get(_KEY_STAMP) == meta.get(KEY_WALL_MS):
+        return known
     shapes = former_shapes(settings.destination_tables)
     _leave_out_unused_outputs(shapes["output"], settings, snapshot)
     for row in rows_of(settings.destination_tables.get("collector")):
@@ -60,7 +79,7 @@ def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
             shapes["collector"][row["name"]] |= {key: value for key, value in AS_HOST.items() if key not in row}
     for name, keys in copy.get("output", {}).items():  # an old backup may not know an output that has since stored rows
         shapes["output"][name] = keys | shapes["output"].get(name, {})
-    return {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in shapes.items()}
+    return {table: by_name | known.get(table, {}) for table, by_name in shapes.items()}
 
 
 def _leave_out_unused_outputs(shapes: dict[str, dict[str, object]], settings: Settings, snapshot: Snapshot) -> None:

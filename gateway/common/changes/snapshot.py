@@ -6,6 +6,7 @@ import tomllib
 from typing import Any, Final
 
 from gateway.common.settings import sources
+from gateway.common.settings.earlier_settings import RETIRED_SETTINGS, is_retired
 from gateway.common.settings.effects import TagTable
 from gateway.common.settings.kinds import Kind
 from gateway.common.settings.row_kinds import Rows
@@ -29,7 +30,7 @@ def values_of(text: str) -> Values:
 def snapshot(values: Values, secrets: dict[str, Any] | None = None) -> Values:
     """Replace each secret by a stand-in. ``secrets`` collects them by their fingerprints."""
     found = {} if secrets is None else secrets
-    return {name: _masked(TABLE[name].kind if name in TABLE else None, value, found) for name, value in values.items()}
+    return {name: _masked_setting(name, value, found) for name, value in values.items()}
 
 
 def is_stand_in(value: object) -> bool:
@@ -49,10 +50,21 @@ def digest(value: object, size: int = 8) -> str:
     return hashlib.blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=size).hexdigest()
 
 
-def _masked(kind: Kind | None, value: Any, secrets: dict[str, Any]) -> Any:
+def _masked_setting(name: str, value: Any, secrets: dict[str, Any]) -> Any:
+    """A retired key is no secret. Stored changes have its plain value."""
+    if name in RETIRED_SETTINGS:
+        return value
+    return _masked(TABLE[name].kind if name in TABLE else None, value, secrets, table=name)
+
+
+def _masked(kind: Kind | None, value: Any, secrets: dict[str, Any], table: str = "") -> Any:
     if isinstance(kind, Rows) and isinstance(value, list) and all(isinstance(row, dict) for row in value):
         kinds = {name: key.kind for name, key in kind.keys.items()}
-        return [{name: _masked(kinds.get(name), inner, secrets) for name, inner in row.items()} for row in value]
+
+        def of_key(name: str, inner: Any) -> Any:
+            return inner if is_retired(table, name, inner) else _masked(kinds.get(name), inner, secrets)
+
+        return [{name: of_key(name, inner) for name, inner in row.items()} for row in value]
     if isinstance(kind, TagTable) or (isinstance(value, int | float) and kind is not None):
         return value
     try:

@@ -72,10 +72,12 @@ def brought_forward(table: str, row: Row, shapes: Shapes) -> dict[str, Any]:
     present = {key: value for key, value in kept.items() if key in former or key not in SHAPE_KEYS[table]} | dict(row)
     if table == "collector" and _MARK_OF_ADD in row:  # also on another gateway, which has no record of it
         present = former | present
-        del present[_MARK_OF_ADD]
-    if table == "uplink" and row.get("catch_up") == "undecided":
-        del present["catch_up"]
-    return present
+    return {key: value for key, value in present.items() if not is_retired(table, key, value)}
+
+
+def is_retired(table: str, key: str, value: object) -> bool:
+    """Tell whether a row's key, or this value of it, has no effect any more."""
+    return (table, key) == ("collector", _MARK_OF_ADD) or (table, key, value) == ("uplink", "catch_up", "undecided")
 
 
 def without_former_rate(client_types: list[ClientRule], collectors: list[CollectorRule]) -> list[ClientRule]:

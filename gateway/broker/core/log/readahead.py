@@ -358,7 +358,7 @@ def expire(core: Core, read: SegmentRead, now: int) -> list[Backlog]:
             continue
         for backlog in all_backlogs(core):
             is_affected = segment.id in backlog.pending_by_segment and not backlog.is_counting_prior()
-            if is_affected and not is_of_output(core, backlog):
+            if is_affected and not ignores_expiry(core, backlog):
                 for row_id, row in rows.items():
                     for entry in entries_for(backlog, row_id, row):
                         drop_entry(core, backlog, entry.message, EXPIRED, now)
@@ -366,6 +366,6 @@ def expire(core: Core, read: SegmentRead, now: int) -> list[Backlog]:
     return []
 
 
-def is_of_output(core: Core, backlog: Backlog) -> bool:
+def ignores_expiry(core: Core, backlog: Backlog) -> bool:
     session = core.by_sid.get(backlog.sid % PRIORITY_SID_STEP)
-    return session is not None and session.policy.is_output
+    return session is not None and session.policy.ignores_expiry

@@ -267,7 +267,7 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
     delivery = backlog.loaded_deliveries.head()
     if delivery.packet_id:
         return send_restored(core, session, connection, backlog, now)
-    if delivery.message.expires_at and not session.policy.is_output and has_expired(core, delivery, now):
+    if delivery.message.expires_at and not session.policy.ignores_expiry and has_expired(core, delivery, now):
         drop(core, session, pop(backlog), EXPIRED, now)
         return True
     if connection.flush.path == DEVICE and (drop_reason := device_drop_reason(session, backlog, delivery.message, now)):

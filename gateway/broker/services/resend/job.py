@@ -35,7 +35,7 @@ from gateway.broker.services.resend.waiting import PATIENCE_MS, StoppedError, Wa
 from gateway.broker.services.resend.window import Window
 from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, ends_in, reading_in
 from gateway.common.base.commands import is_command
-from gateway.common.base.destinations import describe, output_name
+from gateway.common.base.destinations import describe
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.base.topics import matches
 from gateway.common.status.drop_reasons import EXPIRED, REFUSED
@@ -330,7 +330,7 @@ class Job:
                 self._reread(target, stored, name, will_be_sent=port.is_unsent(target, message))
             elif not addressed_id and queue not in stored.awaited_by and port.may_be_own(target, name):
                 state["own"] += 1
-            elif 0 < message.expires_at <= self._turn.now() and not output_name(queue):
+            elif 0 < message.expires_at <= self._turn.now() and not port.ignores_expiry(target):
                 state["expired"] += 1
                 self._leave_out(queue, stored, EXPIRED)
             else:

@@ -5,10 +5,11 @@ import tomllib
 import pytest
 
 from gateway.broker.store.db.totals import KEY_RUNNING
-from gateway.broker.upgrade.destinations import keep_shapes, stamp_rows, stored_record
+from gateway.broker.upgrade.destinations import keep_shapes, must_wait, stamp_rows, stored_record
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.base.store_batch import Snapshot
+from gateway.common.changes.snapshot import snapshot, values_of
 from gateway.common.settings.earlier_settings import SHAPES_FILE
 from gateway.common.settings.table import SettingsOrigins, load
 from gateway.common.system.clock import KEY_WALL_MS
@@ -79,7 +80,7 @@ class Site:
         keep_shapes(settings, self.snapshot)
         self.run_earlier_release()
         stored, wall_ms = stored_record(self.snapshot), self.snapshot.meta[KEY_WALL_MS]
-        self.snapshot.meta |= stamp_rows(settings.kept_shapes, stored, wall_ms)
+        self.snapshot.meta |= stamp_rows(settings, stored, wall_ms)
         assert settings == self.settings(), "a command sees what the broker runs"
         return settings
 
@@ -124,10 +125,25 @@ def test_output_that_has_never_run_keeps_only_its_tls_check(site):
     assert (new.partitioned, new.exact_times, new.sslmode) == (True, True, "verify-full")
 
 
-def test_rows_that_a_rollback_or_an_old_backup_brings_keep_their_shape_too(site):
+def test_rows_of_an_old_backup_keep_their_shape_also_on_a_gateway_that_has_run(site):
     site.start()
+    site.snapshot = Snapshot()
     site.run_earlier_release()
     assert shape(site.start()) == FORMER
+
+
+def test_after_a_rollback_only_the_rows_that_it_has_added_get_the_former_shape(site):
+    site.start()
+    site.append(POSTGRESQL.format("new"))
+    site.run_earlier_release()
+    settings = site.start()
+    assert (shape(settings), settings.output[2].partitioned) == (PRESENT, False)
+
+
+def test_start_without_the_settings_file_decides_nothing(site):
+    site.run_earlier_release()
+    assert must_wait(load(SettingsOrigins(options=(("data_dir", str(site.data)),)), {}), site.snapshot)
+    assert not must_wait(site.settings(), site.snapshot)
 
 
 @pytest.mark.parametrize("content", [None, b"", b"[1]", b'{"output": {"pg": 1}}', b"{}"])
@@ -220,3 +236,5 @@ client_type = [{{ username = "nr", type = "application", drain_rate = 100 }}]
     assert (settings.collector[0].values, settings.uplink[0].catch_up) == (None, "paced")
     assert [one.is_paced for one in settings.limits().declared] == [False, True]
     assert "grow_window" in tomllib.loads(file.read_text())["collector"][0]
+    values = values_of(file.read_text())
+    assert snapshot(values) == values, "or the record of changes would report an edit of each retired key"

@@ -17,7 +17,7 @@ def settings(tmp_path: Path, *addresses: str, **keys: object) -> tuple[str, str]
 def test_uplink_test_reports_every_step_as_ok(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "far") as far:
         for version in ("5", "3.1.1"):
-            options = settings(tmp_path, f"mqtt://127.0.0.1:{far.port}", version=version)
+            options = settings(tmp_path, f"mqtt://127.0.0.1:{far.port}", version=version, status_topics="both")
             code, out, err = forebay("uplink", "test", "far", *options)
             assert (code, err) == (0, "")
             first, *lines = out.splitlines()

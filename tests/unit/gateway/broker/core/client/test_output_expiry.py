@@ -3,6 +3,8 @@
 import pytest
 
 from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.common.base.stamp import line_values
+from gateway.common.base.value_options import DEFAULTS
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -37,3 +39,14 @@ def test_values_that_a_database_has_refused_do_not_expire():
     output.puback(*rig.read(output), code=0x99)
     rig.b.advance(60_000)
     assert rig.b.router.port(DeadLetterPort).count("$collector/historian") == 20
+
+
+def test_telegraf_with_values_gets_them_after_their_expiry():
+    rig = DeclaredCollectorRig(NEW._replace(stamp=line_values(DEFAULTS, "historian", exact_times=True)))
+    TimedClient(rig.b, "plc", 5, persistent=False).publish("line/a", b"1", props=[(mqtt.MESSAGE_EXPIRY, 5)])
+    rig.b.advance(60_000)
+    client = rig.connect()
+    rig.subscribe(client, "line/#")
+    rig.b.advance(4000)
+    (point,) = client.take()
+    assert b"value=1" in point

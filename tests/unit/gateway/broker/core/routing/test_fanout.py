@@ -159,7 +159,8 @@ def test_retained_value_whose_successor_does_not_fit_is_removed():
 def test_will_far_over_the_quota_is_lost_only_for_the_queues_on_disk():
     b, clients, _ = crowd()
     plc = connect(b, "plc", will=(TOPIC, b"x", 1, False))
-    pretend_usage(b, 2 * b.limits.store_bytes_max)
+    b.limits.store_bytes_max = MIB
+    pretend_usage(b, 2 * MIB)
     plc.drop()
     assert [name for name, messages in got(clients).items() if messages] == ["memory", "group memory"]
     assert (status(b)["drops"], session_of(b, "kept").routed_count) == ({"disk": 2}, 1)
