@@ -5,8 +5,10 @@ from typing import final
 
 from gateway.broker.features.conversion.rules_in_force import RulesOf
 from gateway.broker.history.own_times import OwnTimes
+from gateway.common.base.carried_decisions import ties_in
 from gateway.common.base.value_options import DEFAULTS
 from gateway.connectors.collect.value_table import HEADER, Entry, Values, ValueTable, line_of
+from gateway.manage.delivery.exported_values import ExportedValues
 from gateway.manage.delivery.queue_csv import Named, entry_of_message
 
 
@@ -20,10 +22,13 @@ class PeriodValues:
         self._own_times = OwnTimes(rules_of=rules_of)
 
     def csv_lines(self, messages: Iterable[Named]) -> Iterator[bytes]:
+        """Yield a line for each value. A value that its device has sent twice gets one line, as it gets one row."""
         yield HEADER
-        for message in messages:
-            entry = entry_of_message(*message)
-            yield from (line_of(entry, value) for value in self._values(entry))
+        exported = ExportedValues()
+        for stored, births in messages:
+            entry = entry_of_message(stored, births)
+            values = exported.new_among(self._values(entry), entry, ties_in(stored.message.props))
+            yield from (line_of(entry, value) for value in values)
 
     def count(self, message: Named) -> int:
         return sum(bool(value.get("name")) for value in self._values(entry_of_message(*message)))

@@ -91,9 +91,11 @@ def former_session(core: Core, collector: Collector) -> Session | None:
             and (has_had_client or session.must_resubscribe)
             and users_of(core.limits, session.realm) is core.limits.users
         ]
-    if not own or any(serves(session, collector) for session in own):
+    if any(serves(session, collector) for session in own):
         return None
-    return own[0]
+    # Collectors can share a user, or have none. Each keeps the session with its own id.
+    unclaimed = [session for session in own if not any(serves(session, other) for other in core.limits.declared)]
+    return unclaimed[0] if unclaimed else None
 
 
 def end_for_queue(core: Core, other: Session, session: Session, now: i64) -> None:

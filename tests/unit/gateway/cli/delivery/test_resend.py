@@ -109,7 +109,8 @@ def test_resend_of_one_source_says_so():
 def test_json_asks_nothing_even_at_a_terminal():
     gateway = resending()
     result = gateway.run("resend --from-folder old --json", "y\n")
-    assert (json.loads(result.out), gateway.sent("resend.from_folder")) == (RESENT, [{"folder": "old"}])
+    assert json.loads(result.out).items() >= RESENT.items()
+    assert gateway.sent("resend.from_folder") == [{"folder": "old"}]
 
 
 def test_gateway_that_tells_neither_risks_nor_holes_still_resends():

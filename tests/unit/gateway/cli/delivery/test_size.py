@@ -194,8 +194,11 @@ def test_history_causes_no_wear_while_the_collectors_are_offline(forebay: Foreba
     assert told["years"] >= told["years_with_history"] > 0.8 * told["years"] > 2
 
 
+SHARING = {"store": {"pacing": {"shared": True}}}  # the status of a gateway whose publishers share commits
+
+
 def estimate(options, accepted_years="10", **status):
-    answers = {"machine.board": {"board": "pi-4"}, "collectors.list": [], "broker.status": {"store": {}} | status}
+    answers = {"machine.board": {"board": "pi-4"}, "collectors.list": [], "broker.status": SHARING | status}
     answers["config.running"] = {"store.accepted_life_years": accepted_years}
     return Scripted(answers).run(f"size --rate 10 {options}")
 
@@ -212,7 +215,8 @@ def test_wear_warning_begins_where_the_gateway_would_report_the_load(accepted_ye
 
 def test_own_board_has_the_gateways_storage_and_endurance():
     def years(options="", **board):
-        answers = {"machine.board": {"board": "pi-5", **board}, "collectors.list": [], "broker.status": {"store": {}}}
+        answers = {"machine.board": {"board": "pi-5", **board}, "collectors.list": [], "broker.status": SHARING}
+        answers["config.running"] = {}
         return json.loads(Scripted(answers).run(f"size --rate 10 --json {options}").out)["years"]
 
     card = {"name": "mmcblk0", "storage": "sd"}

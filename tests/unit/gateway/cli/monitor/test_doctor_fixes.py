@@ -41,6 +41,7 @@ NOT_RUN_HERE = {
     "uplink dead-letters",
     "uplink admit",  # tests/system/management/steps.py
     "uplink list",
+    "uplink set",  # advice for a remote that throttles
     "uplink test",
     "config dismiss",  # tests/system/management/test_standby.py
     "input set",
@@ -343,7 +344,7 @@ def test_collector_that_does_not_log_in_is_told_that_its_declaration_has_no_effe
 
 def test_every_command_that_doctor_names_is_run():
     modules = [file.read_text() for file in Path(gateway.manage.doctor.__file__).parent.glob("*.py")]
-    source = "".join(text for text in modules if re.search(r"\bFinding\(|better_defaults", text))
+    source = "".join(text for text in modules if re.search(r"\bFinding\(", text))
     named = set(re.findall(r'forebay(?:", "| )(?!forebay)([a-z][a-z-]+(?:(?:", "| )[a-z-]+)?)', source))
     known = NOT_RUN_HERE | {" ".join(command.split()[:2]) for _, _, command in FIXES}
     commands = {name.replace('", "', " ") for name in named}

@@ -42,6 +42,15 @@ def test_each_value_is_in_the_export_of_one_shift(tmp_path, format):
         assert (count(T0, change), count(change, change + HOUR)) == (2, 2)
 
 
+def test_buffer_that_came_twice_is_exported_once(tmp_path):
+    buffer = b'[{"timestamp":%d,"strokes":1},{"timestamp":%d,"strokes":1}]' % (T0, T0 + 1000)
+    write_history(tmp_path, [[("press", buffer, T0 + 5000), ("press", buffer, T0 + 9000)]])
+    gateway = prepared(tmp_path)
+    with small_log(tmp_path / DATABASE):
+        text = b"".join(export.function(gateway, str(T0), str(T0 + HOUR), format="csv").chunks)
+    assert [row["time"] for row in csv.DictReader(text.decode().splitlines())] == [utc_text(T0), utc_text(T0 + 1000)]
+
+
 def exported_times(tmp_path, settings, topic, payload):
     write_history(tmp_path, [[(topic, payload, T0 + HOUR)]])
     gateway = prepared(tmp_path, settings)

@@ -1,9 +1,10 @@
 """A kept queue is delivered by the subscriptions of the moment."""
 
 from gateway.broker.core.client.declared_queue import GRACE_MS
+from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import LINE_VALUES, NO_STAMP, with_values
 from gateway.common.base.value_options import DEFAULTS
-from tests.support.core.core_rig import backlog_of, connect, pretend_usage
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, pretend_usage
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
 from tests.support.core.pressure_rig import MIB, numbers, offline, refuse_messages
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
@@ -109,3 +110,10 @@ def test_message_that_is_set_aside_during_a_commit_survives_a_failed_write_of_it
     rig.subscribe(client, "line/a")
     rig.drain(client, 3)
     assert sorted(rig.received()["line/a"]) == [1, 3]
+
+
+def test_collectors_without_a_user_each_keep_their_own_session():
+    b = broker(declared=[Collector(name, "", ()) for name in ("first", "second")])
+    clients = [connect(b, name, expiry=1000) for name in ("first", "second")]
+    assert not any(client.closed for client in clients)
+    assert {session.client_id for session in core_of(b).collectors} == {"first", "second"}

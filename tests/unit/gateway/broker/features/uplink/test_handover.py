@@ -79,7 +79,8 @@ def test_old_connection_stays_while_an_incoming_message_is_unfinished(wait):
     offline(up.b, "s", "t")
     up.b.holding = wait != "pubrel"
     if wait == "room":
-        pretend_usage(up.b, up.b.limits.store_bytes_max)
+        up.b.limits.store_bytes_max = 1 << 20
+        pretend_usage(up.b, 1 << 20)
     up.peer.publish("t", b"1", 2 if wait == "pubrel" else 1, 7)
     up.peer.packets()
     replacement(up)

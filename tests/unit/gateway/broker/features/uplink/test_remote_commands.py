@@ -49,7 +49,8 @@ def test_silence_proves_nothing_while_the_remote_waits_for_an_acknowledgement(qo
     up.peer.grant()
     up.b.hold()
     if is_full:
-        pretend_usage(up.b, up.b.limits.store_bytes_max)
+        up.b.limits.store_bytes_max = 1 << 20
+        pretend_usage(up.b, 1 << 20)
     up.peer.publish("t", b"1", qos, 7)
     up.b.advance(2000)
     up.peer.nothing()

@@ -1,0 +1,27 @@
+from gateway.connectors.collect.value_table import Entry
+from gateway.manage.delivery import exported_values
+from gateway.manage.delivery.exported_values import ExportedValues
+
+ARRIVED = 9000
+ENTRY = Entry("press", b"", ARRIVED)
+
+
+def stroke(time, value=1):
+    return {"name": "strokes", "timestamp": time, "value": value, "quality": 192}
+
+
+def test_only_the_repeat_of_a_dated_value_is_left_out():
+    exported = ExportedValues()
+    first = [stroke(1000), stroke(1000), stroke(ARRIVED), {"note": "death"}]
+    assert exported.new_among(first, ENTRY, b"") == first
+    assert exported.new_among([*first, stroke(1000, 2)], ENTRY, b"") == [*first[2:], stroke(1000, 2)]
+    assert exported.new_among(first, ENTRY, b"other ties") == first
+    assert exported.new_among(first, Entry("oven", b"", ARRIVED), b"") == first
+
+
+def test_the_oldest_values_are_forgotten_at_the_limit(monkeypatch):
+    monkeypatch.setattr(exported_values, "REMEMBERED", 10)
+    exported = ExportedValues()
+    for time in range(1, 26):
+        exported.new_among([stroke(time)], ENTRY, b"")
+    assert exported.new_among([stroke(1), stroke(16), stroke(25)], ENTRY, b"") == [stroke(1)]
