@@ -331,15 +331,14 @@ def test_command_cures_its_finding(tmp_path, forebay, provoke, code, command):
 
 
 @pytest.mark.slow
-def test_collector_that_does_not_log_in_is_told_that_its_declaration_has_no_effect(tmp_path, forebay):
+def test_collector_without_a_login_gets_its_declaration_and_no_finding(tmp_path, forebay):
     with GatewayToFix(tmp_path, forebay) as site:
         site.start(OLD_COLLECTOR)
-        site.client("historian", "line/#")
-        site.command("collector set historian --queue-qos0 --keep-queue")
-        assert [one["severity"] for one in site.findings("collector_wrong_user")] == ["error"]
-        site.add_user("historian")
-        site.historian()
+        historian = site.client("historian", "line/#")
         assert site.findings("collector_wrong_user") == []
+        historian.close()
+        site.publish(payload=b"while it was away", qos=0)
+        assert site.client("historian", "line/#").expect(mqtt.PUBLISH)["payload"] == b"while it was away"
 
 
 def test_every_command_that_doctor_names_is_run():
