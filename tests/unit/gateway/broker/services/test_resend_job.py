@@ -406,6 +406,7 @@ def port(reading, monkeypatch):
     """A mock of the core, whose ``resend`` reads the given messages. In the other folder, "db" has the id 5."""
     port = Mock(next_offset=int, filters=list, kept_since=lambda _: 0, sid_of=lambda _: 4, clock=ArrivalClock())
     port.is_pending.return_value = port.may_be_own.return_value = port.obstacle.return_value = False
+    port.ignores_expiry.return_value = False
     port.coverage.lacks.return_value = []
     reading.clock, reading.log.sids, reading.percent = ArrivalClock(), {"db": 5}, 0
     monkeypatch.setattr(module, "Window", lambda *_: Mock(is_full=lambda _: False))
@@ -446,6 +447,11 @@ async def test_only_a_repair_includes_a_former_filter_up_to_its_end(port, topic,
 async def test_expiry_in_a_folder_is_converted_to_this_gateways_uptime(port, reading, expires_at, outcome):
     reading.clock.offset_ms, port.clock.offset_ms = 300, 700
     assert (await port.resend(stored_at(50, expires_at=expires_at), folder="card"))[outcome] == 1
+
+
+async def test_expired_message_is_resent_to_a_destination_that_stores_rows(port):
+    port.ignores_expiry.return_value = True
+    assert (await port.resend(stored_at(50, expires_at=400)))["messages"] == 1
 
 
 @pytest.mark.parametrize(
