@@ -13,8 +13,12 @@ MESSAGES_MAX = 100_000
 
 
 def declaring(*client_ids):
-    """Return the setting that gives these sessions a history, and the one that ``fill_history`` uses."""
-    rows = (f"{{ name = {json.dumps(name)}, topics = [{json.dumps(TOPIC)}] }}" for name in (ARCHIVE, *client_ids))
+    """Return the setting that gives these sessions a history, and the one that ``fill_history`` uses.
+
+    A kept queue would take the filler too, so each session queues only what it subscribes to.
+    """
+    keys = f"topics = [{json.dumps(TOPIC)}], keep_queue = false"
+    rows = (f"{{ name = {json.dumps(name)}, {keys} }}" for name in (ARCHIVE, *client_ids))
     return {"collector": f"[{', '.join(rows)}]"}
 
 
