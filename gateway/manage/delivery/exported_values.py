@@ -1,39 +1,46 @@
-"""Recognise the values that an export already has, as when a device has sent its buffer twice."""
+"""Recognise the values that an export already has, as when a device has sent its buffer twice.
 
+A moment is one tag at one time of its device. A message repeats a moment only if it has the same values for it as the
+last message with that moment. So a device with a stopped clock that sends 1, 0 and 1 keeps all three.
+"""
+
+from collections import defaultdict
 from typing import Final, final
 
 from gateway.connectors.collect.value_table import Entry, Values
 
-REMEMBERED: Final = 200_000  # at least so many of the latest values, and at most twice as many
+REMEMBERED: Final = 200_000  # at least so many of the latest moments, and at most twice as many
 
 
 @final
 class ExportedValues:
     def __init__(self) -> None:
-        self._latest: set[int] = set()
-        self._earlier: set[int] = set()
+        # The hash of each moment's values, by the hash of the moment
+        self._latest: dict[int, int] = {}
+        self._earlier: dict[int, int] = {}
 
     def new_among(self, values: list[Values], entry: Entry, ties: bytes) -> list[Values]:
-        """Return the values of the next message that no earlier message had.
+        """Return the values of the next message that are no repeats.
 
         The message's ``ties`` differ if the gateway took equal values with one time for separate events.
         """
-        new: list[Values] = []
-        keys: list[int] = []
-        for value in values:
-            is_dated_by_device = value.get("timestamp") not in (None, entry.time)
-            if is_dated_by_device:
-                key = _key_of(value, entry.topic, ties)
-                if key in self._latest or key in self._earlier:
-                    continue
-                keys.append(key)
-            new.append(value)
+        moments = [_moment_of(value, entry, ties) for value in values]
+        readings: dict[int, list[object]] = defaultdict(list)
+        for moment, value in zip(moments, values, strict=True):
+            if moment is not None:
+                readings[moment].append((value.get("value"), value.get("quality")))
+        hashes = {moment: hash(repr(own)) for moment, own in readings.items()}
+        repeated = {moment for moment, own in hashes.items() if own == self._last_hash(moment)}
         if len(self._latest) >= REMEMBERED:
-            self._earlier, self._latest = self._latest, set()
-        self._latest.update(keys)
-        return new
+            self._earlier, self._latest = self._latest, {}
+        self._latest.update(hashes)
+        return [value for moment, value in zip(moments, values, strict=True) if moment not in repeated]
+
+    def _last_hash(self, moment: int) -> int | None:
+        return self._latest.get(moment, self._earlier.get(moment))
 
 
-def _key_of(value: Values, topic: str, ties: bytes) -> int:
-    reading = repr(value.get("value")), value.get("quality")
-    return hash((topic, value.get("name"), value["timestamp"], reading, ties))
+def _moment_of(value: Values, entry: Entry, ties: bytes) -> int | None:
+    """Return None for a value that is dated by its arrival, which is never a repeat."""
+    time = value.get("timestamp")
+    return None if time in (None, entry.time) else hash((entry.topic, value.get("name"), time, ties))

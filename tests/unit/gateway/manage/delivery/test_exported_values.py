@@ -14,9 +14,15 @@ def test_only_the_repeat_of_a_dated_value_is_left_out():
     exported = ExportedValues()
     first = [stroke(1000), stroke(1000), stroke(ARRIVED), {"note": "death"}]
     assert exported.new_among(first, ENTRY, b"") == first
-    assert exported.new_among([*first, stroke(1000, 2)], ENTRY, b"") == [*first[2:], stroke(1000, 2)]
+    assert exported.new_among([*first, stroke(2000)], ENTRY, b"") == [*first[2:], stroke(2000)]
     assert exported.new_among(first, ENTRY, b"other ties") == first
     assert exported.new_among(first, Entry("oven", b"", ARRIVED), b"") == first
+
+
+def test_device_with_a_stopped_clock_keeps_each_change():
+    exported = ExportedValues()
+    kept = [value for state in (1, 0, 1) for value in exported.new_among([stroke(1000, state)], ENTRY, b"")]
+    assert [value["value"] for value in kept] == [1, 0, 1]
 
 
 def test_the_oldest_values_are_forgotten_at_the_limit(monkeypatch):
