@@ -10,7 +10,7 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import HEALTH_ID, Access
 from gateway.common.base.acl import DEVICE, Realm
 from gateway.common.base.identity import UNVERIFIED, Users
-from gateway.common.base.limits import Collector, Limits, has_logins
+from gateway.common.base.limits import Collector, Limits, is_client_id_enough
 from gateway.common.settings.earlier_settings import rows_of
 from gateway.common.settings.ports import ports_of
 from gateway.common.settings.realm_kinds import RealmRow
@@ -95,8 +95,7 @@ def _may_be_anonymous(collector: Collector, limits: Limits, settings: Settings) 
 
     An owner who writes ``keep_queue`` into the row accepts that.
     """
-    is_client_id_enough = not has_logins(limits) and limits.acl is None
-    if is_client_id_enough or limits.users.proof_for(collector.user) != UNVERIFIED:
+    if is_client_id_enough(limits) or limits.users.proof_for(collector.user) != UNVERIFIED:
         return False
     rows = rows_of(settings.destination_tables.get("collector"))
     is_chosen = any(row["name"] == collector.user and "keep_queue" in row for row in rows)

@@ -200,6 +200,11 @@ def has_logins(limits: Limits) -> bool:
     return limits.users.passwords is not None or limits.users.certificates or len(limits.realms) > 0
 
 
+def is_client_id_enough(limits: Limits) -> bool:
+    """Tell whether a client with a collector's client id counts as that collector: no login or rule says otherwise."""
+    return not has_logins(limits) and limits.acl is None
+
+
 def users_of(limits: Limits, realm: int) -> Users:
     found = limits.realms.get(realm)
     return limits.users if found is None else found.users

@@ -16,14 +16,14 @@ from gateway.broker.core.model.collector_clients import META_PREFIX, Replacement
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.session import failover, stored_state
 from gateway.common.base.identity import UNVERIFIED, quoted
-from gateway.common.base.limits import Collector, has_logins, users_of
+from gateway.common.base.limits import Collector, is_client_id_enough, users_of
 from gateway.common.base.name_patterns import matches
 from gateway.mqtt.packets import Connect
 
 
 def name_without_logins(core: Core, connect: Connect) -> None:
     """On a gateway without logins and rules, a client id is enough: its client counts as that collector's user."""
-    if has_logins(core.limits) or core.limits.acl is not None:
+    if not is_client_id_enough(core.limits):
         return
     for collector in core.limits.declared:
         if not collector.is_output and connect.client_id == collector.client_id:
