@@ -29,6 +29,7 @@ SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 RATE: Final = 2000
 WINDOW: Final = 32  # of the uplink
 PATIENCE_S: Final = 60.0
+CAUGHT_UP_MESSAGES: Final = 1000  # 10 s at the lowest pace
 TOPIC: Final = "line/7/data"
 
 
@@ -127,6 +128,10 @@ class UplinkPath:
         rows: list[dict[str, object]] = ask(self.gateway.data_dir / "control.sock", {"cmd": "uplinks"})
         return rows[0]
 
+    def has_caught_up(self) -> bool:
+        """The pace follows the live traffic, so the source must keep sending until the backlog is nearly gone."""
+        return self.row()["queue_messages"] < CAUGHT_UP_MESSAGES
+
     def drained(self) -> bool:
         row = self.row()
         return row["state"] == "forwarding" and not row["queue_messages"] and not row["inflight"]
@@ -148,6 +153,7 @@ def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path, r
     with site(tmp_path, "mosquitto") as here:
         with Source(here.gateway.port, TOPIC, rate) as source:
             told = here.hammer()
+            wait_for(here.has_caught_up, "the uplink does not catch up", PATIENCE_S)
             count = source.finish(PATIENCE_S)
             wait_for(here.drained, "the uplink is not drained", PATIENCE_S)
         found = faults(here.relay.passed(), count, WINDOW, source.repeated, told.count("kill_gateway"))
@@ -163,6 +169,7 @@ def test_uplink_to_another_gateway_loses_nothing_under_random_faults(tmp_path: P
             sink = stack.enter_context(Sink("127.0.0.1", here.remote.port, "site/#", here.space.inside))
         with Source(here.gateway.port, TOPIC, RATE) as source:
             told = here.hammer()
+            wait_for(here.has_caught_up, "the uplink does not catch up", PATIENCE_S)
             count = source.finish(PATIENCE_S)
             wait_for(here.drained, "the uplink is not drained", PATIENCE_S)
         found = faults(here.relay.passed(), count, WINDOW, source.repeated, told.count("kill_gateway"))
