@@ -22,6 +22,7 @@ CACHED_FILTERS_MAX: Final = 256
 # Realm ids are stored. All others are derived from the realm's name.
 DEFAULT_REALM: Final = 0
 UNKNOWN_REALM: Final = 1  # marks an imported session whose login was not recorded
+NETWORK_REALM: Final = 2  # the default realm, for a client without a login on a listener that is not local
 REALM_COUNTER: Final = "session.realm"  # the counter row that stores a session's realm
 
 
