@@ -43,7 +43,7 @@ class ChildProcess:
         on_exit: Callable[[], None] = lambda: None,
     ) -> None:
         self.name = name
-        self.error = ""  # why the last process ended
+        self.error = ""  # why the last process ended, until the next one runs
         self._killed_because = ""
         self._greeting = greeting
         self._descriptors, self._on_exit = descriptors, on_exit
@@ -108,6 +108,7 @@ class ChildProcess:
                 self._process = await asyncio.create_subprocess_exec(
                     *self._command, stdin=PIPE, preexec_fn=os.setpgrp, pass_fds=self._descriptors
                 )
+                self.error = ""
                 assert self._process.stdin is not None
                 self._process.stdin.write(self._greeting() if callable(self._greeting) else self._greeting)
                 status = await self._process.wait()

@@ -16,6 +16,7 @@ async def test_pause_doubles_until_a_run_lasts_and_each_end_has_its_own_cause(mo
 
     async def wait():
         nonlocal now_s
+        assert not child.error, "a process that runs has no error"
         if not runs_s:
             raise asyncio.CancelledError
         if not causes:
