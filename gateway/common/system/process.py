@@ -11,9 +11,9 @@ import sys
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-# A store thread requests the GIL after this time. A busy loop releases it about every 50 us, which restarts the wait,
-# so a longer interval can starve the thread for seconds.
-SWITCH_INTERVAL_S: Final = 0.00001
+# A store thread requests the GIL after this time. Each wait costs a wake-up, so a shorter interval wastes CPU time. A
+# longer one can starve the thread, because its wait restarts whenever the loop releases the GIL for a moment.
+SWITCH_INTERVAL_S: Final = 0.001
 GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycles are rare
 DESCRIPTORS: Final = 65_536  # initial size of the descriptor table, 8 bytes each
 # By default glibc frees each iteration's buffers to the kernel and faults them in again, halving the fan-out rate.
