@@ -1,4 +1,8 @@
-"""Authenticate clients: bans, certificates and anonymous access inline, passwords on worker threads."""
+"""Authenticate clients: bans, certificates and anonymous access inline, passwords on worker threads.
+
+A generated password is checked inline too. So after a restart, its device waits neither for a worker process nor for
+the slow hashes of other clients.
+"""
 
 import asyncio
 import hashlib
@@ -25,11 +29,16 @@ WAITING_MAX: Final = 4096
 KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
 
 
+def _never(username: str, password: bytes) -> bool:
+    return False
+
+
 class Logins(NamedTuple):
     """The authentication settings of one realm (listeners with their own users); see ``Admission``."""
 
     verify: Callable[[str, bytes], bool] | None
     certificate_user: str
+    verify_at_once: Callable[[str, bytes], bool] = _never
 
 
 @final
@@ -37,6 +46,7 @@ class Admission:
     """Handles the router's authentication requests.
 
     ``verify(username, password)`` blocks. It is None if there are no users, and then all clients count as anonymous.
+    ``verify_at_once`` accepts only the passwords that need no slow hash.
     ``banned(host, client id, user)`` takes "" for unknown values. ``certificate_user`` is the setting
     tls.certificate_user. ``failures`` throttles failed logins, and the optional ``flapping`` bans flapping clients.
     ``realms`` replaces ``verify`` and ``certificate_user`` on the listeners of a realm.
@@ -44,6 +54,7 @@ class Admission:
 
     def __init__(self, turn: Turn) -> None:
         self.verify: Callable[[str, bytes], bool] | None = None
+        self.verify_at_once: Callable[[str, bytes], bool] = _never
         self.banned: Callable[[str, str, str], bool] = _nobody
         self.certificate_user = "cn"
         self.realms: dict[int, Logins] = {}
@@ -82,7 +93,7 @@ class Admission:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
     def logins(self, client: Connection) -> Logins:
-        return self.realms.get(client.realm) or Logins(self.verify, self.certificate_user)
+        return self.realms.get(client.realm) or Logins(self.verify, self.certificate_user, self.verify_at_once)
 
     def _decide(self, client: Connection, link: MqttProtocol) -> None:
         connect = client.connect
@@ -113,6 +124,8 @@ class Admission:
             self._answer(client, link.anonymous)
         elif self._answer_without_hash(client, connect):
             pass
+        elif logins.verify_at_once(connect.username, connect.password or b""):
+            self._accept_password(client, connect)
         elif len(self._waiting) >= WAITING_MAX:
             link.abort()  # no reason code fits; the client may reconnect
         else:
@@ -181,18 +194,20 @@ class Admission:
         assert connect is not None
         if not ok:
             self.failures.spend(host_of(client.peer), connect.username or "", self._turn.now())
+            self._answer(client, False)
         elif generation != self._generation:  # the user may be gone, or have another password
             if not self._closed:
                 self._waiting.appendleft(client)
-            self._next_login()
-            return
         else:
-            client.auth_method = PASSWORD
-            if len(self._known) >= KNOWN_MAX:
-                del self._known[next(iter(self._known))]
-            self._known[self._digest(client.realm, connect)] = None
-        self._answer(client, ok)
+            self._accept_password(client, connect)
         self._next_login()
+
+    def _accept_password(self, client: Connection, connect: Connect) -> None:
+        client.auth_method = PASSWORD
+        if len(self._known) >= KNOWN_MAX:
+            del self._known[next(iter(self._known))]
+        self._known[self._digest(client.realm, connect)] = None
+        self._answer(client, True)
 
     def _digest(self, realm: int, connect: Connect) -> bytes:
         made = hashlib.blake2b(

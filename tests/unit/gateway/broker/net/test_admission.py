@@ -104,6 +104,15 @@ async def test_with_users_credentials_are_checked_even_on_anonymous_listeners(ri
     assert await rig.connack(False) == 5
 
 
+async def test_a_password_without_a_slow_hash_needs_no_worker(rig: AdmissionRig) -> None:
+    rig.admission.verify = rig.verify
+    rig.admission.verify_at_once = lambda username, password: (username, password) == ("press", b"generated")
+    assert await rig.connack(False, "press", "generated") == 0
+    assert rig.asked == []
+    assert await rig.connack(False, "press", "wrong") == 4
+    assert await rig.connack(False, "ann", "secret") == 0
+
+
 async def test_concurrent_logins_share_a_limited_thread_pool(rig: AdmissionRig) -> None:
     rig.admission.verify = rig.verify
     codes = await asyncio.gather(*(rig.connack(False, f"x{number}", "wrong") for number in range(20)))
