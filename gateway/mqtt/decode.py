@@ -57,6 +57,10 @@ class Decoder:
         """Bytes received and not yet decoded."""
         return self._size - self._pos + self._more
 
+    def undecoded(self) -> bytes:
+        """Return those bytes. They begin with a packet, unless a payload is being passed over."""
+        return b"".join([self._data[self._pos :], self._later])
+
     def next_type(self) -> int:
         """Return the type of the next packet, or 0 if none has begun."""
         if self._pos < self._size:

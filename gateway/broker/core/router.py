@@ -19,17 +19,17 @@ from typing import Final, TypeVar, final
 
 from mypy_extensions import i64
 
-from gateway.broker.core import dead_letters, startup, store_events, timers
+from gateway.broker.core import dead_letters, startup, store_events, timers, wind_down
 from gateway.broker.core.client import declared, line_gateways
-from gateway.broker.core.inbound import backpressure, floods, publisher_acks
-from gateway.broker.core.inbound.publisher_acks import release_acks, send_pingresp
+from gateway.broker.core.inbound import backpressure, floods, pings, publisher_acks
+from gateway.broker.core.inbound.publisher_acks import release_acks
 from gateway.broker.core.log import arrival, history_scope, priority_queues
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.log.drops import reject_incoming
 from gateway.broker.core.log.outcomes import note_stop
 from gateway.broker.core.log.write_stall import take_batch
 from gateway.broker.core.model.broker_state import Core, Features
-from gateway.broker.core.model.connection import AWAITS_TURN, OUTPUT_UNREAD
+from gateway.broker.core.model.connection import AWAITS_SPOOL, AWAITS_TURN, OUTPUT_UNREAD
 from gateway.broker.core.model.probe_capture import Watch
 from gateway.broker.core.model.session import Connection, Session, full_connection
 from gateway.broker.core.outbound import flush_policy, permissions, subscriber_acks
@@ -85,6 +85,7 @@ from gateway.mqtt.reasons import (
     PROTOCOL_ERROR,
     SERVER_SHUTTING_DOWN,
     TOPIC_NAME_INVALID,
+    UNSPECIFIED_ERROR,
     UNSUPPORTED_PROTOCOL_VERSION,
     reason_name,
 )
@@ -200,8 +201,7 @@ class Router:
         elif connection.policy.connects_out:
             connection.policy.on_server_packet(connection, packet, now)
         elif type == PINGREQ:
-            connection.ping_answered_at = now
-            send_pingresp(core, connection)
+            pings.on_pingreq(core, connection, now)
         elif type == SUBSCRIBE:
             assert isinstance(packet, Subscribe)
             subscribe.on_subscribe(core, connection, session, packet, now)
@@ -292,6 +292,19 @@ class Router:
         connection.gate.open(AWAITS_TURN)
         connection.waited_at = now
         connection.last_packet_at = now  # the wait does not count against its keep alive
+
+    def on_pings_ahead(self, connection: Connection, count: int, now: int) -> None:
+        """Take the number of PINGREQs that the driver has found in input which it has not decoded yet."""
+        pings.found_ahead(connection, count, now)
+
+    def on_awaits_spool(self, connection: Connection) -> None:
+        connection.gate.close(AWAITS_SPOOL)
+
+    def on_spool_loaded(self, connection: Connection) -> None:
+        self.core.unblock(connection, AWAITS_SPOOL)
+
+    def on_spool_unreadable(self, connection: Connection, now: int) -> None:
+        self._close_for(connection, UNSPECIFIED_ERROR, "the disk has lost input that waited", True, now)
 
     def schedule_send(self, connection: Connection) -> None:
         self.core.schedule_write(connection)
@@ -460,6 +473,14 @@ class Router:
         self.core.subscriptions.generation += 1  # invalidates the cached routes
         for group in list(self.core.group_by_sid.values()):
             redistribute(self.core, group, now)
+
+    def begin_wind_down(self, now: int) -> None:
+        """Take and send no new messages that need an acknowledgement. Call it before ``shutdown``."""
+        wind_down.begin(self.core, now)
+
+    def is_wound_down(self, now: int) -> bool:
+        """Tell whether no acknowledgement or input is left that is worth waiting for."""
+        return wind_down.is_done(self.core, now)
 
     def shutdown(self, now: int) -> None:
         """Close all connections and schedule the final commit."""

@@ -1,12 +1,16 @@
 """The asyncio protocol of one connection: feeds packets to the core, and writes once per event-loop iteration.
 While reads are few, it writes straight after each one, which saves the event loop a callback.
 
-The core steers a connection by flags of its ``Connection``: ``blocked`` stops decoding and reading, ``closing`` closes
+The core steers a connection by flags of its ``Connection``: ``blocked`` stops decoding, ``closing`` closes
 after the last write, and ``aborted`` at once. A connection whose ``urgency`` stays BUFFERED (Sparkplug at QoS 0,
 which all receivers buffer) is read in batches by a timer, instead of by the event loop.
 
 Packets are handled as they are read, until the turn's budget is spent. After that, a connection with input waits in a
-fair queue, and is not read. It is served one slice at a time, in this and the following turns.
+fair queue. It is served one slice at a time, in this and the following turns.
+
+A client that waits for its turn or for a commit is read ahead (``read_ahead.py``). While ``_ahead`` is set, all its
+input goes there, and the decoder is fed from there. Output to it waits until its socket is empty: the client may have
+closed, and any packet would then make it discard the input that it has yet to send.
 """
 
 import asyncio
@@ -17,20 +21,22 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.connection import AWAITED, BUFFERED
+from gateway.broker.core.model.connection import AWAITED, BUFFERED, OUTPUT_UNREAD
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
 from gateway.broker.core.session import probe
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.batched_reads import BatchedReads
+from gateway.broker.net.read_ahead import ReadAhead, Space
 from gateway.broker.net.ticker import Ticker
 from gateway.broker.net.turn_budget import TurnBudget
-from gateway.broker.net.unread import unread_input
+from gateway.broker.net.unread import unread_bytes, unread_input
 from gateway.common.base.fair_queue import FairQueue, Share
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.uplink_config import Login
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import PUBACK, PUBCOMP, PUBLISH
+from gateway.mqtt.pings import PingFinder
 
 CLOSE_MS: Final = 5_000  # how long a peer may take to read its last bytes
 LINGER_MS: Final = 1_000  # how long it may take to close its side after that
@@ -96,6 +102,8 @@ class Turn:
         self.high_water_bytes: int = 65_536
         self.budget = TurnBudget(router, now)
         self.waiting: FairQueue[MqttProtocol] = FairQueue()  # connections whose input is past the budget
+        self.read_ahead = Space()
+        self.withholding: dict[MqttProtocol, int] = {}  # output waits for the end of the input, until this time
         self.lingering: dict[MqttProtocol, int] = {}  # closing; aborted at this time
         self._call_soon = call_soon
         self._scheduled: bool = False
@@ -174,6 +182,8 @@ class Turn:
             self.budget.begin_slice()
             self.waiting.take_next().take_turn(now)
             self.touch()  # which renews the budget
+        if self.read_ahead.held and self.read_ahead.release_held():
+            self.touch()  # those may have nothing to read, and leave the room to the next
         self._work(now)
 
     def _work(self, now: int) -> None:
@@ -191,7 +201,10 @@ class Turn:
             self.touch()
 
     def sweep(self, now: int) -> None:
-        """Close the lingering connections that are flushed; abort the overdue ones."""
+        """Retry the spool and withheld output. Close the lingering connections that are flushed or overdue."""
+        self.read_ahead.retry()
+        for connection in self.withholding:
+            connection.retry_output()
         for connection, deadline in list(self.lingering.items()):
             if deadline <= now:
                 connection.abort()
@@ -230,6 +243,8 @@ class MqttProtocol:
         self._client: Connection | None = None  # None before connection_made() and once closing
         self._transport: asyncio.Transport | None = None
         self._paused: bool = False
+        self._ahead: ReadAhead | None = None
+        self._ping_finder: PingFinder | None = None  # has seen all input so far, while ``_ahead`` is set
         self._cut_off: Connection | None = None  # ended under backpressure: what it had sent is still to be counted
         self._written: int = 0  # bytes of the first of the client's unwritten pieces
         self._unwritten: int = 0  # bytes of the rest
@@ -269,15 +284,20 @@ class MqttProtocol:
         """Handle data or let it wait for its turn, then decide how the connection is read next."""
         client = self._client
         if client is None:
-            if self._cut_off is not None:
+            if self._ahead is not None:
+                self._ahead.append(data)
+            elif self._cut_off is not None:
                 self.turn.router.on_unread(self._cut_off, data)
             return  # a closing connection is read only to detect EOF
         turn = self.turn
         if client.congested:
             self._report_unsent()  # the congestion may have ended
-        client.decoder.feed(data)
         now = turn.time()
         turn.router.received(len(data))
+        if self._ahead is not None:
+            self._keep_for_later(client, self._ahead, data, now)
+            return
+        client.decoder.feed(data)
         if self._batched >= 0 or turn.has_room():  # nothing may overtake a batched read
             self._feed_core(client, now)
         else:
@@ -288,7 +308,117 @@ class MqttProtocol:
         if len(data) >= BATCH_BYTES or now - self._read_at < BATCH_GAP_MS or client.watch is not None:
             self._streak = 0
         self._read_at = now
-        self._batch(self._streak >= BATCH_AFTER and not self._paused and not client.closing)
+        self._batch(self._streak >= BATCH_AFTER and self._is_handled_at_once() and not client.closing)
+
+    def _is_handled_at_once(self) -> bool:
+        return not self._paused and self._ahead is None
+
+    def _follow_gate(self, client: Connection, now: int) -> None:
+        """Read the socket, read it ahead or leave it, whichever the state of the client asks for."""
+        reads_ahead = client.has_waiting_input() and client.connected and self._login is None
+        if reads_ahead and self._ahead is None:
+            self._batch(False)
+            self._ahead, self._ping_finder = ReadAhead(self.turn.read_ahead, self), PingFinder()
+            self._find_pings(client, client.decoder.undecoded(), now)
+        must_pause = client.blocked and not reads_ahead
+        if self._ahead is not None and self in self.turn.read_ahead.held:
+            must_pause = True
+        if must_pause != self._paused:
+            self._pause(must_pause)
+
+    def _keep_for_later(self, client: Connection, ahead: ReadAhead, data: bytes, now: int) -> None:
+        turn = self.turn
+        ahead.append(data)
+        client.read_ahead_bytes = ahead.size
+        client.read_ahead_at = now
+        self._find_pings(client, data, now)
+        if not turn.read_ahead.has_room():
+            turn.read_ahead.held[self] = None
+            self._pause(True)
+        elif self in turn.withholding:
+            turn.router.schedule_send(client)
+        turn.touch()
+
+    def _find_pings(self, client: Connection, data: bytes, now: int) -> None:
+        finder = self._ping_finder
+        count = 0 if finder is None else finder.count(data)
+        if count:
+            self.turn.router.on_pings_ahead(client, count, now)
+
+    def _refill(self, client: Connection, ahead: ReadAhead) -> int:
+        """Feed the decoder from what was read ahead, and return the number of bytes."""
+        data = ahead.take()
+        client.read_ahead_bytes = ahead.size
+        if data:
+            client.decoder.feed(data)
+        elif ahead.size:
+            self.turn.router.on_awaits_spool(client)
+        else:
+            self._end_read_ahead()
+        return len(data)
+
+    def _end_read_ahead(self) -> None:
+        self._ahead, self._ping_finder = None, None
+        self.turn.read_ahead.held.pop(self, None)
+        if self in self.turn.withholding:
+            self.retry_output()
+
+    def _discard_read_ahead(self) -> None:
+        """Count the messages that were read ahead on a connection which has ended, as far as they are in memory."""
+        ahead, cut_off = self._ahead, self._cut_off
+        if ahead is None:
+            return
+        if cut_off is None:
+            ahead.clear()
+        else:
+            while data := ahead.take():
+                self.turn.router.on_unread(cut_off, data)
+        if ahead.size == 0:
+            self._end_read_ahead()
+        self.turn.read_ahead.held.pop(self, None)
+        self._pause(ahead.size > 0)
+        self.turn.touch()
+
+    def on_room(self) -> None:
+        if self._client is not None:
+            self._follow_gate(self._client, self.turn.now())
+        self.turn.touch()
+
+    def on_loaded(self) -> None:
+        if self._client is None:
+            self._discard_read_ahead()
+        else:
+            self.turn.router.on_spool_loaded(self._client)
+            self.turn.touch()
+
+    def on_unreadable(self) -> None:
+        client = self._client
+        if client is not None:
+            self.turn.router.on_spool_unreadable(client, self.turn.now())
+            client.cut_off = False  # what follows the hole cannot be decoded
+        self._cut_off = None
+        self._discard_read_ahead()
+
+    def retry_output(self) -> None:
+        if self._client is not None:
+            self.turn.router.schedule_send(self._client)
+            self.turn.touch()
+
+    def _withholds_output(self, client: Connection, transport: asyncio.Transport, now: int) -> bool:
+        """Tell whether output has to wait, because the client may have closed with more input on its way."""
+        turn = self.turn
+        may_wait = not client.closing and not client.congested and not self._unwritten
+        if may_wait and 0 < client.out.size < turn.high_water_bytes and self._has_unread_flood(client, transport):
+            if now < turn.withholding.setdefault(self, now + client.pings.hold_ms):
+                return True
+        turn.withholding.pop(self, 0)
+        return False
+
+    def _has_unread_flood(self, client: Connection, transport: asyncio.Transport) -> bool:
+        if client.read_ahead_bytes < FLOOD_BYTES:
+            return False
+        sock = transport.get_extra_info("socket")
+        return sock is not None and unread_bytes(sock.fileno()) > 0
 
     def _note_urgency(self, client: Connection, publish: bool) -> None:
         self._streak = self._streak + 1 if client.urgency == BUFFERED else 0
@@ -320,7 +450,7 @@ class MqttProtocol:
         it over.
         """
         descriptor = self._batched
-        while not self._paused and self._client is not None:
+        while self._is_handled_at_once() and self._client is not None:
             try:
                 data = os.read(descriptor, BATCH_READ_BYTES)
             except BlockingIOError:
@@ -342,8 +472,14 @@ class MqttProtocol:
         self._batch(False)
         client = self._client
         if client is not None:
-            self._client = None
-            self.turn.router.on_closed(client, self.turn.now())
+            self._release(client, self.turn.now())
+
+    def _release(self, client: Connection, now: int) -> None:
+        self._client = None
+        self.turn.withholding.pop(self, 0)
+        self.turn.router.on_closed(client, now)
+        self._cut_off = client if client.cut_off else None
+        self._discard_read_ahead()
 
     def eof_received(self) -> bool:
         return False  # nobody half-closes MQTT: let the transport close
@@ -366,7 +502,10 @@ class MqttProtocol:
     def _end_if_handled(self) -> None:
         """End a lost connection, unless its last messages still wait. They precede its will."""
         client = self._client
-        if client is not None and (client.closing or not client.has_waiting_input()):
+        if client is None:
+            return
+        has_read_ahead = self._ahead is not None and not client.gate.reasons & OUTPUT_UNREAD
+        if client.closing or not (client.has_waiting_input() or has_read_ahead):
             self._end()
 
     def read_to_end(self) -> None:
@@ -406,6 +545,8 @@ class MqttProtocol:
             if client.aborted:
                 transport.abort()
                 return
+            if (self._ahead is not None or self.turn.withholding) and self._withholds_output(client, transport, now):
+                return
             if client.out.shares or self._unwritten:
                 self._write_pieces(client, transport)
             elif size:
@@ -415,14 +556,14 @@ class MqttProtocol:
                 client.flush.is_ack_awaited = False
                 _acknowledge_promptly(transport)
             if client.closing:
-                self._finish(client, transport, size > 0 or client.cut_off, now)
+                self._finish(client, transport, size > 0 or client.cut_off or client.must_linger, now)
             else:
                 congested = client.congested
                 router.on_writable(client, transport.get_write_buffer_size() + self._unwritten, now)
                 if (congested and not client.congested) or client.is_write_scheduled:
                     self.turn.touch()  # queued messages may follow
-                if client.blocked != self._paused:
-                    self._pause(client.blocked)
+                if client.blocked or self._paused:
+                    self._follow_gate(client, now)
         except Exception as e:
             self.turn.fault(self.peer, e)
             transport.abort()
@@ -455,7 +596,7 @@ class MqttProtocol:
         client = self._client
         if client is None:
             return
-        if self.turn.has_room() or client.decoder.buffered == 0:
+        if self.turn.has_room() or client.unhandled_bytes() == 0:
             self._feed_core(client, now)
         else:
             self._await_turn(client, now)
@@ -470,10 +611,10 @@ class MqttProtocol:
     def _await_turn(self, client: Connection, now: int) -> None:
         """Join the queue of connections with input. A blocked connection is resumed by the core instead."""
         if client.blocked or client.closing:
-            if client.blocked and not self._paused:
-                self._pause(True)
+            if client.blocked:
+                self._follow_gate(client, now)
             return
-        waiting_bytes = client.decoder.buffered
+        waiting_bytes: int = client.unhandled_bytes()
         cost = min(waiting_bytes, FLOOD_BYTES)
         if client.goes_first or PUBACK <= client.decoder.next_type() <= PUBCOMP:
             cost = cost // FIRST_WEIGHT + 1
@@ -481,8 +622,7 @@ class MqttProtocol:
         self.turn.router.on_awaits_turn(client, now)
         self.turn.waiting.join(self, self._share, cost)
         self.turn.touch()
-        if not self._paused:
-            self._pause(True)
+        self._follow_gate(client, now)
 
     def close_if_flushed(self) -> None:
         """Close unless bytes still wait to be sent."""
@@ -518,21 +658,25 @@ class MqttProtocol:
         """Handle packets until none is left, the core blocks the connection, or it has to wait for its next turn."""
         turn = self.turn
         router, budget, decoder = turn.router, turn.budget, client.decoder
-        unhandled_bytes = decoder.buffered
-        client.is_flooding = unhandled_bytes >= FLOOD_BYTES and not client.goes_first
+        undecoded_bytes = decoder.buffered
+        client.is_flooding = client.unhandled_bytes() >= FLOOD_BYTES and not client.goes_first
         try:
             while not client.blocked and not client.closing:
                 if budget.is_slice_over():
-                    budget.spend_bytes(unhandled_bytes - decoder.buffered)
-                    unhandled_bytes = decoder.buffered
+                    budget.spend_bytes(undecoded_bytes - decoder.buffered)
+                    undecoded_bytes = decoder.buffered
                     budget.begin_slice()
                     turn.touch()  # which renews the budget
-                    if unhandled_bytes > 0 and not turn.has_room():
+                    if client.unhandled_bytes() > 0 and not turn.has_room():
                         self._await_turn(client, now)
                         break
                 packet = decoder.next()
                 if packet is None:
-                    break
+                    ahead = self._ahead
+                    if ahead is None:
+                        break
+                    undecoded_bytes += self._refill(client, ahead)
+                    continue
                 if client.watch is not None:
                     probe.packet(client, packet, now)
                 client.urgency = AWAITED
@@ -546,11 +690,11 @@ class MqttProtocol:
         except Exception as e:  # not ``bad``: mypyc allows one type per name
             self.turn.fault(self.peer, e)
             self.abort()
-        budget.spend_bytes(unhandled_bytes - decoder.buffered)
+        budget.spend_bytes(undecoded_bytes - decoder.buffered)
         if self._is_lost:
             self._end_if_handled()
-        elif client.blocked != self._paused and self._client is not None:
-            self._pause(client.blocked)
+        elif (client.blocked or self._paused) and self._client is not None:
+            self._follow_gate(client, now)
 
     def _pause(self, pause: bool) -> None:
         self._paused = pause
@@ -579,14 +723,12 @@ class MqttProtocol:
         """
         turn = self.turn
         self._batch(False)
-        self._client = None
-        self._cut_off = client if client.cut_off else None
         turn.lingering[self] = now + CLOSE_MS
-        turn.router.on_closed(client, now)
+        self._release(client, now)
         if last_word and transport.can_write_eof() and not transport.is_closing():
             try:
                 transport.write_eof()
-                self._pause(False)
+                self._pause(self._ahead is not None)
             except OSError:  # the peer closed first
                 transport.abort()
         else:

@@ -1,7 +1,18 @@
-"""The input that a transport leaves in its socket when a write fails."""
+"""The input that waits in a socket, such as what a transport leaves there when a write fails."""
 
 import os
 import sys
+
+
+def unread_bytes(descriptor: int) -> int:
+    """Return the size of the input that waits in a socket; 0 if the socket is closed."""
+    import fcntl  # the command imports this module on Windows too
+    import termios
+
+    try:
+        return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
+    except (OSError, ValueError):
+        return 0
 
 
 def unread_input(descriptor: int) -> bytes:
@@ -9,11 +20,7 @@ def unread_input(descriptor: int) -> bytes:
 
     Call from ``connection_lost``: asyncio and uvloop close the socket right after that.
     """
-    import fcntl  # the command imports this module on Windows too
-    import termios
-
     try:
-        waiting_bytes = int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
-        return os.read(descriptor, waiting_bytes)
+        return os.read(descriptor, unread_bytes(descriptor))
     except OSError:
         return b""

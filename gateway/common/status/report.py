@@ -30,7 +30,7 @@ DOUBLES_MEANING: Final = (
 # causes of gaps besides the drop reasons, and of interruptions; these names are stored
 SEQ_GAP: Final = "seq_gap"
 REJECTED: Final = "rejected"
-UNREAD: Final = "unread"
+UNREAD: Final = "unread"  # only in stored records
 CRASH: Final = "crash"
 RESTORE: Final = "restore"
 NO_RECORDS: Final = "no_records"

@@ -1,10 +1,10 @@
 """Backpressure pauses only a connection's PUBLISH packets.
 
-While the store only has to commit, the connection is simply not read, and nothing is discarded. A store that is full or
-fails can take much longer. Then the PUBLISHes wait in a bounded buffer while acknowledgements, pings and subscriptions
-are processed, so a client can drain the queue that blocks it. When the buffer is full the socket is not read. If that
-would starve the connection (its acknowledgements or pings are stuck behind), reading resumes and further PUBLISHes are
-discarded and counted.
+While the store only has to commit, the connection's input simply waits, and nothing is discarded. A store that is full
+or fails can take much longer. Then the PUBLISHes wait in a bounded buffer while acknowledgements, pings and
+subscriptions are processed, so a client can drain the queue that blocks it. When the buffer is full the socket is not
+read. If that would starve the connection (its acknowledgements or pings are stuck behind), reading resumes and further
+PUBLISHes are discarded and counted.
 
 The publish rate limits pause a connection in the same way, instead of refusing its messages.
 
@@ -42,6 +42,9 @@ STARVED_MS: Final = 3000  # a connection with pending acknowledgements is starve
 
 def on_publish(core: Core, connection: Connection, session: Session, packet: Publish, now: i64) -> None:
     """Process a PUBLISH, or buffer it under backpressure. Raises PacketError."""
+    if core.is_winding_down and packet.qos > 0 and not connection.is_input:
+        _leave_to_publisher(core, connection, packet)
+        return
     paused = connection.paused
     if paused is None:
         _try_publish(core, connection, session, packet, connection.rate_limit is not None, False, now)
@@ -61,6 +64,13 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     paused.has_qos2_duplicate = paused.has_qos2_duplicate or (packet.qos == 2 and packet.dup)
     _count_bytes(core, paused, len(packet.frame) + PACKET_BYTES)
     _update_reading(core, connection, session, paused, now)
+
+
+def _leave_to_publisher(core: Core, connection: Connection, packet: Publish) -> None:
+    """Ignore a PUBLISH that arrives during a stop. It gets no acknowledgement, so its publisher sends it again."""
+    connection.must_linger = True
+    if packet.alias:
+        publish.resolve_alias(core, connection, packet)  # a later QoS 0 message may use the alias
 
 
 def _try_publish(
@@ -194,7 +204,7 @@ def connection_ended(core: Core, connection: Connection, session: Session, now: 
     buffered QoS 1 and 2 messages, and those that were not decoded yet.
     """
     paused = connection.paused
-    if paused is None and not connection.has_waiting_input():
+    if paused is None and not connection.has_waiting_input() and connection.read_ahead_bytes == 0:
         return
     connection.cut_off = True
     if paused is not None:

@@ -1,11 +1,11 @@
 """Slow a flood down without losing any of it.
 
 A connection floods while more of its input waits than one slice can handle. The driver lets such connections take turns
-(``net/connection.py``), and does not read them meanwhile, so TCP holds the rest at the sender. This module has what
-follows from that for the core:
+(``net/connection.py``), and reads them ahead meanwhile (``net/read_ahead.py``). This module has what follows from that
+for the core:
 
 - A flood stops before it has filled the RAM for uncommitted messages. The rest of that RAM is for everybody else.
-- The client's pings wait behind its messages, so they are answered without being read.
+- The client's pings wait behind its messages, so they may be answered before they are decoded (``pings.py``).
 - A connection that is behind is read to its end before another takes its session (``session/takeover.py``).
 - Senders that keep waiting show that the processor is the limit, unless they only send their buffers.
 """
@@ -14,8 +14,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound.publisher_acks import PINGRESP_FRAME
-from gateway.broker.core.log import drops
+from gateway.broker.core.inbound import pings
 from gateway.broker.core.log.write_stall import uncommitted_bytes
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import AWAITS_TURN, WAIT_FOR_COMMIT
@@ -46,7 +45,6 @@ def note_waiting(connection: Connection, now: i64) -> None:
         connection.is_behind = True
         connection.behind_since = now
         connection.burst_ends_at = 0
-        connection.ping_answered_at = now  # the wait of its next ping begins now at the earliest
     connection.waited_at = now
 
 
@@ -54,13 +52,13 @@ def check(core: Core, now: i64) -> None:
     """Look after the connections that are behind, and count them. Call it once a second."""
     bursts, crowding = 0, 0
     for connection in core.connections:
+        pings.answer_ahead(core, connection, now)
         if connection.has_waiting_input():
             note_waiting(connection, now)
         elif now - connection.waited_at > CAUGHT_UP_MS:
             connection.is_behind = False
         if not connection.is_behind:
             continue
-        _answer_stuck_ping(core, connection, now)
         if _sends_its_buffer(connection, now):
             bursts += 1
         elif connection.gate.reasons & AWAITS_TURN and connection.decoder.next_type() == PUBLISH:
@@ -68,27 +66,11 @@ def check(core: Core, now: i64) -> None:
     core.admission.is_crowded = crowding > bursts
 
 
-def _answer_stuck_ping(core: Core, connection: Connection, now: i64) -> None:
-    """Answer a ping that may wait behind messages, before its client gives up."""
-    if not connection.keep_alive_ms or not connection.connected or connection.closing or connection.policy.connects_out:
-        return
-    if now - connection.ping_answered_at >= connection.keep_alive_ms // 2:  # which is 1.5 times the client's own
-        connection.ping_answered_at = now
-        core.send(connection, PINGRESP_FRAME)
-
-
-def connection_lost(core: Core, connection: Connection) -> None:
-    """Note a possible gap if a PINGRESP may have reset a closed client, which discards what it has yet to send."""
-    was_answered = connection.is_behind and connection.ping_answered_at > connection.behind_since
-    if was_answered and not core.stopping and any(route.tally.at_qos0 for route in connection.routes.values()):
-        drops.note_unread(core, connection)
-
-
 def _sends_its_buffer(connection: Connection, now: i64) -> bool:
     """Tell a burst from a sender that is too fast. A buffer arrives at once, whereas the other's backlog grows."""
     record = connection.client_record
     if record is None:
         return False
-    if now - connection.behind_since <= BURST_ONSET_MS and connection.decoder.buffered >= BURST_BYTES:
+    if now - connection.behind_since <= BURST_ONSET_MS and connection.unhandled_bytes() >= BURST_BYTES:
         connection.burst_ends_at = record.messages + BURST_MESSAGES
     return record.messages < connection.burst_ends_at

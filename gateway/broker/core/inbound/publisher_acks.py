@@ -11,61 +11,17 @@ Commits are numbered in order: those up to ``core.log.durable_commit`` are on di
 written, and ``core.open_commit`` collects new changes.
 """
 
-from typing import Final
 from zlib import crc32
 
 from mypy_extensions import i64
 
-from gateway.broker.core.log.deferred_write import commit_all, is_uncommitted
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.commit import Waiter
 from gateway.broker.core.model.connection import PendingAck
 from gateway.broker.core.model.session import Connection, Route, Session
 from gateway.common.base.identity import quoted
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBACK, PUBCOMP, PUBREC, V5, Ack, Publish
 from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND
-
-PINGRESP_FRAME: Final = b"\xd0\x00"
-
-
-def send_pingresp(core: Core, connection: Connection) -> None:
-    """Send PINGRESP once the client's earlier QoS 0 messages are durable, since it is their only acknowledgement. Do
-    not wait if the disk is failing.
-    """
-    commit_number = connection.qos0_commit
-    committing = core.committing
-    if is_uncommitted(core, connection.qos0_offset):
-        commit_all(core)
-        commit_number = core.open_commit.number
-    elif committing is not None and committing.messages and committing.messages[0].offset <= connection.qos0_offset:
-        commit_number = max(commit_number, committing.number)  # a deferred write lands in a later commit
-    is_disk_failing = core.health.error_since != 0 or (committing is not None and committing.hangs)
-    if commit_number > core.log.durable_commit and not is_disk_failing:
-        if committing is not None and committing.number == commit_number:
-            core.send_after(committing, connection, PINGRESP_FRAME)
-            return
-        if core.open_commit.urgent or core.open_commit.due_at or core.open_commit.lazy_at:
-            core.send_after_commit(connection, PINGRESP_FRAME)
-            return
-    core.send(connection, PINGRESP_FRAME)
-
-
-def release_pingresps(core: Core) -> None:
-    """Send the pending PINGRESPs, so that a failing disk does not cause keep-alive timeouts."""
-    for commit in (core.committing, core.open_commit):
-        if commit is None:
-            continue
-        others: list[Waiter] = []
-        for waiter in commit.waiters:
-            connection = waiter.connection
-            if connection is None or waiter.data != PINGRESP_FRAME:
-                others.append(waiter)
-                continue
-            core.response_sent(connection)
-            if not connection.closed and not connection.closing:
-                core.send(connection, PINGRESP_FRAME)
-        commit.keep_waiters(others)
 
 
 def release_acks(core: Core, connection: Connection) -> None:

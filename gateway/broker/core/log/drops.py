@@ -20,7 +20,7 @@ from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.model.traffic import unknown_topic_of
 from gateway.common.base.commands import is_command
 from gateway.common.status.drop_reasons import QOS0_OFFLINE
-from gateway.common.status.report import REJECTED, UNREAD
+from gateway.common.status.report import REJECTED
 
 
 def drop_message(core: Core, sid: int, reason: str, message: Message, kind: int = LOST, queued: bool = True) -> None:
@@ -104,14 +104,6 @@ def reject_incoming(core: Core, connection: Connection, client_id: str, topic: s
     if len(notes.rejected) < REJECTIONS_MAX:
         notes.rejected.append(Rejected(client_id, why, topics))
     note_crash_risk(core, 0)
-
-
-def note_unread(core: Core, connection: Connection) -> None:
-    """Note a possible gap for the QoS 0 messages that a lost connection may still have had for the gateway."""
-    if core.outcomes.on:
-        for name in outcomes.topics_of(connection):
-            core.outcomes.add_loss(0, UNREAD, UNCERTAIN, name.encode(), NOW, NOW, 1)
-        note_crash_risk(core, 0)
 
 
 def drop_delayed(core: Core, reason: str, message: Message) -> None:

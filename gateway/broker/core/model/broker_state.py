@@ -377,6 +377,7 @@ class Core:
         self.has_streams: bool = False  # a service reads the log, and must hear of each commit
         self.has_engine: bool = False  # APPLICATION-type clients read from NATS or Kafka, not from the local store
         self.must_wake_services: bool = False  # the services must be woken
+        self.is_winding_down: bool = False  # the first step of a stop (wind_down.py)
         self.stopping: bool = False
         self.may_resume_publishers: bool = False  # paused publishers may be able to continue
         self.watches: list[Watch] = []  # active device probes
@@ -443,11 +444,7 @@ class Core:
     def send_after_commit(self, connection: Connection, data: bytes) -> None:
         """Send a response after the open commit. Too many pending responses pause reads."""
         self.open_commit.make_urgent()
-        self.send_after(self.open_commit, connection, data)
-
-    def send_after(self, commit: Commit, connection: Connection, data: bytes) -> None:
-        """Send a response after the given commit, which may be in progress."""
-        commit.add_waiter(Waiter(SEND, connection, None, 0, data))
+        self.open_commit.add_waiter(Waiter(SEND, connection, None, 0, data))
         connection.gate.response_deferred()
 
     def response_sent(self, connection: Connection) -> None:

@@ -38,7 +38,10 @@ Shrinkage = tuple[Segment, int, int, int]
 
 @final
 class Waiter:
-    """An action that runs after a commit. ``value`` is a packet id or their limit, and ``data`` a packet or filter."""
+    """An action that runs after a commit. ``data`` is a packet or a filter.
+
+    ``value`` is a packet id, the limit of the packet ids, or the time at which a PINGRESP stops waiting.
+    """
 
     def __init__(
         self, kind: int, connection: Connection | None, session: Session | None, value: int, data: bytes

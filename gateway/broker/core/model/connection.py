@@ -35,12 +35,13 @@ APPLICATION: Final = 2  # a persistent session to which a [[client_type]] rule g
 BATCH_MAX: Final = 200  # PUBLISHes and PUBRELs of one batch of an APPLICATION
 FILL_MAX: Final = 256  # queued messages that any other connection is sent in one go
 
-# why a connection is not being read
+# why a connection's packets are not being handled
 CONNECTING: Final = 1  # between CONNECT and CONNACK
 PUBLISHES_PAUSED: Final = 2  # see backpressure.py
 OUTPUT_UNREAD: Final = 4  # the client does not read its responses
 RESPONSES_PENDING: Final = 8
 AWAITS_TURN: Final = 16  # other connections are served first
+AWAITS_SPOOL: Final = 32  # its next input has to return from the disk
 
 PENDING_MAX: Final = 2048  # responses of one connection that may wait for a commit
 
@@ -67,6 +68,10 @@ class ReadGate:
         self.reasons &= ~reason
         return last
 
+    def has_deferred(self) -> bool:
+        """Tell whether a response waits for a commit."""
+        return self._pending > 0
+
     def response_deferred(self) -> None:
         self._pending += 1
         if self._pending > PENDING_MAX:
@@ -76,6 +81,16 @@ class ReadGate:
         """Record that a pending response was sent; return True if reading resumes as a result."""
         self._pending -= 1
         return self._pending <= PENDING_MAX // 2 and self.open(RESPONSES_PENDING)
+
+
+@final
+class Pings:
+    """A client's PINGREQs that were read, but not decoded yet (pings.py)."""
+
+    def __init__(self) -> None:
+        self.hold_ms: i64 = 0  # the longest that an answer waits for the client's earlier messages
+        self.ahead_due_at: list[int] = []  # when each of those without an answer gets one
+        self.answered_ahead: i64 = 0
 
 
 @final
@@ -184,6 +199,7 @@ class BaseConnection:
         self.closing: bool = False
         self.closed: bool = False
         self.aborted: bool = False  # close without waiting for the unsent bytes
+        self.must_linger: bool = False  # the peer may still be sending, and a reset could cost it acknowledgements
         # the handshake
         self.version: int = 0
         self.connect: Connect | None = None
@@ -212,7 +228,9 @@ class BaseConnection:
         self.behind_since: i64 = 0
         self.waited_at: i64 = 0  # the last time
         self.burst_ends_at: i64 = 0  # the client's count of messages up to which it is taken to send its buffer
-        self.ping_answered_at: i64 = 0
+        self.read_ahead_bytes: i64 = 0  # input that the driver keeps for the decoder
+        self.read_ahead_at: i64 = 0  # when the last of it arrived
+        self.pings = Pings()
         self.routed_since_pause: i64 = 0  # deliveries caused since the last pause
         self.rate_limit: Meter | None = None  # publish rate limit
         self.was_rate_limited: bool = False  # the rate limit was hit before
@@ -248,9 +266,12 @@ class BaseConnection:
         """Whether its input is handled before that of floods."""
         return self.is_input or self.is_taken_over
 
+    def unhandled_bytes(self) -> i64:
+        return self.decoder.buffered + self.read_ahead_bytes
+
     def has_waiting_input(self) -> bool:
         """Tell whether input waits that the gateway will soon handle, at its next turn or after a commit."""
-        if self.gate.reasons & AWAITS_TURN:
+        if self.gate.reasons & (AWAITS_TURN | AWAITS_SPOOL):
             return True
         paused = self.paused
         return paused is not None and paused.cause == WAIT_FOR_COMMIT and not paused.keeps_reading

@@ -93,6 +93,7 @@ class Inflight:
         self.used: i64 = 0  # window slots occupied on the current connection
         self.staged: i64 = 0  # deliveries in state STAGED
         self.points: i64 = 0  # of the deliveries that occupy slots
+        self.is_shut: bool = False  # the gateway stops, so no further message is sent
         self.may_probe: bool = False  # the next message is sent whatever ``points`` is
         self.unsent_parts: dict[int, Delivery] = {}  # by packet id: the rest of a message that is sent in parts
         self.has_sent_parts: bool = False
@@ -118,7 +119,7 @@ class Inflight:
 
     def is_full(self, window: i64) -> bool:
         """Tell whether the next message must wait for an acknowledgement."""
-        return self.used >= window or (self.points >= points_limit(window) and not self.may_probe)
+        return self.used >= window or self.is_shut or (self.points >= points_limit(window) and not self.may_probe)
 
     def room_for_points(self, window: i64) -> i64:
         return max(points_limit(window) - self.points, 0) + POINTS_OVER

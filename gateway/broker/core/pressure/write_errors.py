@@ -16,7 +16,8 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.broker.core.inbound import delayed
-from gateway.broker.core.inbound.publisher_acks import release_acks, release_pingresps
+from gateway.broker.core.inbound.pings import release_pingresps
+from gateway.broker.core.inbound.publisher_acks import release_acks
 from gateway.broker.core.log.durable_queue import drop_entry
 from gateway.broker.core.log.group_commit import pending_targets
 from gateway.broker.core.log.write_stall import RETRY_MS, can_postpone, clear_error, postpone_messages
@@ -66,8 +67,7 @@ def check_hang(core: Core, now: i64) -> None:
     ):
         committing.note_hang()
         core.alarms.append("the disk is not responding")
-    if core.health.error_since or (committing is not None and committing.hangs):
-        release_pingresps(core)
+    release_pingresps(core, now)
 
 
 def failed(core: Core, text: str, now: i64) -> None:

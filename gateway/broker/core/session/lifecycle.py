@@ -15,7 +15,7 @@ These rules must hold:
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound import backpressure, floods
+from gateway.broker.core.inbound import backpressure
 from gateway.broker.core.inbound.delayed import OFFERS_DELAYED
 from gateway.broker.core.log import drops, history_scope, outcomes, quota_shares
 from gateway.broker.core.log.deferred_write import commit_for_session
@@ -61,6 +61,7 @@ from gateway.mqtt.encode import encode, fit
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.fields import check_topic_name
 from gateway.mqtt.packets import V5, V31, Connack, Connect, Disconnect, Properties
+from gateway.mqtt.pings import ping_hold_ms
 from gateway.mqtt.reasons import (
     BAD_AUTHENTICATION_METHOD,
     BAD_USER_NAME_OR_PASSWORD,
@@ -424,6 +425,7 @@ def apply_properties(core: Core, connection: Connection, connect: Connect) -> No
     )
     keep_alive = server_keep_alive(core, connect) or connect.keep_alive
     connection.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
+    connection.pings.hold_ms = ping_hold_ms(keep_alive)
 
 
 def connack(
@@ -534,8 +536,6 @@ def detach(
 ) -> None:
     """Detach the session from its connection. A ``clean`` end discards the will; ``why`` is for the log."""
     backpressure.connection_ended(core, connection, session, now)
-    if not clean:
-        floods.connection_lost(core, connection)
     connection.session = None
     if core.flush is not None:
         core.flush.forget(connection)

@@ -2,7 +2,8 @@
 
 A device that has sent its buffer may close and connect again before the gateway has read all of it. A takeover would
 discard the rest, and put the new messages before the old ones. So the previous connection goes before all floods until
-it has caught up or has ended, for WAIT_MS at most.
+it has caught up or has ended, for WAIT_MS at most. If the previous connection then only has input left that was read
+ahead, the new connection is refused, and its client tries again.
 """
 
 from typing import Final
@@ -33,6 +34,12 @@ def _has_messages_left(connection: Connection) -> bool:
     return not connection.closing and (connection.has_waiting_input() or connection.is_behind)
 
 
+def _has_finished_sending(connection: Connection, now: i64) -> bool:
+    """Tell a connection with a long rest from one whose client still sends, and which would never catch up."""
+    has_rest = not connection.closing and connection.read_ahead_bytes > 0
+    return has_rest and now - connection.read_ahead_at >= WAIT_MS // 2
+
+
 def take_due(core: Core, now: i64) -> list[Connection]:
     """Return the connections whose wait has ended."""
     due: list[Connection] = []
@@ -40,6 +47,9 @@ def take_due(core: Core, now: i64) -> list[Connection]:
     for takeover in core.admission.takeovers:
         if now < takeover.deadline and _has_messages_left(takeover.previous):
             waiting.append(takeover)
+        elif _has_finished_sending(takeover.previous, now):
+            takeover.previous.is_taken_over = False
+            turn_away(core, takeover.connection, SERVER_BUSY, "its previous connection still has messages")
         else:
             takeover.previous.is_taken_over = False
             due.append(takeover.connection)

@@ -163,7 +163,7 @@ class EdgeSession:
         self._subscribed, self._subscribed_at = True, upstream.context.turn.now()
 
     def _request_confirmation(self) -> None:
-        """Ping the broker. Its answer confirms all that was sent before."""
+        """Ping the broker. A prompt answer confirms all that was sent before."""
         self._awaits_confirmation, self._bytes_being_confirmed = True, self.history_bytes
         self._confirm_at = self._upstream.context.turn.now() + CONFIRM_MS
         self.node.ask()
@@ -171,6 +171,10 @@ class EdgeSession:
 
     def _on_confirmed(self, sent_at: int) -> None:
         now = self._upstream.context.turn.now()
+        if not self.link.is_proof(now - sent_at):
+            self._upstream.confirmed(now - sent_at)  # which narrows the window
+            self.link.ping(self._on_confirmed)
+            return
         self._awaits_confirmation = False
         self.history_bytes -= self._bytes_being_confirmed
         self.node.confirmed(now)

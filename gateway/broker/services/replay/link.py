@@ -1,7 +1,8 @@
 """A clean MQTT session that publishes at QoS 0 and uses PINGREQ to confirm that the broker received the messages.
 
-A broker answers PINGREQ only after it has read everything before it. Unlike the general client, this one writes whole
-batches, and uses connections opened by the uplink's connection code.
+A broker answers PINGREQ only after it has read everything before it. A busy Forebay also answers a ping that has waited
+for long, so only a prompt answer is a proof. Unlike the general client, this one writes whole batches, and uses
+connections opened by the uplink's connection code.
 
 ``HostWatch`` and ``EdgeSession`` use a ``Link`` for one connection: they await ``open``, then call ``ping`` and
 ``check`` periodically. Every end goes through ``abort``, which drops the callbacks of unanswered pings, so that they
@@ -32,11 +33,13 @@ from gateway.mqtt.packets import (
     Suback,
     Subscribe,
 )
+from gateway.mqtt.pings import ping_hold_ms
 from gateway.mqtt.reasons import reason_name
 
 RESPONSE_TIMEOUT_S: Final = 20.0  # timeout for a CONNACK or SUBACK
 PING_TIMEOUT_MS_MIN: Final = 5000  # shortest timeout for a PINGRESP
 CLOSE_S: Final = 2.0
+CLOCKS_DIFFER_PERCENT: Final = 10  # by which a time that the broker measures may be longer
 INBOUND_BYTES_MAX: Final = 1_048_576
 _PINGREQ: Final = b"\xc0\x00"
 _WITH_WILL: Final = 0x04  # the MQTT 5 reason code "Disconnect with Will Message"
@@ -130,6 +133,10 @@ class Link(asyncio.Protocol):
         self.pinged_at = self._now()
         self._pings.append(Ping(self.pinged_at, on_response))
         self._write(_PINGREQ)
+
+    def is_proof(self, round_trip_ms: int) -> bool:
+        """Tell whether a ping's answer has come so soon that the broker must have handled all earlier messages."""
+        return round_trip_ms < ping_hold_ms(self.keep_alive_ms // 1000) * (100 - CLOCKS_DIFFER_PERCENT) // 100
 
     def check(self) -> None:
         """Close the connection if a ping has waited longer than the keep alive."""

@@ -2,8 +2,9 @@
 
 import pytest
 
-from gateway.broker.core.inbound import floods
+from gateway.broker.core.model.outcomes import NOW, UNCERTAIN
 from gateway.common.base.limits import Collector
+from gateway.common.status.report import describe
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig
 from tests.support.mqtt import wire_format as mqtt
@@ -34,24 +35,15 @@ def test_a_publish_that_is_refused_for_its_topic_leaves_a_gap(topic):
     assert (site.report()["verdict"], causes(site)) == ("unknown", ["rejected"])
 
 
-@pytest.mark.parametrize(
-    ("qos", "is_pinged", "says_goodbye", "gaps"),
-    [(0, True, False, ["unread"]), (0, True, True, []), (0, False, False, []), (1, True, False, [])],
-)
-def test_a_flood_that_ends_after_a_pingresp_may_have_lost_its_rest(qos, is_pinged, says_goodbye, gaps):
+def test_a_stored_gap_of_a_cause_that_no_longer_occurs_is_still_reported():
     site = ReportRig()
     site.collector()
-    logger = connect(site.b, "logger", clean=True, expiry=0)
-    logger.publish("line/t", b"1", qos)
-    floods.note_waiting(logger.link.client, site.b.now)
-    site.wait(500)
-    if is_pinged:
-        logger.link.send(b"\xc0\x00")
-    if says_goodbye:
-        logger.link.send(mqtt.disconnect(5))
-    logger.drop()
+    connect(site.b, "logger", clean=True, expiry=0).publish("line/t", b"1", 0)
+    site.b.router.core.outcomes.add_loss(0, "unread", UNCERTAIN, b"line/t", NOW, NOW, 1)
     site.wait(70_000)
-    assert causes(site) == gaps
+    site.stop()
+    site.restart()
+    assert causes(site) == ["unread", "gateway_down"] and "closed its connection" in describe("unread")
 
 
 @pytest.mark.parametrize(("topic", "gaps"), [("line/t", ["no_session"]), ("other", [])])

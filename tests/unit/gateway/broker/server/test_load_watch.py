@@ -27,6 +27,11 @@ class Watched:
             self.watch.tick(self.loop.now)
         return self.watch.status(self.loop.now)
 
+    def work_off_backlog(self):
+        self.loop.ms_per_reading = 0
+        self.loop.finish()
+        self.loop.ms_per_reading = 10
+
 
 def test_senders_that_keep_waiting_are_an_overload_until_they_no_longer_do():
     site = Watched(5)
@@ -35,6 +40,7 @@ def test_senders_that_keep_waiting_are_an_overload_until_they_no_longer_do():
     (found,) = overload.find(status | {"inputs": []})
     assert "too slow for the broker; it takes" in found.text and "from 5 clients" in found.text
     assert "has lost none" in found.text
+    site.work_off_backlog()
     assert "overload" in site.run(20, messages=1, turns=20)
     assert "overload" not in site.run(40, messages=1, turns=3)
 

@@ -72,6 +72,7 @@ def test_realm_without_a_file_checks_the_gateways_passwords_unless_told_not_to(t
     files = UserFiles(settings, Mock())
     files.fill(limits, settings)
     realm = limits.realms[row.id]
-    assert files.logins(settings) == {row.id: (None if is_open else files.passwords.verify, "off")}
+    logins = files.logins(settings)[row.id]
+    assert (logins.verify, logins.certificate_user) == (None if is_open else files.passwords.verify, "off")
     assert (realm.trusts_names, realm.foreign_users, realm.users.certificates) == (is_open, is_open, False)
     assert realm.acl.closed and limits.acl is None

@@ -129,12 +129,16 @@ def test_pings_are_answered_while_the_disk_hangs() -> None:
     for _ in range(2):  # the first is on its way, the second in the open commit
         node.publish("spBv1.0/g/NDATA/n", b"x", 0)
         node.send(PING)
-    b.advance(4000)
+    b.advance(11_000)
     node.expect_nothing()
     b.advance(2000)
     node.expect("PINGRESP")
     node.expect("PINGRESP")
-    node.ping()
+    node.send(PING)
+    b.advance(11_000)
+    node.expect_nothing()  # a prompt answer would confirm the messages
+    b.advance(2000)
+    node.expect("PINGRESP")
     assert b.router.take_alarms() == ["the disk is not responding"]
     b.release()
     node.expect_nothing()
@@ -204,7 +208,7 @@ def test_hanging_disk_answers_the_ping_and_keeps_the_other_responses_for_later()
     node.publish("t", b"x", 0, retain=True)
     node.ack("PUBREL", 1)
     node.send(PING)
-    b.advance(6000)
+    b.advance(13_000)
     assert [got.type for got in node.drain()] == ["PINGRESP"]
     b.release()
     assert [got.type for got in node.drain()] == ["PUBCOMP"]

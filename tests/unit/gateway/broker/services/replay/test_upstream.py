@@ -10,6 +10,7 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.replay import edge_session, upstream
 from gateway.broker.services.replay.link import Link
 from gateway.broker.services.uplink.connect import DialError
+from gateway.mqtt.pings import ping_hold_ms
 from sparkplug._replay.live_feed import LIVE_MS
 from sparkplug._replay.outbound_session import node_death
 from tests.support.mqtt import wire_format as mqtt
@@ -106,6 +107,21 @@ async def test_a_failure_is_shown_and_retried_later_and_only_a_connect_uses_a_bd
         rig.upstream.abort(rig.node, "reset")
         await rig.serve()
     assert [call.args[0] for call in rig.node.start.call_args_list] == [0, 1]
+
+
+async def test_an_answer_that_a_busy_gateway_may_have_sent_early_confirms_nothing(rig):
+    rig.node.unconfirmed = True
+    await rig.start()
+    link = rig.links[0]
+    link.keep_alive_ms = 60_000
+    for _ in range(3):
+        rig.now += ping_hold_ms(60)
+        rig.answer_ping()
+        assert link.waiting_ms == 0, "it pings again"
+    rig.node.confirmed.assert_not_called()
+    rig.now += 10_000
+    rig.answer_ping()
+    rig.node.confirmed.assert_called_once()
 
 
 @pytest.mark.parametrize(("answers", "rewinds"), [(0, 1), (1, 1), (2, 0)])
