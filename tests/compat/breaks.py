@@ -38,6 +38,9 @@ OF_INTERFACE: dict[str, str] = {
     r"json collector add \.raised ": "lacks `raised`",
     r"json (config export|uplink add) \S*\.(catch_up|max_inflight|queue_qos0|status_topics) ": _NOW_DEFAULTS,
     r"problem (collector|uplink)_(loses|discards)_": "`messages_not_queued` is no longer raised",
+    r"cli forebay source replace --finish ": "`source replace --finish`",
+    r"operation POST /sources/replace \(finish\)": "API's `finish`",
+    r"(doctor-code|problem) former_device_sends\b": "`former_device_sends`",
     r"problem collector_window_full ": "A collector behind a fixed window",
 }
 

@@ -13,12 +13,13 @@ class TieRig:
         self.possible_doubles = self.commits = 0
         self._limits = limits
 
-    def decide(self, values, arrived, topic="press", is_dup=False):
+    def decide(self, values, arrived, topic="press", is_dup=False, sender=None):
         """Return the tie of each value."""
         prepare_points(topic, values)
         grouped = readings_in(topic, values)
         self.offset += 1
         arrival = Arrival(self.memory, self.offset, arrived)
+        arrival.sender = sender
         arrival.is_retransmitted = is_dup
         arrival.decide(grouped.readings)
         assert arrival.has_ties or not any(grouped.ties()), "a message without ties is delivered with 0"
@@ -34,6 +35,6 @@ class TieRig:
         self.memory.assume_lost(now)
 
     def restart(self, now):
-        saved = pack_memory(self.memory)
+        saved = pack_memory(self.memory, [])
         self.crash(now)
         restore_memory(self.memory, saved)

@@ -6,6 +6,7 @@ from gateway.broker.core.client.policy import reader_of
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.first_messages import FirstMessages
 from gateway.broker.core.model.session import Session
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.state_port import StatePort
@@ -68,3 +69,15 @@ class RevisionPort:
         commit_all(self._core)
         self._core.open_commit.make_urgent()
         self._core.commit_by(now)
+
+    def await_first_messages(self, filters: list[str]) -> None:
+        """Watch these filters in place of the earlier ones."""
+        if filters != self._core.first_messages.filters:
+            self._core.first_messages = FirstMessages(filters)
+            self._core.subscriptions.generation += 1  # a message is noticed when its route is looked up
+
+    def take_first_messages(self) -> list[str]:
+        """Return the watched filters that have had a message since the last call."""
+        heard = list(self._core.first_messages.heard)
+        self._core.first_messages.heard.clear()
+        return heard

@@ -34,7 +34,7 @@ def convert_to_ties(connection: sqlite3.Connection, data_dir: Path) -> None:
         memory = _memory_in(path.read_bytes())
         if memory is not None:
             mark = tie_file.new_mark()
-            replace(data_dir / tie_file.NAME, tie_file.content(mark, pack_memory(memory)))
+            replace(data_dir / tie_file.NAME, tie_file.content(mark, pack_memory(memory, None)))
             connection.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, ?)", (MARK_KEY, mark))
             connection.commit()  # the old file may go only once the new file counts
     except (OSError, ValueError, struct.error, zlib.error) as error:

@@ -102,6 +102,7 @@ class TopicTags:
         self.is_moved = is_moved  # that is not the topic of its messages
         self.rules = rules
         self._renamed: dict[str, int] | None = None  # for ``renamed_to``; made when it is needed
+        self._first_addresses: dict[str, str] | None = None  # for ``first_address_for``; likewise
         self._wholes: list[TagRule] | None = None  # the rows for all parts; likewise
         self._of_parts: dict[str, TagRule] = {}  # made from those, by address
 
@@ -126,6 +127,25 @@ class TopicTags:
         if wholes is None:
             wholes = self._wholes = [rule for rule in self.rules.values() if rule.address.endswith(ALL_PARTS)]
         return wholes
+
+    def joins_series(self) -> bool:
+        """Tell whether a series may also get the values of another topic, or of several addresses."""
+        return self.is_moved or len(self._later_addresses()) > 0
+
+    def first_address_for(self, address: str) -> str:
+        """Return the first of the addresses whose values get the same name as those of this address."""
+        return self._later_addresses().get(address, address)
+
+    def _later_addresses(self) -> dict[str, str]:
+        later = self._first_addresses
+        if later is None:
+            later = self._first_addresses = {}
+            first_by_name: dict[str, str] = {}
+            for rule in self.rules.values():
+                first = first_by_name.setdefault(rule.name, rule.address) if rule.is_stored else rule.address
+                if first != rule.address:
+                    later[rule.address] = first
+        return later
 
     def can_give(self, name: str, address: str) -> bool:
         """Tell whether any value can be stored under a name, which this address has had."""

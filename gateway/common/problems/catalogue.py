@@ -584,23 +584,13 @@ TABLE_COVERS_OTHER: Final = _surveyed(
     recovery="the tags of {subject} no longer apply to another machine",
     link=Link("Change the topics", "/sources/topics?name={name}", "Give each machine its own topics.", True),
 )
-FORMER_DEVICE_SENDS: Final = _surveyed(
-    name="former_device_sends",
-    message="the former device of {subject} still sends on {topic}, so two devices feed one series",
-    step="store its values apart: `forebay source replace --finish {arg}`",
-    general_step="store its values apart with `forebay source replace NAME --finish`",
-    ends="when the replacement is finished",
-    begins="a [replaced device](../change/machines.md#replace-a-device-or-a-plc) sends after its successor has begun",
-    recovery="the former device of {subject} no longer feeds its series",
-    link=Link("Finish the replacement", "/sources/replace?name={subject}&finish=on", "Store its values apart.", True),
-)
 COUNT_RESTARTED: Final = _surveyed(
     name="count_restarted",
     message="the new device of {subject} counts {names} from a lower value, so the series runs backwards",
     step="continue the count: `forebay source replace {arg} --counter {counter}`; "
     "its result gives the resend that corrects the rows since the swap",
     general_step="continue the count with `forebay source replace NAME --counter NAME`",
-    ends="when the count is continued or the replacement is finished, or a day after the swap",
+    ends="when the count is continued, or a day after the swap",
     begins="a meter that was [replaced before the swap](../change/machines.md#continue-the-count-of-a-meter) "
     "has a successor with a lower count",
     recovery="the count of {subject} needs no further step",

@@ -39,7 +39,6 @@ OF_MACHINES: Final[Mapping[str, Fault]] = {
     "named_field_stopped": Fault("no longer sends some values", "no longer send some values"),
     "values_misread": Fault("has values that are stored wrongly", "have values that are stored wrongly"),
     "table_covers_other": Fault("has tags that apply to another machine", "have tags that apply to other machines"),
-    "former_device_sends": Fault("still gets values from a former device", "still get values from former devices"),
     "count_restarted": Fault("has a counter that ran backwards", "have counters that ran backwards"),
     "topic_uncollected": Fault("has topics that reach no destination", "have topics that reach no destination"),
     "node_without_birth": Fault("sends data without a birth", "send data without a birth"),

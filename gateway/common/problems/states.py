@@ -28,7 +28,6 @@ OF_SOURCES: Final[Mapping[str, str]] = {
     "number_became_text": "unreadable",
     "values_misread": "wrong values",
     "table_covers_other": "wrong values",
-    "former_device_sends": "wrong values",
     "count_restarted": "wrong values",
     "named_field_stopped": "values missing",
     "topic_uncollected": "partly collected",

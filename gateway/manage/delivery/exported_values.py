@@ -7,6 +7,8 @@ last message with that moment. So a device with a stopped clock that sends 1, 0 
 from collections import defaultdict
 from typing import Final, final
 
+from gateway.broker.core.model.message import Message
+from gateway.common.base.carried_decisions import ties_in
 from gateway.connectors.collect.value_table import Entry, Values
 
 REMEMBERED: Final = 200_000  # at least so many of the latest moments, and at most twice as many
@@ -18,6 +20,17 @@ class ExportedValues:
         # The hash of each moment's values, by the hash of the moment
         self._latest: dict[int, int] = {}
         self._earlier: dict[int, int] = {}
+
+    def is_repeat(self, message: Message, arrived: int) -> bool:
+        """Tell whether the gateway has taken the next message for an earlier one, as it takes a retransmission."""
+        original = message.original()
+        if not original.offset:
+            return False
+        key = hash((message.topic, arrived, message.serial(), ties_in(message.props)))
+        content = hash(message.payload)
+        is_known = self._last_hash(key) == content
+        self._remember({key: content})
+        return is_known
 
     def new_among(self, values: list[Values], entry: Entry, ties: bytes) -> list[Values]:
         """Return the values of the next message that are no repeats.
@@ -31,16 +44,19 @@ class ExportedValues:
                 readings[moment].append((value.get("value"), value.get("quality")))
         hashes = {moment: hash(repr(own)) for moment, own in readings.items()}
         repeated = {moment for moment, own in hashes.items() if own == self._last_hash(moment)}
+        self._remember(hashes)
+        return [value for moment, value in zip(moments, values, strict=True) if moment not in repeated]
+
+    def _remember(self, hashes: dict[int, int]) -> None:
         if len(self._latest) >= REMEMBERED:
             self._earlier, self._latest = self._latest, {}
         self._latest.update(hashes)
-        return [value for moment, value in zip(moments, values, strict=True) if moment not in repeated]
 
     def _last_hash(self, moment: int) -> int | None:
         return self._latest.get(moment, self._earlier.get(moment))
 
 
 def _moment_of(value: Values, entry: Entry, ties: bytes) -> int | None:
-    """Return None for a value that is dated by its arrival, which is never a repeat."""
+    """Return None for a value that is dated by its arrival, which only its whole message can repeat."""
     time = value.get("timestamp")
     return None if time in (None, entry.time) else hash((entry.topic, value.get("name"), time, ties))

@@ -26,6 +26,8 @@ class PeriodValues:
         yield HEADER
         exported = ExportedValues()
         for stored, births in messages:
+            if exported.is_repeat(stored.message, stored.arrived):
+                continue
             entry = entry_of_message(stored, births)
             values = exported.new_among(self._values(entry), entry, ties_in(stored.message.props))
             yield from (line_of(entry, value) for value in values)

@@ -12,8 +12,6 @@ from gateway.broker.history.revisions.revisions import NOBODY
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.records import Record, Records
 from gateway.broker.machines.sources import of_topic, topics_text
-from gateway.broker.report.state import NEVER
-from gateway.broker.report.traffic_summary import seen_in
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import ALL_PARTS
 from gateway.common.base.topics import overlap, without_share
@@ -29,8 +27,7 @@ from gateway.manage.doctor.table_findings import TableFault
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_directory import LISTED_MS
 from gateway.manage.machines.source_lookup import read_records, traffic_rows
-from gateway.manage.machines.swaps import last_sent
-from gateway.manage.machines.table_faults import Intrusion, feeding_formers, intruders_of, shadowed_tables
+from gateway.manage.machines.table_faults import Intrusion, intruders_of, shadowed_tables
 
 FAULTS_MAX: Final = 20  # of each kind
 _NAMED_MAX: Final = 3
@@ -52,7 +49,7 @@ def problems(gateway: Gateway, settings: Settings) -> list[Found]:
         for record, own in _intrusions(records, with_tables, utc_ms() - LISTED_MS, of_logins=True)
     ]
     found += _restarted_counts(gateway, records, with_tables)
-    return [*found, *_returned_devices(gateway, records, with_tables), *_stopped_fields(gateway, records, settings)]
+    return [*found, *_stopped_fields(gateway, records, settings)]
 
 
 def _intrusions(
@@ -74,19 +71,6 @@ def _to_change(record: Record, intrusions: list[Intrusion]) -> str:
     return intrusions[0].sent.sender.name if intrusions[0].table.part.is_former else record.name
 
 
-def _returned_devices(gateway: Gateway, records: Records, rules: list[SourceRule]) -> Iterator[Found]:
-    unfinished = [(rule, parts) for rule in rules if (parts := feeding_formers(rule, records))]
-    seen = seen_in(traffic_rows(gateway), 0, NEVER) if unfinished else {}
-    for rule, feeding in unfinished:
-        sent = [one.times for part in rule.present_parts for one in records.sent_within(part.filter)]
-        began = min((times.first for times in sent), default=NEVER)
-        if any(last_sent([part], seen) > began for part in feeding):  # only then are the revisions worth reading
-            began = _began(gateway, rule, [(times.first, times.last) for times in sent])
-        if parts := [part for part in feeding if began and last_sent([part], seen) > began]:
-            topic = topics_text([part.filter for part in parts], _NAMED_MAX)
-            yield catalogue.FORMER_DEVICE_SENDS.found(records.of_declaration(rule.name).name, topic=topic)
-
-
 def _restarted_counts(gateway: Gateway, records: Records, rules: list[SourceRule]) -> Iterator[Found]:
     """The history is searched only on the day after the swap of a device that was replaced in advance."""
     for rule in (rule for rule in rules if rule.also):
@@ -106,23 +90,6 @@ def _restarted_counts(gateway: Gateway, records: Records, rules: list[SourceRule
                 name=names[0],
                 counter=" --counter ".join(map(argument, names)),
             )
-
-
-def _began(gateway: Gateway, rule: SourceRule, times: list[tuple[int, int]]) -> int:
-    """Return when the new device has first fed the series, or 0. A spare may have sent long before."""
-    if not times:
-        return 0
-    revisions = stored_revisions(gateway.data_dir, gateway.settings, lambda _warning: None)
-    if (timeline := revisions.books[NOBODY].tags.get(rule.filter)) is None:
-        return 0
-    steps = timeline.by_time
-    series = revisions.texts.tag_set(rule.filter, steps[-1].digest).series
-    replaced_at = 0
-    for step in reversed(steps):
-        if not step.digest or revisions.texts.tag_set(rule.filter, step.digest).series != series:
-            break
-        replaced_at = step.start
-    return min((max(first, replaced_at) for first, last in times if last >= replaced_at), default=0)
 
 
 def _stopped_fields(gateway: Gateway, records: Records, settings: Settings) -> Iterator[Found]:

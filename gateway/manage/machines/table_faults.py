@@ -7,7 +7,6 @@ from gateway.broker.machines.records import Owned, Record, Records, Sent
 from gateway.common.base.acl import covers
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import Part
-from gateway.manage.machines.swaps import implied_formers
 
 
 class Intrusion(NamedTuple):
@@ -44,10 +43,3 @@ def shadowed_tables(rules: list[SourceRule]) -> Iterator[tuple[SourceRule, Sourc
         for part in rule.parts:
             if first.setdefault(part.filter, rule) is not rule:
                 yield rule, first[part.filter], part
-
-
-def feeding_formers(rule: SourceRule, records: Records) -> list[Part]:
-    """Return the parts of the replaced devices whose values would still go into the machine's series."""
-    return [
-        part for part in (*rule.also, *implied_formers(rule.parts, records)) if part.is_former and not part.is_set_apart
-    ]

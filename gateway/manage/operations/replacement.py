@@ -93,7 +93,6 @@ def replace(
     address: str = "",
     fields: dict[str, str] | None = None,
     counters: list[str] | None = None,
-    finish: bool = False,
 ) -> Replaced:
     """Continue a source's series with a new device, which has another `topic` filter, `node` or PLC `address`.
 
@@ -101,15 +100,14 @@ def replace(
     `fields` gives the new name of each field that the device now calls otherwise, by its former name.
     `counters` names the values that the new device counts from zero, and that are to continue from the former count.
     That count is known only after the swap, so until then a replacement leaves them out.
-    `finish` sends later values of the former device to separate series, although the new device has not sent yet.
     """
-    if sum(map(bool, (topic, node, address))) > 1 or not (topic or node or address or fields or counters or finish):
+    if sum(map(bool, (topic, node, address))) > 1 or not (topic or node or address or fields or counters):
         text = "{name}: expected one of {option[topic]}, {option[node]} and {option[address]}, or {option[fields]}"
         raise UsageError(message("exclusive_options", text, name=name))
     everyone = read_overview(gateway)["sources"]
     source = require_source(everyone, name)
     if source["input"]:
-        has_more = bool(topic or node or fields or counters or finish)
+        has_more = bool(topic or node or fields or counters)
         return _replace_plc(gateway, source["name"], source["input"], address, has_more)
     if address:
         raise UsageError(f"{name}: only a PLC has an address; give the new device's topic filter or node")
@@ -122,7 +120,7 @@ def replace(
         _note_other_values(gateway, machine, replaced)
     elif fields:
         _note_earlier_fields(gateway, machine, fields, replaced)
-    if finish or (counters and machine.has_new_device()):
+    if counters and machine.has_new_device():
         parts = [*machine.parts, *swaps.implied_formers(machine.parts, read_records(gateway))]
         machine.parts = [part.set_apart() if part.is_former else part for part in parts]
     if fields:
@@ -134,7 +132,7 @@ def replace(
         counters = None
     if counters and machine.corrects_a_mistake:
         raise UsageError(f"{machine.name}: that may be the count of another machine. {_UNDO_INSTEAD}")
-    if (counters or finish or machine.moved) and not machine.corrects_a_mistake:
+    if (counters or machine.moved) and not machine.corrects_a_mistake:
         replaced["counters"] = _continue_counts(gateway, machine, counters or [])
     if counters and not machine.moved:
         _note_earlier_counts(gateway, machine, replaced)

@@ -1,10 +1,9 @@
 """Find dates that the reader has not used, that contradict the one in use, or that are too coarse."""
 
-from itertools import pairwise
 from typing import Final, final
 
 from gateway.common.base.value_options import Options
-from gateway.manage.value_review.fields import TIME_WORDS, Leaf, Parsed, is_suggested
+from gateway.manage.value_review.fields import TIME_WORDS, Leaf, is_suggested
 from gateway.values import roles
 from gateway.values.json_fields import is_radio_counter
 from gateway.values.model import Result
@@ -170,15 +169,3 @@ def review_split_date(leaves: list[Leaf], arrived: int, synchronised: bool, opti
                     for option, value in needs.items():
                         doubt.suggest(option, value)
                     return
-
-
-def review_repeats(messages: list[Parsed], result: Result) -> None:
-    """Find identical messages under a clock of whole seconds. They are taken for repeats, and share their rows."""
-    repeated: set[bytes] = set()
-    for first, second in pairwise(messages):
-        if first.message.payload == second.message.payload and second.message.arrived - first.message.arrived < 1000:
-            values = second.result.values
-            if values and all(value.from_device and value.time % 1000 == 0 for value in values):
-                repeated.add(second.message.payload)
-    if len(repeated) > 1:  # a single repeat may be a retransmission
-        result.doubt("identical_messages")

@@ -4,8 +4,10 @@ Each source has its recent readings, and each of its series the last value that 
 add. A crash loses all of this except the ``reservations``.
 """
 
+from collections.abc import Callable
 from typing import Final, final
 
+from gateway.values.ties.events import NewestTime
 from gateway.values.ties.members import IN_MASK, LIST_BYTES_MAX, MemberLists
 from gateway.values.ties.readings import TimedReading
 from gateway.values.ties.recent import NONE, RecentReadings
@@ -69,6 +71,7 @@ class Source:
         self.name = name
         self.known_after = known_after  # ``recent`` has every reading with a later time
         self.recent = RecentReadings()
+        self.newest = NewestTime()
         self.series: dict[str, Series] = {}
         self.size: int = _size_of(name)  # towards SERIES_MAX
         # While the same series advance in time, they are not told of each reading. This is the last, with its members.
@@ -119,6 +122,7 @@ class TieMemory:
         self.lost_until: int = 0  # the same for a series; 0 if no series was ever forgotten
         self.reading_count: int = 0
         self.size: int = 0  # towards ``series_max``
+        self.is_connected: Callable[[str], bool] = lambda client_id: False
         self._readings_max = readings_max
         self._series_max = series_max
 

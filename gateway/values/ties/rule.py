@@ -3,7 +3,7 @@
 A database keeps one row for each series, time and tie. So a repeat must get the tie of its original, and any other
 reading a tie that none of its series has under that time:
 
-1. A repeat gets its original's tie.
+1. A repeat gets its original's tie. ``events`` says when an equal message is no repeat.
 2. Under a time that its series have used, a reading gets the next tie.
 3. Under a time that they have not used, it gets 0.
 4. If the gateway cannot know, because it has crashed or forgotten that time, the reading gets a spare tie, which no
@@ -14,6 +14,7 @@ docs/design/ties.md has examples, and lists the histories that no rule can tell 
 
 from typing import Final, final
 
+from gateway.values.ties.events import SECOND_MS, Sender
 from gateway.values.ties.members import Members
 from gateway.values.ties.memory import NO_VISIT, Series, Source, TieMemory, Visit
 from gateway.values.ties.readings import TimedReading
@@ -25,7 +26,6 @@ _SPARE_COUNT: Final = 400_000  # leaves room to count on within the millisecond
 _SPARES_PER_MESSAGE: Final = 17  # so that the samples of one batch seldom reach the spare tie of the next message
 _DOUBTFUL_READINGS: Final = 1000  # are counted under one time; a stopped clock would otherwise be doubted for ever
 _STEADY_BYTES_PER_VALUE: Final = 128  # a reading with longer texts is not kept
-_SECOND_MS: Final = 1000
 
 
 @final
@@ -33,7 +33,9 @@ class Arrival:
     """The arrival of one message at ``arrived``, in UTC ms. ``offset`` is the place that it will have in the log."""
 
     def __init__(self, memory: TieMemory, offset: int, arrived: int) -> None:
-        self.is_retransmitted: bool = False  # it has the DUP flag
+        self.sender: Sender | None = None  # None if equal messages are never events, as for a poll or a will
+        self.is_retransmitted: bool = False  # it may have arrived before, although the transport does not know it
+        self.was_cut_off: bool = False  # it is sent for the second time, but arrives for the first
         self.is_dated_by_sender: bool = False  # another gateway has set its arrival time, so a repeat has the same
         # the results, beside the tie of each reading
         self.has_ties: bool = False  # a tie other than 0 exists under one of its times, so it must carry its own
@@ -50,7 +52,10 @@ class Arrival:
         if not readings:
             return
         source = self._memory.source_of(readings[0], self._arrived)
+        is_event = self._is_event(source, readings)
         for reading in readings:
+            if self.is_retransmitted and not self._can_repeat(reading):
+                self.possible_doubles += len(reading.series.names)
             steady = source.steady
             is_steady = (
                 steady is not None
@@ -64,9 +69,23 @@ class Arrival:
                 self._memory.remember(source, reading, source.steady_mask, source.steady_list_id)
             else:
                 source.end_steady_run()
-                self._decide(source, reading)
+                self._decide(source, reading, is_event)
 
-    def _decide(self, source: Source, reading: TimedReading) -> None:
+    def _is_event(self, source: Source, readings: list[TimedReading]) -> bool:
+        """Tell whether the message needs rows of its own even if it equals the one before."""
+        sender, last = self.sender, readings[-1]
+        if sender is None or not last.is_dated or last.is_historical:
+            return False
+        newest = source.newest
+        if last.time != newest.time:
+            is_clock_set_back = last.time < newest.time and self._arrived - last.time < SECOND_MS
+            if last.time > newest.time or is_clock_set_back:
+                newest.begin(last.time, self._arrived, sender)
+            return False
+        is_event = newest.is_event(self._arrived, sender, self.was_cut_off, self._memory.is_connected)
+        return is_event and len(readings) == 1 and not self.is_retransmitted
+
+    def _decide(self, source: Source, reading: TimedReading, is_event: bool) -> None:
         known = _Known(reading, [self._memory.series_of(source, name) for name in reading.series.names])
         lists = self._memory.member_lists
         if self._needs_search(reading, known):
@@ -76,7 +95,8 @@ class Arrival:
             self._top_of_earlier_messages = known.top
         self.has_ties = self.has_ties or known.top > 0
 
-        if self._can_repeat(reading):
+        is_within_replay = known.last < known.top
+        if self._can_repeat(reading) and (is_within_replay or not is_event):
             original = known.original_tie()
             if original != NONE:
                 reading.tie = original
@@ -157,7 +177,7 @@ class Arrival:
         # After a crash, the clock may have been set back too. Only whole seconds are likely to meet earlier times.
         if reading.time > self._memory.lost_until or not reading.is_dated or self.is_retransmitted:
             return False
-        return reading.time % _SECOND_MS == 0 and all(series.live.time % _SECOND_MS == 0 for series in known.series)
+        return reading.time % SECOND_MS == 0 and all(series.live.time % SECOND_MS == 0 for series in known.series)
 
     def _shares_times(self, known: "_Known") -> bool:
         return any(series.digest in self._memory.reservations.by_digest for series in known.series)
@@ -219,6 +239,8 @@ class _Known:
 
         A replay keeps its order. So a reading that equals only one before the last is a value that has returned.
         """
+        if self.last + 1 in self.equal_ties:  # the next of several equal events
+            return self.last + 1
         if self.last != NONE and not self._reading.is_in_batch and self._is_unchanged():
             return self.last
         for tie in self.equal_ties:

@@ -15,7 +15,6 @@ _BY_MQTT: Final = "kind=topic|node"
 _TOPICS_NAMED: Final = 5
 _ONE_TOPIC: Final = "Such as meters/SN2002/#. One topic is enough: its others move likewise. Empty if it stays."
 _COUNTERS: Final = "One name on each line. After the swap, the count goes on from the former device's last value."
-_FINISH: Final = "Its later values then go to separate series. Otherwise it feeds the series until you swap them."
 
 
 async def _source(job: Job) -> Content:
@@ -30,7 +29,7 @@ async def _renamed(_: Job, renamed: dict[str, str]) -> Content:
 async def _present_device(job: Job) -> Content:
     """The form asks for whatever tells this kind of machine apart."""
     source = await job.run(sources.show, name=job.name)
-    values: Values = {key: job.query.get(key) or None for key in ("former", "new", "finish")}
+    values: Values = {key: job.query.get(key) or None for key in ("former", "new")}
     values |= {"counters": [job.query["counters"]] if job.query.get("counters") else None}
     if source["input"]:
         address = row_named(await job.run(inputs.list_), source["input"], "input")["address"]
@@ -65,7 +64,7 @@ def _replacement(job: Job) -> Values:
     if bool(former) != bool(new):
         raise FieldError("new" if former else "former", "expected both names of the field")
     arguments = {"name": job.name, kind: job.given[kind] or "", "fields": {former: new} if former else None}
-    return arguments | {"counters": job.given["counters"] or None, "finish": job.given["finish"]}
+    return arguments | {"counters": job.given["counters"] or None}
 
 
 async def _topics(job: Job) -> Content:
@@ -145,7 +144,6 @@ FORMS: Final = (
             Field("former", "Former name of a renamed field", hint="Such as ai1", when=_BY_MQTT, aka=("fields",)),
             Field("new", "New name of that field", hint="Such as analog1", when=_BY_MQTT),
             Field("counters", "Counters to continue", LINES, _COUNTERS, when=_BY_MQTT),
-            Field("finish", "The former device is off this machine already", SWITCH, _FINISH, when=_BY_MQTT),
         ),
         arguments=_replacement,
         button="Continue the series",

@@ -12,12 +12,14 @@ import pytest
 
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.reader import Reading
+from gateway.values.ties.events import Sender
 from tests.property.rows import devices
 from tests.property.rows.devices import COARSE, CRASH, FINE, OUTAGE_MS, SLOW, START, STOPPED
 from tests.property.rows.expected import faults_of
 from tests.support.tie_rig import TieRig
 
 TAGS = 3
+PRESS = Sender("press", "press")
 SMALL_MEMORY = {"readings_max": 50}
 seeds = pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 6), marks=pytest.mark.slow)], ids=len)
 
@@ -38,7 +40,7 @@ def run(device, seed, restarts=False, **limits):
         while not reading.advance():
             pass
         values = reading.result.values
-        for value, tie in zip(values, rig.decide(values, now, is_dup=message.is_dup), strict=True):
+        for value, tie in zip(values, rig.decide(values, now, is_dup=message.is_dup, sender=PRESS), strict=True):
             table[value.name, value.time - value.shift, tie] = value.value
     return faults_of(measurements, table), rig, table
 
@@ -77,6 +79,18 @@ def test_each_message_is_found_whole_and_once_and_a_lone_value_keeps_the_tie_0(d
         assert not any(faults), faults
         assert rig.possible_doubles == 0
         assert rig.commits <= 1, "all series of a message share the commit"
+
+
+@seeds
+@cases(
+    on_time=device(devices.steady, COARSE, is_switch=True),
+    slower=device(devices.steady, replace(COARSE, period_ms=430), is_switch=True),
+    replays=device(devices.repeating, COARSE, back=(20, 90), is_switch=True, every=100),
+)
+def test_equal_events_within_a_second_each_have_a_row(device, seeds):
+    for seed in seeds:
+        _, _, table = run(device, seed)
+        assert len(table) == devices.COUNT
 
 
 @seeds

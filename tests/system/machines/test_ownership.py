@@ -130,7 +130,7 @@ def test_new_topic_beside_the_filters_is_stored_as_sent_and_offered(plant):
     assert values(plant, "plant/more/press", "ai1") == [500, 5]
 
 
-def test_former_device_that_sends_again_raises_a_problem_whose_step_moves_it(plant):
+def test_former_device_that_sends_after_its_successor_is_stored_apart(plant):
     add(plant, "meter")
     send(plant, "meter", "plant/SN1/data", "one", ai1=100)
     plant.run("source tags meter --set ai1,scale=0.01")
@@ -140,13 +140,12 @@ def test_former_device_that_sends_again_raises_a_problem_whose_step_moves_it(pla
     time.sleep(20)
     send(plant, "meter", "plant/SN2/data", "two", ai1=300)
     assert not [one for one in plant.gateway.json("report")["interruptions"] if one["ongoing"]]
-    assert not reasons(plant, "former_device_sends")
 
     send(plant, "meter", "plant/SN1/data", "one", ai1=400)
-    follow(plant, reasons(plant, "former_device_sends")[0]["next_step"])
+    plant.run("source tags meter --set ai1,unit=bar")  # a reload keeps it apart
     send(plant, "meter", "plant/SN1/data", "one", ai1=500)
-    assert values(plant, "plant/SN1/data", "ai1") == [100, 1, 2, 3, 4]
-    assert values(plant, "former/plant/SN1/data", "ai1") == [5] and not reasons(plant, "former_device_sends")
+    assert [value for value in values(plant, "plant/SN1/data", "ai1") if value not in (1, 2, 3)] == [100]
+    assert set(values(plant, "former/plant/SN1/data", "ai1")) == {4, 5}
 
 
 def test_count_continues_only_on_request_and_a_reread_keeps_each_device_right(plant):
@@ -171,7 +170,6 @@ def test_count_continues_only_on_request_and_a_reread_keeps_each_device_right(pl
     send(plant, "hall2", "plant/SN1/energy", "SN1", total=5008)
     assert values(plant, "hall2/plant/SN1/energy", "total") == [5007, 5008]
     assert values(plant, "plant/SN1/energy", "Energy") == [5002] and not reasons(plant, "table_covers_other")
-    assert not reasons(plant, "former_device_sends")
     plant.run("source replace meter --topic plant/SN3/energy")
 
 
@@ -218,7 +216,7 @@ def test_second_replacement_after_a_neighbour_points_to_undo_and_offers_no_count
     swap_beside_a_neighbour(plant)
     plant.run("source replace em-70015 --topic plant/70016/#")
     count(plant, m70016=7004, m70061=2)
-    refused = plant.run("source replace em-70015 --topic plant/70061/# --counter kwh --finish", None)
+    refused = plant.run("source replace em-70015 --topic plant/70061/# --counter kwh", None)
     assert "may be the count of another machine" in refused.err
     second = plant.run("source replace em-70015 --topic plant/70061/#")
     assert "undo that change first" in second.err and "has counted to" not in second.out

@@ -126,7 +126,8 @@ def _add_scale(operator):
 def _replace_meter(operator):
     operator.run("source add meter --topic line/SN1/energy")
     operator.publish("line/SN1/energy", b'{"total": 5000}')
-    operator.run("source replace meter --topic line/SN2/energy --finish")
+    operator.run("source replace meter --topic line/SN2/energy")
+    operator.publish("line/SN2/energy", b'{"total": 1}')
 
 
 def _add_output(operator):
@@ -224,7 +225,6 @@ TRIALS = (
     Trial("report", "historian"),
     Trial("source list --suggest", "line"),
     Trial("source topics press", "other/press"),
-    Trial("source replace --finish press", "other/press"),
     Trial("source show press", "other/press"),
     Trial(
         "source retire press",

@@ -154,6 +154,8 @@ def retain_qos0(core: Core, route: Route, packet: Publish, message: Message, now
 
 def forwards_frame(core: Core, route: Route, packet: Publish) -> bool:
     """Tell whether subscribers can get a QoS 0 PUBLISH in the very bytes in which it arrived."""
+    if packet.subscription_identifiers is not None:  # of an uplink's subscription
+        return False
     return not (packet.retain or packet.alias or route.groups or route.renamed or core.limits.upgrade_qos)
 
 

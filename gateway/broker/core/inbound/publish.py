@@ -11,7 +11,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound import floods, sparkplug_ingest
+from gateway.broker.core.inbound import floods, repeats, sparkplug_ingest
 from gateway.broker.core.inbound.admission import admit, admit_qos0
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.broker.core.inbound.publisher_acks import count_received, remember_qos2
@@ -31,7 +31,7 @@ BYTES_PER_WORK: Final = 128  # of a message; reading its values costs about as m
 
 def on_publish(core: Core, connection: Connection, session: Session, packet: Publish, now: i64) -> None:
     topic = resolve_alias(core, connection, packet) if packet.alias else packet.topic
-    _check(topic, packet)
+    _check(session, topic, packet)
     if session.policy.consumes(topic, packet, now):
         return
     route = connection.routes.get(topic)
@@ -42,7 +42,8 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     connection.routed_since_pause += len(route.targets)
     offset = core.log.next_offset
 
-    if not (packet.qos or packet.retain or packet.alias or route.needs_slow_path):  # the fast path
+    is_plain = not (packet.qos or packet.retain or packet.alias) and packet.subscription_identifiers is None
+    if is_plain and not route.needs_slow_path:  # the fast path
         count_received(core, packet)
         arrived(core, route, now, at_qos0=True)
         count_for_publisher(core, connection, session, route, packet, now)
@@ -60,15 +61,20 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         arrived(core, route, now, at_qos0=packet.qos == 0)
         count_for_publisher(core, connection, session, route, packet, now)
         message = message_of(core, connection, route, packet, now)
-        if route.tie_options is not None and route.source is None:
-            core.converter.decide(connection, route, message, packet.dup, now)
+        is_repeat = repeats.take_if_repeat(core, connection, session, route, packet, message, now)
+        if route.tie_options is not None and route.source is None and not is_repeat:
+            may_be_repeat = repeats.may_be_repeat(core, connection, packet, now)
+            message.was_cut_off = packet.dup and not may_be_repeat
+            core.converter.decide(connection, route, message, may_be_repeat, now)
         if route.needs_slow_path and sparkplug_ingest.ingest(core, connection, session, route, packet, message, now):
             pass  # the ingest has delivered and acknowledged it
         elif packet.qos:
             deliver_acknowledged(core, connection, session, route, packet, message, message, now)
         else:
             deliver_qos0(core, connection, session, route, packet, message, now)
-        if session.is_added_source and not route.is_node_data:
+        if packet.qos:
+            repeats.remember(core, connection, route, packet, message)
+        if session.is_added_source and not route.is_node_data and not is_repeat:
             keep_if_unqueued(core, connection, session, route, packet, offset, now)
 
     if packet.qos == 0:
@@ -77,10 +83,10 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         remember_qos2(core, session, route, packet, now)
 
 
-def _check(topic: bytes, packet: Publish) -> None:
+def _check(session: Session, topic: bytes, packet: Publish) -> None:
     if len(topic) == 0:  # faster than a truth test when compiled
         raise ProtocolError("empty topic without an alias")
-    if packet.subscription_identifiers is not None:
+    if packet.subscription_identifiers is not None and not session.policy.connects_out:
         raise ProtocolError("a client must not send subscription identifiers")  # [MQTT-3.3.4-6]
 
 
@@ -115,6 +121,8 @@ def find_route(core: Core, connection: Connection, session: Session, topic: byte
         route = local_route(core, topic)  # not cached, since the payload decides
     else:
         route = resolve(core, connection, topic)
+    if core.first_messages.filters and not route.is_blocked and not route.is_command:
+        core.first_messages.note(route.name)
     record = connection.client_record
     is_new_topic = record is not None and record.published(
         route.name, packet, names_per_client(core.client_records), route.is_blocked

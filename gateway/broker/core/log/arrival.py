@@ -66,6 +66,14 @@ def inherit_arrival(core: Core, copy: Message, message: Message) -> Message:
     return copy
 
 
+def time_of_retained(core: Core, message: Message) -> tuple[i64, i64]:
+    """Return the time and clock state for a repeat of a retained message, which may be from an earlier run."""
+    utc_ms, clock = core.arrivals.time_of(message, 0)
+    if clock == PROVISIONAL and not message.arrived_at:  # no step of this run's clock applies to that time
+        return utc_ms, UNSYNCHRONISED
+    return utc_ms, clock
+
+
 def date_copy(core: Core, backlog: Backlog, copy: Message, original: Message, engine: Backlog | None = None) -> None:
     """Give a resent copy the time with which this queue has sent the original, so that it replaces the same rows.
 

@@ -25,6 +25,7 @@ from gateway.broker.core.model.collector_clients import CollectorClients
 from gateway.broker.core.model.commit import SEND, Commit, Waiter
 from gateway.broker.core.model.connection import Paused
 from gateway.broker.core.model.converter import Converter
+from gateway.broker.core.model.first_messages import FirstMessages
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.message_log import MessageLog
@@ -34,6 +35,7 @@ from gateway.broker.core.model.probe_capture import Watch
 from gateway.broker.core.model.publishers import Publishers
 from gateway.broker.core.model.quota import Quota, row_cost
 from gateway.broker.core.model.recent_births import FORWARDED_BYTES_MAX, RecentBirths
+from gateway.broker.core.model.recent_publishes import RecentPublishes
 from gateway.broker.core.model.refusals import Refusals
 from gateway.broker.core.model.refused_logins import RefusedLogins
 from gateway.broker.core.model.retained import Retained
@@ -320,6 +322,8 @@ class Core:
         self.refused_logins = RefusedLogins()
         self.refusals = Refusals()
         self.publishers = Publishers()
+        self.first_messages = FirstMessages([])
+        self.recent_publishes = RecentPublishes()
         self.collector_clients = CollectorClients()
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space

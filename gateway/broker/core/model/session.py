@@ -21,7 +21,9 @@ from gateway.broker.core.model.inflight import Awaiting, Inflight, PacketIds
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.policy import UNASSIGNED
 from gateway.broker.core.model.publishers import TopicCounts
+from gateway.broker.core.model.recent_publishes import Publishing
 from gateway.broker.core.model.record_format import TargetSet
+from gateway.broker.core.model.retained_replay import RetainedReplay
 from gateway.broker.core.model.session_parts import AckPace, Checkpoint, PendingRetained, QueueLimits
 from gateway.broker.core.model.session_queue import SessionQueue
 from gateway.broker.core.model.sparkplug_nodes import COMMAND, Node, NodeTopic
@@ -243,6 +245,8 @@ class Connection(BaseConnection):
         self.policy = UNASSIGNED  # the session's; an outbound connection has it from the start
         self.client_record: ClientHistory | None = None  # set at admission
         self.routes: dict[bytes, Route] = {}
+        self.publishing: Publishing | None = None  # from its first message of QoS 1 or 2
+        self.retained_replay: RetainedReplay | None = None  # while another broker may send its retained messages again
         self.remote: object = None  # the Remote of an uplink's connection
         self.nodes: list[Node] = []  # Sparkplug nodes that were born on this connection
         self.births: dict[NodeTopic, int] = {}  # ingest ids of the Sparkplug births that were sent to the peer

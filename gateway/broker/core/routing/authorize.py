@@ -15,6 +15,7 @@ from gateway.broker.core.outbound.permissions import permissions_for
 from gateway.common.base.acl import DEFAULT_REALM, UNKNOWN_REALM, Permissions, overlaps_denial, reads_at_least
 from gateway.common.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Identity, quoted
 from gateway.common.base.limits import GATEWAY_ID, users_of
+from gateway.common.base.loop_prevention import ORIGIN
 from gateway.mqtt.packets import Connect
 
 
@@ -131,6 +132,14 @@ def is_bridge_state(core: Core, client_id: str, topic: bytes, payload: bytes, pr
     if props or payload not in (b"0", b"1") or topic != f"$SYS/broker/connection/{client_id}/state".encode():
         return False
     return "+" not in client_id and "#" not in client_id and not is_uplink_status(core, topic.decode())
+
+
+def is_bridge(core: Core, connect: Connect) -> bool:
+    """Tell whether a client is the bridge of another broker. MQTT 5 has no flag for that, but its will shows it."""
+    will = connect.will
+    reports_state = will is not None and is_bridge_state(core, connect.client_id, will.topic, will.payload, will.props)
+    is_gateway = connect.properties is not None and ORIGIN in dict(connect.properties.user_properties)
+    return (connect.bridge or reports_state) and not is_gateway
 
 
 def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topic: str) -> bool:

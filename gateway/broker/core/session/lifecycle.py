@@ -15,7 +15,7 @@ These rules must hold:
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound import backpressure
+from gateway.broker.core.inbound import backpressure, repeats
 from gateway.broker.core.inbound.delayed import OFFERS_DELAYED
 from gateway.broker.core.log import drops, history_scope, outcomes, quota_shares
 from gateway.broker.core.log.deferred_write import commit_for_session
@@ -27,6 +27,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import ClientHistory, remember
 from gateway.broker.core.model.commit import SEND_CONNACK
 from gateway.broker.core.model.connection import CONNECTING
+from gateway.broker.core.model.retained_replay import RetainedReplay
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound import flush_policy
 from gateway.broker.core.outbound.permissions import permissions_for, rule_of
@@ -34,7 +35,7 @@ from gateway.broker.core.outbound.retained_delivery import send_pending_retained
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.outbound.send import reserve_ids
 from gateway.broker.core.outbound.shared_subscriptions import hand_over, redistribute, send_from_groups
-from gateway.broker.core.routing.authorize import connect_refusal, may_change_realm
+from gateway.broker.core.routing.authorize import connect_refusal, is_bridge, may_change_realm
 from gateway.broker.core.routing.route_cache import is_reserved_topic
 from gateway.broker.core.session import by_login, failover, probe, stored_state
 from gateway.broker.core.session.subscribe import leave, pause_until_suback, withdraw_from
@@ -415,6 +416,8 @@ def apply_properties(core: Core, connection: Connection, connect: Connect) -> No
     connection.aliases.outgoing_max = max(properties.topic_alias_maximum, 0)
     if core.origin.forwards and ORIGIN in dict(properties.user_properties):
         connection.hop_properties = first_mark(core.origin.id)
+    if is_bridge(core, connect):
+        connection.retained_replay = RetainedReplay(connection.last_packet_at)
     connection.stamping.read_requests(properties.user_properties)
     connection.is_topic_browser = connection.peer == VOUCHED and connect.client_id.startswith(MONITOR_PREFIX)
     connection.sends_unmodified = (
@@ -536,6 +539,7 @@ def detach(
 ) -> None:
     """Detach the session from its connection. A ``clean`` end discards the will; ``why`` is for the log."""
     backpressure.connection_ended(core, connection, session, now)
+    repeats.connection_ended(core, connection, session, clean)
     connection.session = None
     if core.flush is not None:
         core.flush.forget(connection)

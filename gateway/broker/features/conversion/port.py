@@ -13,6 +13,7 @@ class ConversionPort:
         state = conversion_of(core)
         self.value_samples = state.value_samples
         self.exact_times = state.exact_times
+        self.recent_publishes = core.recent_publishes
         self._core = core
 
     def note_saved_ties(self, mark: str, now: int) -> None:

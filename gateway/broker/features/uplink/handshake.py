@@ -37,6 +37,7 @@ from gateway.broker.features.uplink import (
     side_traffic,
     subscriptions,
 )
+from gateway.broker.features.uplink.copies import overlapping
 from gateway.broker.features.uplink.peer import Remote, remote_of
 from gateway.broker.features.uplink.progress import SILENT
 from gateway.broker.features.uplink.state import uplinks_of
@@ -237,6 +238,7 @@ def apply_limits(core: Core, connection: Connection, session: Session, remote: R
     window = AUTO_WINDOW_MAX if remote.catch_up.has_auto_window else uplink.window or core.limits.max_inflight
     # A visit only collects what the remote session has queued, and sends nothing.
     remote.window = 0 if remote.login.visits else min(receive_maximum, window)
+    remote.has_identifiers = connection.version == V5 and properties.subscription_identifier_available != 0
     remote.is_gateway = OFFERS_DELAYED in properties.user_properties
     remote.catch_up.has_session = connack.session_present
     expiry_s = properties.session_expiry_interval
@@ -267,6 +269,7 @@ def attach(
     """Attach the session to this connection; reset its protocol state if the remote broker has no session."""
     uplink = uplinks_of(core).configured[session.sid]
     remote.takes_commands = any(overlap(rule.here, filter) for rule in uplink.in_rules() for filter in COMMANDS)
+    remote.progress.copies.filters = overlapping([rule.there for rule in uplink.in_rules()])
     remote.fresh_at = 0 if session_present else remote.connack_at
     remote_session.resume(core, session, remote, session_present, now)
     if not remote.session_present:

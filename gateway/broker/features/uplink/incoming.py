@@ -1,4 +1,4 @@
-"""Screen what an uplink receives: routing loops, oversized messages, late commands and heartbeats.
+"""Screen what an uplink receives: routing loops, oversized messages, copies, late commands and heartbeats.
 
 The uplink's policy calls ``consumes`` for each PUBLISH before it is routed. A dropped message must still be
 acknowledged, which ``discard`` does, or the remote broker would send it again. Topics arrive in their remote form.
@@ -36,6 +36,11 @@ def consumes(
         return True
     if core.limits.withheld and is_replayed(core, session, remote.local_topic(topic.decode(errors="replace"))):
         discard(core, session, packet)  # an echo of the Sparkplug replay, or a message that the replay receives itself
+        return True
+    is_open_qos2 = packet.qos == 2 and packet.packet_id in session.awaiting_pubrel
+    copies = remote.progress.copies
+    if copies.filters and not is_open_qos2 and copies.is_copy(topic, packet, now):
+        discard(core, session, packet)
         return True
     if remote.takes_commands and drops_command(core, connection, session, remote, topic, packet, now):
         return True

@@ -63,6 +63,7 @@ class Remote:
             publish_properties(self.hop_properties, -1, 0, None) if login.version == V5 else b""
         )
         self.qos_max: i64 = 2
+        self.has_identifiers: bool = False  # the remote broker supports subscription identifiers
         self.retains: bool = True
         self.window: i64 = 0  # inflight window when not paused
         self.outgoing_topic: bytes = b""  # remote topic of the message being sent

@@ -12,6 +12,7 @@ from mypy_extensions import i64
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.pace import Pace
 from gateway.broker.features.uplink.audience import Audiences, Wait
+from gateway.broker.features.uplink.copies import Copies
 from gateway.broker.features.uplink.expiries import Expiries
 
 # kinds of failure; 0 = none
@@ -78,6 +79,7 @@ class Progress:
         self.accepted: int = 0  # messages that the remote broker has accepted
         self.delivered: int = 0  # messages whose handshake has ended
         self.received: int = 0  # incoming messages, including heartbeats
+        self.copies = Copies()
         self.dead_lettered: int = 0
         self.largest_accepted: i64 = 0  # size of the largest accepted one
         self.accepted_topics: set[int] = set()  # hashes of their topics, up to TOPICS_MAX

@@ -8,12 +8,14 @@ answer. Its id must not be one that a PUBLISH uses.
 from typing import Final
 
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.retained_replay import RetainedReplay
 from gateway.broker.core.model.session import Connection, Session
+from gateway.broker.features.uplink.copies import identifier_of, overlapping
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.common.base.uplink_config import DENIED, Event, Uplink
 from gateway.mqtt.encode import encode
-from gateway.mqtt.packets import V5, Filter, Subscribe, Unsubscribe
+from gateway.mqtt.packets import V5, Filter, Properties, Subscribe, Unsubscribe
 from gateway.mqtt.reasons import PACKET_TOO_LARGE
 
 FILTERS_MAX: Final = 8  # filters per packet: the lowest limit of the presets, which no CONNACK announces
@@ -49,6 +51,14 @@ def subscribe_rules(core: Core, connection: Connection, session: Session, remote
         if remote.login.visits
         else filters_of(uplinks_of(core).configured[session.sid], connection.version, was_subscribed)
     )
+    if filters and not (was_subscribed and connection.version == V5):
+        connection.retained_replay = RetainedReplay(connection.last_packet_at)
+    if remote.has_identifiers:
+        shared = overlapping([one.filter for one in filters])
+        for one in filters:
+            if one.filter in shared:
+                subscribe(core, connection, session, remote, [one], identifier_of(one.filter))
+        filters = [one for one in filters if one.filter not in shared]
     if heartbeat and remote.login.beat_topic:
         filters.append(heartbeat_filter(remote.login.beat_topic, connection.version))
     if filters:
@@ -59,14 +69,18 @@ def subscribe_heartbeat(core: Core, connection: Connection, session: Session, re
     subscribe(core, connection, session, remote, [heartbeat_filter(remote.login.beat_topic, connection.version)])
 
 
-def subscribe(core: Core, connection: Connection, session: Session, remote: Remote, filters: list[Filter]) -> None:
-    """Send SUBSCRIBE, split to fit the remote broker's Maximum Packet Size."""
+def subscribe(
+    core: Core, connection: Connection, session: Session, remote: Remote, filters: list[Filter], identifier: int = 0
+) -> None:
+    """Send SUBSCRIBE, split to fit the remote broker's Maximum Packet Size. An ``identifier`` is for one filter."""
     if len(filters) > FILTERS_MAX:
         for start in range(0, len(filters), FILTERS_MAX):
             subscribe(core, connection, session, remote, filters[start : start + FILTERS_MAX])
         return
     packet_id = free_id(session, remote)
-    data = encode(Subscribe(packet_id, filters), connection.version)
+    properties = Properties()
+    properties.subscription_identifiers = [identifier] if identifier else []
+    data = encode(Subscribe(packet_id, filters, properties), connection.version)
     if connection.max_packet == 0 or len(data) <= connection.max_packet:
         remote.pending_subscribes[packet_id] = [topic_filter.filter for topic_filter in filters]
         core.send(connection, data)

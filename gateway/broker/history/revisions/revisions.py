@@ -7,13 +7,15 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.broker.history.revisions.book import Book, unpack_book
+from gateway.broker.history.revisions.takeovers import with_formers_apart
 from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
 from gateway.broker.history.revisions.today import Today
 from gateway.common.base.acl import covers
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.base.source_tags import head_of, is_of_source, series_filter
-from gateway.common.settings.groups.source_parts import FORMER, rebased
+from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
 from gateway.common.settings.table import Settings
 from gateway.common.status.resend import ALL_SOURCES, names_sources
 from gateway.common.util.filter_index import beginning_of, index_of
@@ -77,6 +79,16 @@ class Revisions:
             self.damaged.add(name)
 
     # Changes of the settings
+
+    def settled_sources(self, settings: Settings, taken_over: Collection[str] = ()) -> list[SourceRule]:
+        """Return the sources with the former devices apart that were so before, and those of the ``taken_over``."""
+        timelines = self.books[NOBODY].tags if NOBODY in self.books else {}
+
+        def is_finished(source: str, former: Part) -> bool:
+            latest = timelines[former.filter].latest if former.filter in timelines else UNSET
+            return source in taken_over or self._series_of(former.filter, latest).startswith(FORMER)
+
+        return with_formers_apart(settings.source, is_finished)
 
     def note(self, settings: Settings, present: LogPosition, first_unsent: Callable[[str], LogPosition]) -> None:
         """Begin a revision for whatever has changed.

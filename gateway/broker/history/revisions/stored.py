@@ -1,5 +1,6 @@
 """Read the revisions outside the broker."""
 
+import copy
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -23,5 +24,7 @@ def stored_revisions(data_dir: Path, settings: Settings, warn: Callable[[str], N
         warn(f"all messages are read with today's reading options and tags: {error}")
         revisions = Revisions()
         revisions.damaged.add(NOBODY)
-    revisions.note(settings, _NOT_YET, lambda _: _NOT_YET)
+    settled = copy.copy(settings)
+    settled.source = revisions.settled_sources(settings)
+    revisions.note(settled, _NOT_YET, lambda _: _NOT_YET)
     return revisions

@@ -1,3 +1,5 @@
+from gateway.broker.core.model.message import Message
+from gateway.common.base.carried_decisions import Original, encode_original
 from gateway.connectors.collect.value_table import Entry
 from gateway.manage.delivery import exported_values
 from gateway.manage.delivery.exported_values import ExportedValues
@@ -31,3 +33,14 @@ def test_the_oldest_values_are_forgotten_at_the_limit(monkeypatch):
     for time in range(1, 26):
         exported.new_among([stroke(time)], ENTRY, b"")
     assert exported.new_among([stroke(1), stroke(16), stroke(25)], ENTRY, b"") == [stroke(1)]
+
+
+def test_a_retransmission_is_left_out_and_an_equal_event_is_not():
+    def bag(offset, props=b""):
+        message = Message(b"scale", b"25", 1, False, props)
+        message.offset = offset
+        return message
+
+    exported = ExportedValues()
+    messages = [bag(1), bag(2), bag(3, encode_original(Original(1, False, False)))]
+    assert [exported.is_repeat(message, ARRIVED) for message in messages] == [False, False, True]

@@ -405,7 +405,6 @@ CASES = {
     "table_covers_other": of_table(
         catalogue.TABLE_COVERS_OTHER, other="oven", topic="line/oven", name="press", machine="press"
     ),
-    "former_device_sends": of_table(catalogue.FORMER_DEVICE_SENDS, topic="line/SN1/#"),
     "count_restarted": of_table(catalogue.COUNT_RESTARTED, names="total", name="total", counter="total"),
     "named_field_stopped": of_table(catalogue.NAMED_FIELD_STOPPED, names="Pressure"),
     "number_became_text": values(lambda utc: '{"temp": "182.5"}'),

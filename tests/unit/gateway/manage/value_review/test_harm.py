@@ -94,21 +94,6 @@ def test_places_are_harm_only_if_the_readings_differ_by_place():
 
 
 @pytest.mark.parametrize(
-    ("payload", "is_noted"),
-    [
-        (lambda n: {"force": 120} | dated(n), True),
-        (lambda n: {"force": 120, "stroke": n} | dated(n), False),
-        (lambda n: {"force": 120, "timestamp": T + 500 * n}, False),
-        (lambda n: {"force": 120, "timestamp": T}, False),
-        (lambda n: {"force": n // 2}, False),
-    ],
-)
-def test_identical_messages_within_a_second_get_a_note(payload, is_noted):
-    findings = list(doubts.check(sample_review.doubts_in(sampled([payload(n) for n in TURNS]), Settings())))
-    assert [(each.severity, "identical messages" in each.what) for each in findings] == [("note", True)] * is_noted
-
-
-@pytest.mark.parametrize(
     ("key", "good", "failure"),
     [
         ("quality", 192, 0),
