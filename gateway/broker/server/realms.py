@@ -56,10 +56,11 @@ class UserFiles:
         """Return how each realm authenticates."""
         found = {}
         for row in self._realms:
-            verify = self.passwords.verify if settings.passwords.exists() and row.check_passwords is not False else None
+            file = self.passwords if settings.passwords.exists() and row.check_passwords is not False else None
             if row.password_file in self._others:
-                verify = self._others[row.password_file].verify
-            found[row.id] = Logins(verify, row.certificate_user or settings.tls_certificate_user)
+                file = self._others[row.password_file]
+            mode = row.certificate_user or settings.tls_certificate_user
+            found[row.id] = Logins(None, mode) if file is None else Logins(file.verify, mode, file.verify_at_once)
         return found
 
     def _realm(self, row: RealmRow, settings: Settings, own: Users, others: dict[Path, Users]) -> Realm:

@@ -23,6 +23,7 @@ MEMORY_KIB = 19 * 1024
 NAME_CHARS_MAX = 1024
 GENERATED_BYTES = 18
 _SLOW = f"$argon2id$v=19$m={MEMORY_KIB},t=2,p=1$"
+_CHEAP = "$argon2id$v=19$m=8,t=1,p=1$"  # of a generated password
 _NOBODY = f"{_SLOW}{'A' * 22}${'A' * 43}"  # a salt and a digest of zeros
 
 
@@ -109,6 +110,11 @@ class Passwords:
         if not password or not hashed.startswith(_SLOW):
             self._matches(_NOBODY, password)
         return False
+
+    def verify_at_once(self, username: str, password: bytes) -> bool:
+        """Accept a generated password, which takes microseconds. If this returns False, ``verify`` decides."""
+        hashed = self._hashes.get(username, "")
+        return hashed.startswith(_CHEAP) and bool(password) and matches(hashed, password)
 
     def mark(self, username: str) -> str:
         """Return an opaque fingerprint that changes with the user's password; "" for an unknown user."""
