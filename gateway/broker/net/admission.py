@@ -121,6 +121,7 @@ class Admission:
             client.auth_method = PASSWORD
             self._answer(client, True)
         elif connect.username is None or logins.verify is None:
+            client.realm = link.anonymous_realm
             self._answer(client, link.anonymous)
         elif self._answer_without_hash(client, connect):
             pass

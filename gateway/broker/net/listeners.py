@@ -17,7 +17,7 @@ from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control_path import ShortPath
 from gateway.broker.net.pending import Pending
 from gateway.broker.net.tls_accept import accept_tls
-from gateway.common.base.acl import DEFAULT_REALM
+from gateway.common.base.acl import DEFAULT_REALM, NETWORK_REALM
 from gateway.common.base.token_bucket import Bucket
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED
 from gateway.common.util.log import Log
@@ -186,6 +186,8 @@ class Listener:
         sock.setblocking(False)
         mqtt = MqttProtocol(self._turn, peer, self.anonymous)
         mqtt.realm = self.realm
+        is_on_network = self.realm == DEFAULT_REALM and not self.local
+        mqtt.anonymous_realm = NETWORK_REALM if is_on_network else self.realm
         self.pending.add(host, sock, mqtt)
         task = self._loop.create_task(self._begin(sock, peer, mqtt))
         self._starting.add(task)
