@@ -256,6 +256,21 @@ DEAD_LETTERS: Final = Problem(
         "Read why they were refused. Correct that, and then resend them.",
     ),
 )
+FOREIGN_SENDER: Final = Problem(
+    name="foreign_sender",
+    message="{subject} publishes on the topics of {other} ({topic}); its messages are refused and kept ({messages})",
+    step="if it is a hub or a replacement, deliver them with `forebay source allow {arg}`. Otherwise correct its "
+    "topics, and delete them with `forebay queue drop --refused {arg}`",
+    ends="when the sender is allowed, or its refused messages are dropped",
+    begins="a device publishes on [the topics of another machine](security.md#a-device-cannot-act-as-another-machine)",
+    recovery="no more refused messages of {subject} are kept",
+    link=Link(
+        "Allow the sender",
+        "/sources/allow?name={subject}",
+        "If it is a hub or a replacement, allow it. Otherwise correct its topics, and delete the refused messages.",
+        True,
+    ),
+)
 
 # Buffers
 
