@@ -111,7 +111,7 @@ EXAMPLES: Final = {
     "mapping test": """line/press1/data '{"temperature": 21.5}'""",
     "sparkplug simulate": "--nodes 3 --duration 60",
     "sparkplug watch": "Simulation/node-1",
-    "user add": "plc1 --role device -c forebay.toml",
+    "user add": "plc1 -c forebay.toml",
     "acl allow": "write 'line/1/#' --user plc1 -c forebay.toml",
     "cert issue": "gateway --server --host gateway.example",
     "size": "--rate 200 --payload 120 --outage 3d",

@@ -16,6 +16,7 @@ from gateway.cli.common.target import Local, gateway_at
 from gateway.common.auth import renewal
 from gateway.common.auth.passwords import check_user
 from gateway.common.auth.policy import Access
+from gateway.common.auth.role_rules import short_password_fault
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.system.addresses import addresses
 from gateway.manage.operations import certificates, users
@@ -23,13 +24,12 @@ from gateway.manage.operations import config as configuration
 
 SERVER_NAME: Final = "gateway"
 PERMISSIONS: Final = {
-    "device": "publish anything but Sparkplug commands and STATE, and read those and its own topics",
+    "device": "publish its data, and read its own commands",
     "application": "read everything, and publish nothing",
     "sparkplug-host": "read Sparkplug topics, and publish commands and STATE",
     "operator": "publish and read everything, and change the settings",
     "admin": "publish and read everything, and manage the gateway",
 }
-_UNRESTRICTED: Final = "publish and read everything, including commands to devices; restrict it with: forebay user role"
 
 
 class SetUp(TypedDict):
@@ -50,8 +50,9 @@ def init(
     cli: Invocation,
     user: Annotated[str, typer.Option(metavar="NAME", help="Name of the first user, for a device.")] = "plc",
     role: Annotated[
-        str, typer.Option("--role", metavar="ROLE", help=f"Its role: {', '.join(PERMISSIONS)} (default: unrestricted).")
-    ] = "none",
+        str | None,
+        typer.Option("--role", metavar="ROLE", help=f"Its role: {', '.join(PERMISSIONS)}, none (default: device)."),
+    ] = None,
     password_file: PasswordFileOption = None,
     hosts: Annotated[
         list[str] | None,
@@ -60,7 +61,12 @@ def init(
     bind: Annotated[str, typer.Option(metavar="ADDRESS", help="The address to listen on.")] = "0.0.0.0",
     port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port without TLS.")] = 1883,
     tls_port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port with TLS.")] = 8883,
-    tls_only: Annotated[bool, typer.Option("--tls-only", help="Bind the plain MQTT port to loopback only.")] = False,
+    tls_only: Annotated[
+        bool,
+        typer.Option(
+            "--tls-only", help="Bind the plain MQTT port to loopback only, and refuse clients without a login."
+        ),
+    ] = False,
     rsa: Annotated[bool, typer.Option("--rsa", help="Use RSA keys, for clients that lack ECDSA.")] = False,
 ) -> None:
     """Set up network listeners, TLS and the first user, in ./forebay.toml by default.
@@ -69,13 +75,17 @@ def init(
     """
     if port == tls_port:
         raise UsageError("--port and --tls-port: expected different ports")
-    if role not in (*PERMISSIONS, "none"):
+    if role not in (*PERMISSIONS, "none", None):
         raise UsageError(f"--role {role}: expected one of {', '.join(PERMISSIONS)}, none")
     given = read_password(password_file, "")
     check_user(user, b"generated" if given is None else given)
     password = "" if given is None else given.decode(errors="surrogateescape")
+    if password and (fault := short_password_fault(user, role or "", password)):
+        raise UsageError(fault)
     where = f"[{bind}]" if ":" in bind else bind
-    listeners = {"listen": [f"{'127.0.0.1' if tls_only else where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
+    listeners: dict[str, Any] = {"listen": [f"{where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
+    if tls_only:
+        listeners |= {"listen": [f"127.0.0.1:{port}"], "allow_anonymous": "false"}
     path = (cli.config or default_file(cli.data_dir)).absolute()
     is_new = not path.exists()
     if not is_new and cli.config is None and belongs_to_another_user(path):
@@ -104,9 +114,9 @@ def _gateway_of(path: Path, data_dir: str | None) -> Local:
 def _set_up(
     path: Path,
     local: Local,
-    listeners: dict[str, list[str]],
+    listeners: dict[str, Any],
     user: str,
-    role: str,
+    role: str | None,
     password: str,
     hosts: list[str],
     rsa: bool,
@@ -130,7 +140,7 @@ def _set_up(
     else:
         names = renewal.machine_names(socket.gethostname(), [*(address.ip for address in addresses()), *hosts])
         issued = local.call(certificates.issue, SERVER_NAME, True, names, rsa=rsa)
-    added = local.call(users.add, user, password, None if role == "none" else role, generate=not password)
+    added = local.call(users.add, user, password, role, generate=not password)
     acl = Access(settings.access_file).acl(settings.acl)
     is_restricted = acl is not None and acl.of(user, "") is not None
     files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
@@ -144,7 +154,7 @@ def _set_up(
         "user": user,
         "password": added.get("password"),
         "running": saved["running"],
-        "role": None if role == "none" else role,
+        "role": added["role"],
         "restricted": is_restricted,
     }
 
@@ -156,7 +166,7 @@ def _summary(setup: SetUp, config: Path | None) -> str:
     elif setup["restricted"]:
         permissions = "none: it may do what the ACL rules allow"
     else:
-        permissions = f"none: it may {_UNRESTRICTED} {shlex.quote(setup['user'])} device{option}"
+        permissions = "none: it may publish and read everything, including commands to devices"
     password = f", password {setup['password']} (shown only once)" if setup["password"] else ""
     restart = "Restart the gateway to open the listeners; for a service: forebay service install"
     start = restart if setup["running"] else f"Start it: forebay run{option}"

@@ -1,4 +1,4 @@
-"""Web UI authentication: local browsers and logged-in users.
+"""Web UI authentication: logged-in users, and local browsers until the gateway has an admin.
 
 The session cookie is signed with a key in the data directory, so it survives restarts. CSRF tokens derive from it.
 """
@@ -92,13 +92,20 @@ class Roles:
         """Tell whether the user may read the metrics."""
         return self._role(user) in READERS
 
+    def admins(self) -> set[str]:
+        self._refresh()
+        return self._access.admins
+
     def _role(self, user: str) -> str:
+        self._refresh()
+        return self._access.roles.get(user, "")
+
+    def _refresh(self) -> None:
         at = file_version(self._access.path)
         if at != self._read_at:
             self._read_at = at
             with contextlib.suppress(policy.AccessError):
                 self._access.reload()
-        return self._access.roles.get(user, "")
 
 
 @final
@@ -144,7 +151,16 @@ class Access:
         """Whether this visitor may use the page."""
         if visitor.user:
             return self._roles.may_log_in(visitor.user)
+        return self.trusts_locally(request) and not self._has_admin()
+
+    def trusts_locally(self, request: Request) -> bool:
+        """Tell whether the request is local, and the settings do not demand a login for every request."""
         return not self._always and is_local(request)
+
+    def _has_admin(self) -> bool:
+        """Tell whether a person can log in as an admin. The setup code is nobody's login."""
+        self._refresh()
+        return any(self._passwords.mark(name) for name in self._roles.admins() if name != setup_code.USER)
 
     def remember(self, response: Response, visitor: Visitor, secure: bool) -> None:
         """Set the session cookie."""

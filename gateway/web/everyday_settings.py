@@ -34,7 +34,7 @@ EVERYDAY: Final[Mapping[str, Everyday]] = {
     "tls.client_ca": Everyday("Clients' CA", "The path of the file with which client certificates are checked."),
     "allow_anonymous": Everyday(
         "Clients without a login",
-        "Whether a machine may connect without a user name.",
+        "Whether a machine may connect without a user name. It then has the rights of a device.",
         {"auto": "Only from the gateway itself", "true": "Allow them", "false": "Refuse them"},
     ),
     "http.listen_tls": Everyday("Address of these pages, with HTTPS", f"Such as 0.0.0.0:8443. {_SEVERAL}"),

@@ -35,7 +35,8 @@ class Health:
         self._sessions = sessions
 
     async def metrics(self, request: Request) -> Response:
-        if not self._anyone and not self._access.admits(request, self._access.visitor(request)):
+        needs_login = not self._anyone and not self._access.trusts_locally(request)
+        if needs_login and not self._access.admits(request, self._access.visitor(request)):
             try:
                 if not await self._access.basic(request):
                     return PlainTextResponse("authentication required\n", 401, REALM)

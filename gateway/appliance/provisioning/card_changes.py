@@ -243,4 +243,4 @@ class Changes:
         if not exists and not user.password:
             raise CardError(_RETYPE)
         role = user.role if "role" in self._changed_keys(item) else ""
-        effects.add_user(self._places, user.name, user.password, role if exists else user.role or effects.DEFAULT_ROLE)
+        effects.add_user(self._places, user.name, user.password, role if exists else user.role)

@@ -87,7 +87,10 @@ class QueueEditor:
         return self.move(client_id, positions, None, now)
 
     def move(self, client_id: str, positions: list[int] | None, destination: Session | None, now: i64) -> str:
-        """Move the messages at these offsets, or all of them, to the end of another session's queue."""
+        """Move the messages at these offsets, or all of them, to the end of another session's queue.
+
+        If that is the session itself, its policy publishes the messages.
+        """
         core = self._core
         if self.edit is not None and not self.edit.is_done():
             return f"the queue of {self.edit.session.client_id} is being changed: try again"
@@ -178,6 +181,10 @@ def apply(core: Core, edit: Edit, backlog: Backlog, message: Message, now: i64) 
         if take_entry(core, backlog, message, now):
             drops.drop_message(core, backlog.sid, EXPIRED, message)
             edit.expired += 1
+    elif original is not None and destination is edit.session:
+        edit.moving.append(
+            (backlog, message, destination.policy.publish(inherit_arrival(core, original, message), now))
+        )
     elif original is not None:
         # A corrected reading option reaches a dead letter, as it reaches any queued message.
         if destination.policy.stamp().values is not None and not reading_in(original.props):

@@ -11,7 +11,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, Message
 from gateway.broker.core.outbound.rejection import dead_letter, remove_inflight
 from gateway.broker.core.queue_edit import QueueEditor
-from gateway.common.base.destinations import dead_queue_of, source_of, uplink_id
+from gateway.common.base.destinations import dead_queue_of, sender_of_queue, source_of, uplink_id
 from gateway.common.status.drop_reasons import REFUSED
 
 
@@ -45,6 +45,8 @@ class DeadLetterPort:
     def requeue(self, client_id: str, positions: list[int] | None, now: int) -> str:
         """Start moving dead letters to the end of the queue that they came from; return why not, or ""."""
         core = self._core
+        if login := sender_of_queue(client_id):
+            return f"these messages are on another machine's topics; to deliver them: forebay source allow {login}"
         if not isinstance(core.kind_of(client_id), DeadLetterKind):
             return f"{client_id} is not a dead-letter queue: expected {dead_queue_of(uplink_id('NAME'))}"
         source = source_session(core, client_id)

@@ -11,6 +11,7 @@ from gateway.broker.core.dead_letters import DeadLetterKind
 from gateway.broker.core.model.broker_state import Kind
 from gateway.broker.core.model.outcomes import SENT
 from gateway.broker.features.engine_port import EngineKind
+from gateway.broker.features.foreign_messages import ForeignKind
 from gateway.broker.features.stream_port import StreamKind
 from gateway.broker.features.uplink.policy import UplinkKind
 from gateway.common.base.destinations import (
@@ -19,6 +20,7 @@ from gateway.common.base.destinations import (
     HOST_STREAM_ID,
     MAPPING_ID,
     REPLAY_PREFIX,
+    SENDER_PREFIX,
     STREAM_PREFIX,
     UPLINK_PREFIX,
 )
@@ -30,6 +32,7 @@ KINDS: Final[list[Kind]] = [
     StreamKind(REPLAY_PREFIX, SENT),
     StreamKind(STREAM_PREFIX),
     EngineKind(ENGINE_ID),
+    ForeignKind(DEAD_PREFIX + SENDER_PREFIX),
     DeadLetterKind(DEAD_PREFIX, reserved=False),
     Clients("", reserved=False),
 ]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, cast, final
 
 from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.foreign_messages import ForeignPort
 from gateway.broker.features.history_port import HistoryPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
@@ -107,6 +108,7 @@ class Commands:
         self._handle(commands.discard, functools.partial(sessions.discard, context))
         self._handle(commands.queue_drop, functools.partial(sessions.start_edit, context))
         self._handle(commands.queue_requeue, functools.partial(sessions.start_edit, context))
+        self._handle(commands.foreign_senders, lambda _: turn.router.port(ForeignPort).senders())
         self._handle(commands.queue_edit, functools.partial(sessions.edit_progress, context))
 
     def _handle(self, command: Command[..., Result], handler: Callable[[Request], Result]) -> None:

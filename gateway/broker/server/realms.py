@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import final
 
+from gateway.broker.machines.owners import owners_of
 from gateway.broker.net.admission import Logins
 from gateway.broker.net.binding import is_loopback
 from gateway.common.auth.passwords import Passwords
@@ -13,7 +14,7 @@ from gateway.common.base.identity import UNVERIFIED, Users
 from gateway.common.base.limits import Collector, Limits, is_client_id_enough
 from gateway.common.settings.earlier_settings import rows_of
 from gateway.common.settings.ports import ports_of
-from gateway.common.settings.realm_kinds import RealmRow
+from gateway.common.settings.realm_kinds import UNIX_SOCKET, RealmRow
 from gateway.common.settings.table import Settings
 
 
@@ -45,6 +46,7 @@ class UserFiles:
         """Set the users, ACL and realms of ``limits``."""
         limits.acl = self.access.acl(settings.acl)
         limits.users = self._users(settings, self.passwords)
+        limits.owners = owners_of(settings, set(self.passwords.names()), self.access.roles)
         users = {path: self._users(settings, file) for path, file in self._others.items()}
         limits.realms = {row.id: self._realm(row, settings, limits.users, users) for row in self._realms}
         limits.declared = [
@@ -68,6 +70,7 @@ class UserFiles:
         realm = Realm(others[row.password_file] if row.password_file in others else own, self.access.acl(rules))
         realm.trusts_names = row.check_passwords is False
         realm.foreign_users = row.has_other_users(self.passwords.path)
+        realm.is_on_network = any(address != UNIX_SOCKET and not is_loopback(address[0]) for address in row.listeners)
         realm.foreign_acl = self.access.acl_for_others(rules)
         return realm
 

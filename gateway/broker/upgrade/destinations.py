@@ -47,6 +47,13 @@ def stored_record(snapshot: Snapshot) -> str:
     return str(snapshot.meta.get(_KEY_SHAPES, ""))
 
 
+def follows_earlier_release(snapshot: Snapshot) -> bool:
+    """Tell whether 0.9.0 or an earlier release was the last to run the store."""
+    meta = snapshot.meta
+    is_stamped = _KEY_SHAPES in meta and meta.get(_KEY_STAMP) == meta.get(KEY_WALL_MS)
+    return KEY_RUNNING in meta and not is_stamped
+
+
 def must_wait(settings: Settings, snapshot: Snapshot) -> bool:
     """Tell whether an old store is started without its settings file, so that its destinations are not known yet."""
     has_no_rows = settings.sources.config is None and not settings.destination_tables
@@ -70,7 +77,7 @@ def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
     if KEY_RUNNING not in meta:  # the store is new, or has lost its metadata
         return copy
     known: Shapes = json.loads(stored_record(snapshot) or "{}")
-    if known and meta.get(_KEY_STAMP) == meta.get(KEY_WALL_MS):
+    if not follows_earlier_release(snapshot):
         return known
     shapes = former_shapes(settings.destination_tables)
     _leave_out_unused_outputs(shapes["output"], settings, snapshot)

@@ -1,6 +1,7 @@
 """The ordered list of the upgrade steps. The store runs ``bring_forward`` each time that it opens for writing.
 
-The step of ``destinations`` comes after these. It needs the settings, so the broker runs it once the store is open.
+The steps of ``destinations`` and ``senders`` come after these. They need the settings, so the broker runs them once the
+store is open.
 """
 
 import sqlite3

@@ -61,11 +61,12 @@ async def _run(keep: bool, as_json: bool) -> int:
             }
             typer.echo(json.dumps(result) if as_json else f"\n{table(counts)}\n\n{verdict(counts)}")
             if keep:
-                url, password = await running.open_web_ui()
-                say(f"\nWeb UI    {url} (for all forms, log in as admin with the password {password})")
+                url, config = await running.open_web_ui(), shlex.quote(str(running.gateway.config))
+                say(f"\nWeb UI    {url}")
                 say(f"Outage    {url}/backlog plots the queue of steps 3 to 6, and marks the crash")
                 say(f"Health    {_CRASH_GAP}")
-                say(f"Commands  forebay status --config {shlex.quote(str(running.gateway.config))}")
+                say(f"Commands  forebay status --config {config}")
+                say(f"Login     for all forms: forebay user add admin --role admin --generate --config {config}")
                 say("The devices and the collector keep running. Ctrl-C stops the demo and removes its files.")
                 await running.gateway.until("Ctrl-C", lambda: False, None)
             signals.append(0)  # the clean-up begins

@@ -93,14 +93,13 @@ class Demo:
             tally.is_open = False
         return {kind: tally.counts() for kind, tally in self.tallies.items()}
 
-    async def open_web_ui(self) -> tuple[str, str]:
-        """Start the web UI and the devices. Return its URL and the password of the user ``admin``."""
+    async def open_web_ui(self) -> str:
+        """Start the web UI and the devices, and return its URL."""
         port = free_port()
-        admin = await self.gateway.command("user", "add", "admin", "--role", "admin", "--generate")
         await self.gateway.command("config", "set", f"http.listen={HOST}:{port}")
         self._start_devices()
         await self.gateway.until("the web UI", lambda: _is_listening(port))
-        return f"http://{HOST}:{port}", admin["password"]
+        return f"http://{HOST}:{port}"
 
     async def close(self) -> None:
         for task in self._running:

@@ -1,6 +1,5 @@
 """``forebay user``: users, roles and bans."""
 
-import os
 from typing import Annotated
 
 import typer
@@ -10,7 +9,6 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import PasswordFileOption, UsageError, read_password
 from gateway.cli.common.target import Local, for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
-from gateway.common.auth.passwords import PASSWORD_CHARS_MIN
 from gateway.common.auth.policy import ADMIN, VIEWER
 from gateway.common.base.acl import ROLES
 from gateway.common.settings.sources import SettingsOrigins
@@ -21,7 +19,7 @@ app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.
 
 NameArgument = Annotated[str, typer.Argument(show_default=False, autocompletion=completion.users)]
 ROLE_HELP = f"{', '.join([*ROLES, VIEWER, ADMIN])}, or a role named in ACL rules; none = no role."
-RoleOption = Annotated[str | None, typer.Option("--role", help=ROLE_HELP)]
+RoleOption = Annotated[str | None, typer.Option("--role", help=f"{ROLE_HELP} Default for a new user: device.")]
 ClientIdOption = Annotated[str, typer.Option("--client-id", help="Client id. Supports * and ? wildcards.")]
 AddressOption = Annotated[str, typer.Option("--address", help="An address or network, such as 10.0.0.0/24.")]
 
@@ -44,14 +42,15 @@ def add(
     if password is None:
         raise UsageError("no terminal to ask for a password: expected --password-file, FOREBAY_PASSWORD or --generate")
     text = password.decode(errors="surrogateescape")
-    is_typed = not generate and password_file is None and "FOREBAY_PASSWORD" not in os.environ  # scripts get a warning
-    result = gateway.call(users.add, name, text, role, generate, strict=is_typed and len(text) < PASSWORD_CHARS_MIN)
+    result = gateway.call(users.add, name, text, role, generate)
     if isinstance(gateway, Local) and gateway.gateway.sources == SettingsOrigins():
         print_error(
             f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"
         )
     password_text = f", password {result['password']} (shown only once)" if generate else ""
-    cli.say(f"{name}: {'added' if result['added'] else 'password changed'}{password_text}", **result)
+    role_text = f"the role {result['role']}" if result["role"] else "no role"
+    done = f"added with {role_text}" if result["added"] else "password changed"
+    cli.say(f"{name}: {done}{password_text}", **result)
 
 
 @command(app)
@@ -73,7 +72,8 @@ def list_users(cli: Invocation) -> None:
     if cli.printed_json(rows):
         return
     for row in rows:
-        typer.echo(f"{row['user']} ({row['role']})" if row["role"] else row["user"])
+        rights = "unrestricted" if row["unrestricted"] else row["role"]
+        typer.echo(f"{row['user']} ({rights})" if rights else row["user"])
 
 
 @command(app, "role")

@@ -15,13 +15,18 @@ from argon2 import PasswordHasher, Type, extract_parameters
 from argon2.exceptions import InvalidHashError
 
 from gateway.common.auth.hash_worker import MOSQUITTO_HASH, matches
+from gateway.common.base.acl import ANONYMOUS
 from gateway.common.util.files import locked, replace
 from gateway.common.util.text import TextError, decode, without_mark
 
 PASSWORD_CHARS_MIN: Final = 8  # for an admin or operator
 MEMORY_KIB = 19 * 1024
+_GENERATED_KIB: Final = 8
 NAME_CHARS_MAX = 1024
 GENERATED_BYTES = 18
+# A hash does not show the length of its password. So the length of the salt says whether an admin may have it.
+_SALT_BYTES: Final = 16
+_SALT_BYTES_IF_LONG: Final = 18
 _SLOW = f"$argon2id$v=19$m={MEMORY_KIB},t=2,p=1$"
 _CHEAP = "$argon2id$v=19$m=8,t=1,p=1$"  # of a generated password
 _NOBODY = f"{_SLOW}{'A' * 22}${'A' * 43}"  # a salt and a digest of zeros
@@ -42,6 +47,8 @@ def check_user(name: str, password: bytes) -> None:
             f"{name!r}: expected a user name of 1 to {NAME_CHARS_MAX} printable characters without a colon "
             "and without # at the start"
         )
+    if name == ANONYMOUS:
+        raise UserError(f"{name}: reserved for the clients without a login: expected another name")
     if not password:
         raise UserError("expected a password that is not empty")
 
@@ -60,8 +67,10 @@ def generate() -> Generated:
 
 def _hash(password: bytes) -> str:
     if isinstance(password, Generated):
-        return PasswordHasher(time_cost=1, memory_cost=8, parallelism=1).hash(bytes(password))
-    return PasswordHasher(time_cost=2, memory_cost=MEMORY_KIB, parallelism=1).hash(password)
+        return PasswordHasher(time_cost=1, memory_cost=_GENERATED_KIB, parallelism=1).hash(bytes(password))
+    is_long = len(password.decode(errors="surrogateescape")) >= PASSWORD_CHARS_MIN
+    salt_bytes = _SALT_BYTES_IF_LONG if is_long else _SALT_BYTES
+    return PasswordHasher(time_cost=2, memory_cost=MEMORY_KIB, parallelism=1, salt_len=salt_bytes).hash(password)
 
 
 @final
@@ -120,6 +129,17 @@ class Passwords:
         """Return an opaque fingerprint that changes with the user's password; "" for an unknown user."""
         hashed = self._hashes.get(username)
         return "" if hashed is None else hashlib.blake2b(hashed.encode(), digest_size=12).hexdigest()
+
+    def may_be_short(self, username: str) -> bool:
+        """Tell whether the user has a password that is not known to be long enough for an admin."""
+        hashed = self._hashes.get(username)
+        if hashed is None:
+            return False
+        if MOSQUITTO_HASH.fullmatch(hashed):
+            return True
+        parameters = extract_parameters(hashed)
+        is_generated = parameters.memory_cost == _GENERATED_KIB
+        return not is_generated and parameters.salt_len != _SALT_BYTES_IF_LONG
 
     def names(self) -> list[str]:
         """The users, in the order of the file."""

@@ -4,12 +4,12 @@ They share one TOML file next to the password file, which ``forebay user`` and `
 """
 
 import ipaddress
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
+from gateway.common.base.acl import ANONYMOUS, DEVICE, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
 from gateway.common.base.name_patterns import matches
 from gateway.common.settings.kinds import quoted
 from gateway.common.settings.rule_kinds import AclRules
@@ -106,6 +106,10 @@ class Access:
         if role:
             self.roles[user] = OPERATOR if role == ADMIN else role
 
+    def add_rules(self, rules: Iterable[Rule]) -> None:
+        """Add the rules that are new. Call within ``change``."""
+        self.rules = list(dict.fromkeys([*self.rules, *rules]))
+
     def acl(self, general: Sequence[Rule]) -> Acl | None:
         """Combine these rules with those of the settings. None if there are none, which allows everything."""
         if not general and not self.rules and not self.roles:
@@ -117,7 +121,7 @@ class Access:
         """Like ``acl``, for user names that are not from the gateway's password file: they get no role, and no
         permission granted to a local user.
         """
-        rules = [rule for rule in self.rules if not rule.allow or (not rule.username and rule.role in ("", ANONYMOUS))]
+        rules = [rule for rule in self.rules if not rule.allow or _is_for_strangers(rule)]
         return Acl(list(general), [*rules, _HEALTH], {}) if general or rules else None
 
     def banned(self, host: str, client_id: str, username: str) -> Ban | None:
@@ -185,6 +189,16 @@ class Access:
 def stored_role(role: str, custom: Container[str]) -> str:
     """Return the name under which a role is stored. ``custom`` has the roles that the owner's ACL rules define."""
     return STORED_VIEWER if role == VIEWER and VIEWER not in custom else role
+
+
+def sender_rule(login: str, filter: str) -> Rule:
+    """Return the rule that lets a device publish on another machine's filter. It has no effect under another role."""
+    return Rule(True, WRITE, filter, login, role=DEVICE)
+
+
+def _is_for_strangers(rule: Rule) -> bool:
+    """Tell whether a rule selects clients that are no users of the gateway."""
+    return rule.username == ANONYMOUS or (not rule.username and rule.role in ("", ANONYMOUS))
 
 
 def _marker(user: str, role: str) -> Rule:

@@ -43,7 +43,8 @@ class Rule(NamedTuple):
 DEVICE: Final = "device"
 APPLICATION: Final = "application"
 OPERATOR: Final = "operator"
-ANONYMOUS: Final = "$anonymous"  # in a rule: the role of clients without a user name
+# In a rule, the role of clients without a user name. On a network, they also share a device's login of this name.
+ANONYMOUS: Final = "$anonymous"
 SPARKPLUG_HOST: Final = "sparkplug-host"
 VIEW_ONLY: Final = "gateway-viewer"  # the role viewer, as it is stored
 
@@ -79,6 +80,9 @@ class Permissions:
         self.readable: list[str] = []
         self.unreadable: list[str] = []
         self.only_views: bool = any(rule.role == VIEW_ONLY and not rule.allow for rule in rules)
+        self.login: str = username or ANONYMOUS
+        # Only for a device: what rules allow it beside its role. Only there may it act for another machine.
+        self.beyond_role: Permissions | None = None
         self.revoked: bool = False  # the user was removed
         self.wide: bool = False  # the client may subscribe to more than it may read
         # To read below this prefix, a client must also be allowed to read the Sparkplug source.
@@ -131,6 +135,9 @@ class Permissions:
                 return False
         if shared and overlaps_denial(self.unreadable, filter):
             return False
+        beyond_role = self.beyond_role
+        if shared and beyond_role is not None and any(overlap(commands, filter) for commands in COMMANDS):
+            return beyond_role.may_subscribe(filter, True)  # a group picks a member without asking whose node it is
         return any(covers(allowed, asked) or covers(allowed, filter) for allowed in self.readable)
 
     def may_read_all(self, filter: str) -> bool:
@@ -185,6 +192,10 @@ class Acl:
 
     def rules_of(self, username: str, client_id: str) -> list[Rule]:
         """Return a client's rules; the user name "" means anonymous."""
+        return self._added_rules(username, client_id) + ROLES.get(self.roles.get(username, "") if username else "", [])
+
+    def _added_rules(self, username: str, client_id: str) -> list[Rule]:
+        """Return a client's rules, without those of a built-in role."""
         role = self.roles.get(username, "") if username else ANONYMOUS
         found: list[Rule] = []
         for rule in self._by_user.get(username, []) + self._others if username else self._others:
@@ -195,10 +206,12 @@ class Acl:
             if rule.username and (not username or not matches(username, rule.username)):
                 continue
             found.append(rule)
-        return found + ROLES.get(role, [])
+        return found
 
     def of(self, username: str, client_id: str) -> Permissions | None:
         """Return a client's permissions; None = unrestricted."""
+        if username and self.roles.get(username) == DEVICE:
+            return _of_device(username, client_id, self._added_rules(username, client_id))
         rules = self.rules_of(username, client_id)
         if not rules and not self.closed and username not in self.roles:
             return None
@@ -211,6 +224,18 @@ class Acl:
         if not username or self.of("", client_id) is None:
             return self.of(username, client_id)
         return Permissions(username, client_id, self.rules_of_unverified(username, client_id))
+
+    def of_network_client(self, username: str, client_id: str) -> Permissions | None:
+        """Like ``of_unverified``, on a network. Unless rules restrict anonymous clients, the client is a device."""
+        if self.of("", client_id) is not None:
+            return self.of_unverified(username, client_id)
+        denials = [rule for rule in self.rules_of(username, client_id) if not rule.allow]
+        of_login = [
+            rule
+            for rule in self._by_user.get(ANONYMOUS, [])
+            if rule.role in ("", DEVICE) and (not rule.client_id or matches(client_id, rule.client_id))
+        ]
+        return _of_device("", client_id, of_login + denials)
 
     def rules_of_unverified(self, username: str, client_id: str) -> list[Rule]:
         """Return the rules behind ``of_unverified``."""
@@ -226,6 +251,11 @@ class Acl:
         """Tell whether this user has a role or is named by a rule."""
         return username in self.roles or any(rule.username != "" for rule in self.rules_of(username, ""))
 
+    def has_own_write_rule(self, username: str, filter: str) -> bool:
+        """Tell whether a rule names exactly this user, and lets it publish on all topics of the filter."""
+        own = self._by_user.get(username, [])
+        return any(rule.allow and rule.access & WRITE and covers(rule.topic, filter) for rule in own)
+
     def anyone_may_write(self, client_id: str, topic: str) -> bool:
         """Tell whether some user with this client id could publish on the topic."""
         if _any_matches(Permissions("", client_id, self.rules_of("", client_id)).unwritable, topic):
@@ -238,6 +268,12 @@ class Acl:
         for role in set(self.roles.values()):
             rules.extend(ROLES.get(role, []))
         return _any_matches([_any_name(rule.topic) for rule in rules if rule.allow and rule.access & WRITE], topic)
+
+
+def _of_device(username: str, client_id: str, added: list[Rule]) -> Permissions:
+    permissions = Permissions(username, client_id, added + ROLES[DEVICE])
+    permissions.beyond_role = Permissions(username, client_id, added)
+    return permissions
 
 
 def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
@@ -320,3 +356,4 @@ class Realm:
         self.foreign_users: bool = False
         self.foreign_acl: Acl | None = None
         self.trusts_names: bool = False
+        self.is_on_network: bool = False  # some listener is not local

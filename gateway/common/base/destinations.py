@@ -24,6 +24,7 @@ STREAM_PREFIX: Final = "$sparkplug/"  # of the queues that services read by offs
 REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # of the replay to the host behind an uplink
 DEAD_PREFIX: Final = "$dead/"
 COLLECTOR_PREFIX: Final = "$collector/"  # before a collector's name, in the id of its dead-letter queue
+SENDER_PREFIX: Final = "$sender/"  # likewise before the login of a device that has published as another machine
 HOST_STREAM_ID: Final = STREAM_PREFIX + "host"  # the replay to the primary host that connects to this gateway
 DECODED_ID: Final = STREAM_PREFIX + "decoded"
 MAPPING_ID: Final = STREAM_PREFIX + "mapping"
@@ -88,7 +89,7 @@ def describe(client_id: str, declared_as: str = "") -> Description:
 
 def owner_of(dead_queue: str) -> Description:
     """Describe the destination whose refused messages this queue keeps."""
-    return describe(source_of(dead_queue).removeprefix(COLLECTOR_PREFIX))
+    return describe(source_of(dead_queue).removeprefix(COLLECTOR_PREFIX).removeprefix(SENDER_PREFIX))
 
 
 def destination_of(client_id: str) -> DestinationId:
@@ -194,6 +195,17 @@ def dead_queue_of(client_id: str) -> str:
     if not client_id.startswith("$"):
         return DEAD_PREFIX + COLLECTOR_PREFIX + client_id
     return DEAD_PREFIX + client_id.removeprefix(UPLINK_PREFIX)
+
+
+def refused_queue_of_sender(login: str) -> str:
+    """Return the client id of the queue that keeps what a login has published on the topics of other machines."""
+    return DEAD_PREFIX + SENDER_PREFIX + login
+
+
+def sender_of_queue(client_id: str) -> str:
+    """The inverse of refused_queue_of_sender(); "" for any other session."""
+    prefix = DEAD_PREFIX + SENDER_PREFIX
+    return client_id[len(prefix) :] if client_id.startswith(prefix) else ""
 
 
 def source_of(dead_queue: str) -> str:

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.common.base.acl import Acl, Realm
 from gateway.common.base.identity import Users
+from gateway.common.base.owners import NO_OWNERS, Owners
 from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.value_options import NO_SOURCES, SourceOptions
 
@@ -77,6 +78,7 @@ class Limits:
     def __init__(self) -> None:
         self.acl: Acl | None = None  # None = unrestricted
         self.users = Users()
+        self.owners: Owners = NO_OWNERS
         self.realms: dict[int, Realm] = {}  # by id; ``acl`` and ``users`` apply to all other ids
         self.acl_wide_subscriptions: bool = False  # grant any filter, and check each delivery
         self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS

@@ -37,7 +37,7 @@ if TYPE_CHECKING:  # a short-lived command need not load every record
     from gateway.common.status.process import Bans
     from gateway.common.status.resend import Resend, UnnamedRun
     from gateway.common.status.sessions import AbandonedRow, EditProgress, SessionRow
-    from gateway.common.status.sources import Removals, SourceFacts
+    from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
     from gateway.common.status.sparkplug import NodeMessages, NodeRow
     from gateway.common.status.uplinks import ListedUplink, UplinkStatus
 
@@ -240,6 +240,11 @@ def current_messages(*, filters: list[str]) -> list[CurrentMessage]:
 @command
 def source_ignore(*, user: str, name: str = "") -> list[str]:
     """Accept that no destination takes the topics of a login, or of the machine with this name. Return them."""
+
+
+@command
+def foreign_senders() -> list[ForeignSender]:
+    """List the logins that have a queue for messages on the topics of other machines."""
 
 
 @command

@@ -140,3 +140,13 @@ class Removals(TypedDict):
     retained: int
     nodes: list[str]  # whose births are deleted
     waiting: list[str]  # queues that still need those births; nothing was removed then
+
+
+class ForeignSender(TypedDict):
+    """A login that has published on the topics of other machines."""
+
+    login: str
+    messages: int  # that are kept
+    claims: dict[str, str]  # the machine of each filter on which those were sent
+    delivered: int  # since the gateway's start
+    is_delivering: bool

@@ -23,7 +23,8 @@ def warning_of_lockout(gateway: Gateway, added: Collection[str]) -> Iterator[Non
         gateway.warn(
             "this is the first password, so user names are checked from now on, and these clients will be refused "
             f"when they next connect: {first_few(clients, NAMED_MAX)}; "
-            "add each user with the password that its client sends: forebay user add NAME"
+            "add each user with the password that its client sends: forebay user add NAME, "
+            "and for a client that subscribes also --role application"
         )
 
 

@@ -14,6 +14,7 @@ from typing import Any, Final, TypedDict, final
 from gateway.appliance.provisioning import setup_code
 from gateway.common.auth.passwords import Passwords, is_name
 from gateway.common.auth.policy import ADMIN, VIEWER, Access, stored_role
+from gateway.common.auth.role_rules import password_fault
 from gateway.common.base.acl import ANONYMOUS, ROLES, Acl, Rule
 from gateway.common.changes.differences import Difference as RecordedDifference
 from gateway.common.errors import RefusedError, UsageError
@@ -175,6 +176,7 @@ class Plan:
             raise UsageError(f"{self._where}: access.roles: expected a table of users and their roles")
         custom = {rule.role for rule in (*self._general(), *rules) if rule.role} - {ANONYMOUS}
         known = sorted({*ROLES, ADMIN, VIEWER, _NO_ROLE, *custom})
+        passwords = Passwords(self._old.passwords)
         for user, role in roles.items():
             name, old = f"access.roles.{quoted(user)}", self._access.role_of(user) or _NO_ROLE
             if role == old:
@@ -185,6 +187,8 @@ class Plan:
                 raise UsageError(f"{self._where}: {name}: expected one of {', '.join(known)}; quote a name with dots")
             if role == ADMIN and ADMIN in custom:
                 raise UsageError(f"{self._where}: {name}: ACL rules define a role named {ADMIN}: use forebay user role")
+            if fault := password_fault(user, role, "", passwords, self._access):
+                raise UsageError(f"{self._where}: access.roles: {fault}")
             self.roles[user] = "" if role == _NO_ROLE else stored_role(role, custom)
             self._differ(name, quoted(old), quoted(role))
 

@@ -2,6 +2,7 @@
 
 from typing import Final, Literal, TypedDict
 
+from gateway.broker.machines.owners import owners_of
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
@@ -115,10 +116,20 @@ def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: 
     if acl is None or rights is None:
         return {"allowed": True, "why": "no rule applies to this client"}
     may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
+    if may and (why := _of_another_machine(settings, file, rights, access, plain)):
+        return {"allowed": False, "why": why}
     why = _why(rules, user, client_id, ACCESS[access], plain, share != "", may)
     if not may and access == "read" and not share and settings.acl_wide_subscriptions:
         why += "; a subscription is granted, but receives only the allowed topics"
     return {"allowed": may, "why": why if may else why + note}
+
+
+def _of_another_machine(settings: Settings, file: Access, rights: Permissions, access: str, topic: str) -> str:
+    """Say which machine's topic a device may not write, or return "". Only the broker knows which nodes are online."""
+    if access != "write":
+        return ""
+    claim = owners_of(settings, set(Passwords(settings.passwords).names()), file.roles).refusing(rights, topic)
+    return "" if claim is None else f"{claim.filter} belongs to {claim.machine}, so its messages are refused and kept"
 
 
 def _is_restricted(settings: Settings, file: Access, rule: Rule) -> bool:

@@ -13,6 +13,7 @@ from gateway.broker.imports.table import ImportFileError
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
+from gateway.common.base.acl import ANONYMOUS, READ, WRITE, Rule
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.wording import first_few
 from gateway.common.control import commands
@@ -77,11 +78,24 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
             # would get the new rules, and an uplink would queue messages before its own are imported.
             passwords = Passwords(old.passwords)
             gateway.draft.lasting.append("Imported users, files, sessions and messages stay.")
+
+            def add_logins() -> None:
+                passwords.put(hashes)
+                _keep_anonymous_rights(new)
+
             with warning_of_lockout(gateway, hashes):
-                result = save(gateway, text, dry_run, also=lambda: passwords.put(hashes), reload=False)
+                result = save(gateway, text, dry_run, also=add_logins, reload=False)
     if not dry_run:
         _restart(gateway)
     return {**result, "users": sorted(hashes), "database": content}
+
+
+def _keep_anonymous_rights(new: Settings) -> None:
+    """Let mosquitto's anonymous clients go on subscribing and publishing, which a device's rights would limit."""
+    if not new.acl and (new.allow_anonymous == "true" or new.listeners_anonymous):
+        access = Access(new.access_file)
+        with access.change():
+            access.add_rules([Rule(True, READ | WRITE, "#", ANONYMOUS)])
 
 
 def _restart(gateway: Gateway) -> None:

@@ -3,9 +3,10 @@
 from typing import NotRequired, TypedDict
 
 from gateway.appliance.provisioning import setup_code
-from gateway.common.auth.passwords import PASSWORD_CHARS_MIN, Passwords, check_user
+from gateway.common.auth.passwords import Passwords, check_user
 from gateway.common.auth.passwords import generate as generated
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban, read_ban, stored_role
+from gateway.common.auth.role_rules import password_fault, role_of_new_login
 from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.base.acl import ANONYMOUS, OPERATOR, ROLES
 from gateway.common.base.name_patterns import matches
@@ -27,10 +28,10 @@ class UserRole(TypedDict):
 
 class UserRow(UserRole):
     password: bool
+    unrestricted: bool  # it has neither a role nor an ACL rule, so it may read and publish everything
 
 
-class AddedUser(TypedDict):
-    user: str
+class AddedUser(UserRole):
     added: bool  # False if only its password changed
     password: NotRequired[str]
 
@@ -53,65 +54,79 @@ def list_(gateway: Gateway) -> list[UserRow]:
     """List users and their roles. Users without a password authenticate by certificate."""
     names, access = _passwords(gateway).names(), Access(gateway.settings.access_file)
     users = dict.fromkeys([*names, *access.roles])
-    return [{"user": name, "role": access.role_of(name) or None, "password": name in names} for name in users]
+    acl, with_password = access.acl(gateway.settings.acl), set(names)
+    return [
+        {
+            "user": name,
+            "role": access.role_of(name) or None,
+            "password": name in with_password,
+            "unrestricted": acl is None or acl.of(name, "") is None,
+        }
+        for name in users
+    ]
 
 
 @operation("POST", "/users", ADMIN)
 def add(
-    gateway: Gateway,
-    name: str,
-    password: str = "",
-    role: str | None = None,
-    generate: bool = False,
-    default_role: str | None = None,
-    strict: bool = False,
-    new: bool = False,
+    gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False, new: bool = False
 ) -> AddedUser:
-    """Add a user or change the password. Without `role` the role is unchanged, and a new user gets `default_role`;
-    "none" removes it.
+    """Add a user or change the password. A new user is a device, unless `role` says otherwise, or the settings
+    know the name from ACL rules or as a collector. "none" gives no role.
+    A user who exists keeps its role, so another `role` is refused.
 
     With `generate`, the gateway creates the password and returns it once. Such a password is much cheaper to verify.
-    A password of under 8 characters for an admin or operator gives a warning, or an error with `strict`.
-    With `new`, a name that exists is refused.
+    An admin or operator needs a password of at least 8 characters. With `new`, a name that exists is refused.
     """
+    if (login := _login_of(gateway, name)) != name:
+        raise UsageError(f"{name}: the source with the login {login} has this name: expected that login or a new name")
+    access = Access(gateway.settings.access_file)
+    if name not in Passwords(gateway.settings.passwords).names() and name not in access.roles:
+        role = role or role_of_new_login(name, access, gateway.settings) or None
+        return _save_login(gateway, name, password, role, generate)
+    if new:
+        raise UsageError(f"{name}: a user with this name exists already")
+    present = access.role_of(name) or "none"
+    is_same_role = role == present or (role == STORED_VIEWER and present == VIEWER)
+    if role and not is_same_role:
+        raise UsageError(
+            f"{name}: a user with this name exists already, with the role {present}; "
+            f"to change that role: forebay user role {argument(name)} {argument(role)}"
+        )
+    return _save_login(gateway, name, password, None, generate)
+
+
+@operation("POST", "/users/set", ADMIN)
+def set_(gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False) -> AddedUser:
+    """Change the password or the role of a user who exists. Arguments are as for adding."""
+    name = _login_of(gateway, name)
+    if all(row["user"] != name for row in list_.function(gateway)):
+        raise UsageError(f"{name}: no such user")
+    if password or generate:
+        return _save_login(gateway, name, password, role, generate)
+    if role is None:
+        raise UsageError(f"{name}: expected a password or a role")
+    return {"user": name, "added": False, "role": set_role.function(gateway, name, role)["role"]}
+
+
+def _save_login(gateway: Gateway, name: str, password: str, role: str | None, generate: bool) -> AddedUser:
+    """Store a password, and a role unless that is None."""
     if generate and password:
         raise UsageError("expected either a password or generate")
     passwords = _passwords(gateway)
     secret = generated() if generate else password.encode(errors="surrogateescape")
     check_user(name, secret)  # before anything is written
-    access = Access(gateway.settings.access_file)
-    if (login := _login_of(gateway, name)) != name:
-        raise UsageError(f"{name}: the source with the login {login} has this name: expected that login or a new name")
-    if role is None and name not in passwords.names() and name not in access.roles:
-        role = default_role
-    if new and (name in passwords.names() or name in access.roles):
-        raise UsageError(f"{name}: a user with this name exists already")
-    weakness = "" if generate else _weakness(name, password, role or access.role_of(name))
-    if weakness and strict:
-        raise UsageError(weakness)
+    _check_password(gateway, name, role, password or secret.decode())
     if role is not None:
         _set_role(gateway, name, role)  # first: a user without the role could do more
     with warning_of_lockout(gateway, [name]):
         added = passwords.add(name, secret)
-    if weakness:
-        gateway.warn(f"{weakness}; it was saved, but is easy to guess")
-    setup_code.end_if_spent(passwords, Access(gateway.settings.access_file))
+    access = Access(gateway.settings.access_file)
+    setup_code.end_if_spent(passwords, access)
     gateway.reload_users()
-    return {"user": name, "added": added, "password": secret.decode()} if generate else {"user": name, "added": added}
-
-
-@operation("POST", "/users/set", ADMIN)
-def set_(gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False) -> AddedUser:
-    """Change the password or the role of a user who exists. Arguments are as for adding, with `strict`."""
-    name = _login_of(gateway, name)
-    if all(row["user"] != name for row in list_.function(gateway)):
-        raise UsageError(f"{name}: no such user")
-    if password or generate:
-        return add.function(gateway, name, password, role, generate, strict=True)
-    if role is None:
-        raise UsageError(f"{name}: expected a password or a role")
-    set_role.function(gateway, name, role)
-    return {"user": name, "added": False}
+    result: AddedUser = {"user": name, "added": added, "role": access.role_of(name) or None}
+    if generate:
+        result["password"] = secret.decode()
+    return result
 
 
 @operation("GET", "/users/endpoint", ADMIN)
@@ -142,6 +157,7 @@ def remove(gateway: Gateway, name: str) -> RemovedUser:
 def set_role(gateway: Gateway, name: str, role: str) -> UserRole:
     """Set the role of a password or certificate user; "none" removes it."""
     name = _login_of(gateway, name)
+    _check_password(gateway, name, role, "")
     _set_role(gateway, name, role)
     setup_code.end_if_spent(Passwords(gateway.settings.passwords), Access(gateway.settings.access_file))
     gateway.reload_users()
@@ -211,11 +227,11 @@ def _passwords(gateway: Gateway) -> Passwords:
     return passwords
 
 
-def _weakness(name: str, password: str, role: str) -> str:
-    """Describe why the password is too weak for a user who can manage the gateway; "" if it is not."""
-    if role in (ADMIN, OPERATOR) and len(password) < PASSWORD_CHARS_MIN:
-        return f"{name}: expected a password of at least {PASSWORD_CHARS_MIN} characters for an {role}"
-    return ""
+def _check_password(gateway: Gateway, name: str, role: str | None, new_password: str) -> None:
+    """Refuse a password that is too weak for the role. With None, the user keeps its role."""
+    passwords, access = Passwords(gateway.settings.passwords), Access(gateway.settings.access_file)
+    if fault := password_fault(name, role or access.role_of(name), new_password, passwords, access):
+        raise UsageError(fault)
 
 
 def _set_role(gateway: Gateway, name: str, role: str) -> None:

@@ -76,11 +76,15 @@ async def _loses(job: Job) -> Content:
     return await removal.asked(job, *notes)
 
 
+def _rights(row: users.UserRow) -> str:
+    return "unrestricted" if row["unrestricted"] else row["role"] or "no role"
+
+
 async def _accounts(job: Job) -> Content:
     rows = [
         (
             name,
-            (row["role"] or "no role") + ("" if row["password"] else ", by certificate"),
+            _rights(row) + ("" if row["password"] else ", by certificate"),
             (link("Edit", "/users/edit", name, name=name), link("Remove", "/users/remove", name, name=name)),
         )
         for row in await job.run(users.list_)
@@ -128,7 +132,12 @@ EDIT_USER: Final = Form(
     fields=(
         Field("password", "New password", SECRET, f"Leave it empty to keep the present one. {_LENGTH}"),
         Field("generate", "Generate a new password", SWITCH),
-        Field("role", "Role", CHOICE, options=(*_ROLES, ("none", "None: only its ACL rules apply"))),
+        Field(
+            "role",
+            "Role",
+            CHOICE,
+            options=(*_ROLES, ("none", "None: its ACL rules apply, and without any it is unrestricted")),
+        ),
     ),
     arguments=_changes,
     button="Save the changes",
@@ -151,18 +160,18 @@ REMOVE_USER: Final = Form(
 USERS: Final = Form(
     path="/users",
     title="Users",
-    lead="Add an account here, or give one a new password.",
+    lead="Add an account here. To give an account a new password or role, choose Edit.",
     back="/settings",
     operation=users.add,
     load=_accounts,
     fields=(
         Field("name", "Name", required=True),
         Field("password", "Password", SECRET, _LENGTH, required=True),
-        Field("role", "Role", CHOICE, options=(("", "Unchanged (device for a new user)"), *_ROLES)),
+        Field("role", "Role", CHOICE, options=_ROLES),
     ),
-    arguments=lambda job: filled(job.given) | {"default_role": DEVICE, "strict": True},
-    button="Save the user",
-    done="User {name} is saved.",
+    arguments=lambda job: filled(job.given) | {"new": True},
+    button="Add the user",
+    done="User {name} is added.",
     result=lambda job, _: _accounts(job),
 )
 FORMS: Final = (

@@ -5,7 +5,7 @@ import json
 from typing import Final
 
 from gateway.broker.core.dead_letters import WHY
-from gateway.common.base.destinations import DEAD_LETTERS, kind_of
+from gateway.common.base.destinations import DEAD_LETTERS, kind_of, sender_of_queue
 from gateway.common.util.units import count
 from gateway.manage.delivery.message_rows import QueuedRow
 from gateway.manage.operations import queues, sessions
@@ -27,6 +27,8 @@ async def _queues(job: Job) -> list[Values]:
 def _actions(id: str, subject: str, **position: int) -> tuple[Link, ...]:
     every = "" if position else " all"
     delete = link(f"Delete{every}", f"{PATH}/delete" if position else f"{PATH}/delete-all", subject, id=id, **position)
+    if login := sender_of_queue(id):
+        return link("Allow the sender", "/sources/allow", subject, name=login), delete
     return link(f"Resend{every}", f"{PATH}/requeue", subject, id=id, **position), delete
 
 

@@ -3,8 +3,10 @@
 from typing import Final
 
 from gateway.broker.machines.sources import node_of
+from gateway.common.base.destinations import refused_queue_of_sender
 from gateway.common.base.wording import first_few
-from gateway.manage.operations import inputs, replacement, sessions, source_changes, source_topics, sources
+from gateway.common.util.units import count
+from gateway.manage.operations import inputs, replacement, senders, sessions, source_changes, source_topics, sources
 from gateway.web.forms.fields import CHOICE, LINES, NUMBER, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link, row_named
 from gateway.web.forms.resend_offers import as_note, resend_link
@@ -24,6 +26,18 @@ async def _source(job: Job) -> Content:
 
 async def _renamed(_: Job, renamed: dict[str, str]) -> Content:
     return Content(links=[link("Show the source", "/source", name=renamed["name"])])
+
+
+async def _refused_topics(job: Job) -> Content:
+    sender = row_named(await job.run(senders.refused), job.name, "login with refused messages", "login")
+    table = Table("Refused topics", ("Filter", "Belongs to"), list(sender["claims"].items()))
+    queue = link("Show or delete the refused messages", "/dead-letters", id=refused_queue_of_sender(job.name))
+    notes = [Note(f"Messages that are kept: {count(sender['messages'])}.")]
+    return Content(notes, tables=[table], links=[queue], values={"topics": list(sender["claims"])})
+
+
+async def _delivered(_: Job, allowed: senders.Allowed) -> Content:
+    return Content([Note(f"Messages delivered: {count(allowed['delivered'])}.")])
 
 
 async def _present_device(job: Job) -> Content:
@@ -172,6 +186,20 @@ FORMS: Final = (
         destroys=True,
         button="Remove the source",
         done="Source {name} is removed.",
+    ),
+    Form(
+        path="/sources/allow",
+        title="Let {name} publish for other machines?",
+        lead="Allow a hub, or a replacement with a new login. Its values then go into the series of those machines.",
+        back="/sources",
+        operation=senders.allow,
+        load=_refused_topics,
+        fields=(
+            Field("topics", "Topics", LINES, "One filter a line. Remove those that it must not use.", required=True),
+        ),
+        button="Allow and deliver",
+        done="{name} is allowed.",
+        result=_delivered,
     ),
     Form(
         path="/sources/ignore",

@@ -1,4 +1,4 @@
-"""The permissions table of docs/reference/security.md, which is generated from these rows and tested."""
+"""What three of the built-in roles may do. The tests try each row on each kind of listener."""
 
 from typing import Final, NamedTuple
 
@@ -35,12 +35,3 @@ ROWS: Final = (
     Row("subscribe", "$sparkplug/certificates/spBv1.0/#", False, True, True),
     Row("subscribe", "$SYS/#", False, False, True),
 )
-
-
-def markdown() -> str:
-    """Return the permissions table as Markdown."""
-    lines = ["| | device | application | operator |", "|---|---|---|---|"]
-    for row in ROWS:
-        cells = ("yes" if allowed else "no" for allowed in row[2:])
-        lines.append(f"| {row.action} `{row.topic}` | {' | '.join(cells)} |")
-    return "\n".join(lines)

@@ -170,6 +170,13 @@ def _make_dead_letter(operator):
     wait_for(lambda: operator.reasons("dead_letters"), "there is no dead letter")
 
 
+def _send_as_lathe(operator):
+    for login in ("hub", "lathe"):
+        operator.run(f"user add {login} --password-file -", PASSWORD.encode())
+    with operator.connect("hub", "hub") as wire:
+        wire.publish_done("lathe/speed", b"1")
+
+
 def _drop_first_message(operator, line):
     (first,) = json.loads(operator.run("queue peek historian -n 1 --json"))
     return _confirmed(operator, re.sub(r"--position \d+", f"--position {first['position']}", line))
@@ -271,5 +278,7 @@ TRIALS = (
     Trial("safe-mode leave", ends="safe_mode"),
     Trial("sparkplug upgrade --withdraw", "accepts QoS 0", before=_announce_node),
     Trial("sparkplug upgrade", "Plant/press: ", codes=(1,)),
+    Trial("queue drop --refused hub", ends="foreign_sender", before=_send_as_lathe, typed=_confirmed),
+    Trial("source allow hub", ends="foreign_sender", before=_send_as_lathe),
     Trial("source replace press --counter", sets="energy,5000", before=_replace_meter, words={"press": "meter"}),
 )

@@ -6,6 +6,8 @@ route the packet, so every such path must have done one of these:
 - Finished it: scheduled it as a delayed message or counted its drop, and acknowledged it at QoS 1 or 2. A QoS 2
   duplicate only gets its PUBREC again.
 
+A packet on another machine's topic (``route.claim``) is admitted too, and ``foreign`` keeps it.
+
 Raising PacketError closes the connection. That is the only way to refuse an MQTT 3.1.1 client so that it sends the
 message again. Such a drop is counted as ``repeatable``, and the report does not take it for a certain loss.
 """
@@ -45,6 +47,8 @@ def admit(core: Core, connection: Connection, session: Session, route: Route, pa
         core.pause(connection, WAIT_FOR_COMMIT)  # ids that await PUBREL do not count: those PUBRELs must be read
         return False
     if route.is_blocked:
+        if route.claim is not None:
+            return has_room_to_keep(core, connection, session, route, packet, now)
         handle_blocked(core, connection, session, route, packet, now)
         return False
     if packet.retain and refuses_retained(core, connection, session, route, packet):
@@ -67,15 +71,32 @@ def admit_qos0(core: Core, connection: Connection, session: Session, route: Rout
     if must_wait_for_store(core) and not connection.cut_off and qos0_must_wait(core, route, packet, now):
         wait_for_store(core, connection)
         return False
-    if route.is_blocked:
-        count_received(core, packet)
+    if not route.is_blocked or (route.claim is not None and not must_wait_for_store(core)):
+        return True
+    count_received(core, packet)
+    if route.claim is not None:
+        drops.drop_incoming(core, DISK, route.topic)
+    else:
         handle_blocked_qos0(core, session, route, packet, now)
-    return not route.is_blocked
+    return False
+
+
+def has_room_to_keep(
+    core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64
+) -> bool:
+    """Tell whether the store can take a QoS 1 or 2 PUBLISH that is not routed now. If not, refuse or pause it."""
+    if core.store_timed_out(now):
+        refuse_store_failure(core, connection, session, route, packet)
+        return False
+    if must_wait_for_store(core):
+        wait_for_store(core, connection)
+        return False
+    return True
 
 
 def qos0_must_wait(core: Core, route: Route, packet: Publish, now: i64) -> bool:
     """Tell whether a QoS 0 PUBLISH needs the store, which is busy, and should wait for it."""
-    if route.upgraded is not None or (route.is_node_data and route.durable_targets):
+    if route.upgraded is not None or route.claim is not None or (route.is_node_data and route.durable_targets):
         return not core.store_timed_out(now)
     needs_store = packet.retain or route.delayed
     return needs_store and not core.health.error_since and uncommitted_bytes(core) > core.limits.pending_bytes_max
@@ -187,15 +208,10 @@ def handle_blocked(
     """
     reason = delayed.refusal(core, route, packet)
     if not reason:
-        if core.store_timed_out(now):
-            refuse_store_failure(core, connection, session, route, packet)
-            return
-        if must_wait_for_store(core):
-            wait_for_store(core, connection)
-            return
-        count_received(core, packet)
-        delayed.schedule(core, session, route, packet, now)
-        acknowledge(core, connection, session, packet, after_commit=True, reason=0)
+        if has_room_to_keep(core, connection, session, route, packet, now):
+            count_received(core, packet)
+            delayed.schedule(core, session, route, packet, now)
+            acknowledge(core, connection, session, packet, after_commit=True, reason=0)
         return
     repeats = reason == QUOTA_EXCEEDED and connection.version != V5
     if reason == NOT_AUTHORIZED:

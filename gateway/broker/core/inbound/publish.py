@@ -11,7 +11,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound import floods, repeats, sparkplug_ingest
+from gateway.broker.core.inbound import floods, foreign, repeats, sparkplug_ingest
 from gateway.broker.core.inbound.admission import admit, admit_qos0
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.broker.core.inbound.publisher_acks import count_received, remember_qos2
@@ -52,11 +52,17 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
             keep_if_unqueued(core, connection, session, route, packet, offset, now)
         return
 
-    if packet.qos:
-        is_admitted = admit(core, connection, session, route, packet, now)
-    else:
-        is_admitted = admit_qos0(core, connection, session, route, packet, now)
-    if is_admitted:
+    if route.is_node_data:
+        route = foreign.route_for_node(core, connection, session, route)
+    is_admitted = (
+        admit(core, connection, session, route, packet, now)
+        if packet.qos
+        else admit_qos0(core, connection, session, route, packet, now)
+    )
+    if is_admitted and route.claim is not None:
+        message = message_of(core, connection, route, packet, now)
+        foreign.keep_published(core, connection, session, route.claim, packet, message, now)
+    elif is_admitted:
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
         count_for_publisher(core, connection, session, route, packet, now)
@@ -125,8 +131,9 @@ def find_route(core: Core, connection: Connection, session: Session, topic: byte
         core.first_messages.note(route.name)
     record = connection.client_record
     is_new_topic = record is not None and record.published(
-        route.name, packet, names_per_client(core.client_records), route.is_blocked
+        route.name, packet, names_per_client(core.client_records), route.is_blocked and route.claim is None
     )
+    is_new_topic = is_new_topic and route.claim is None
     senders.identify_source(core, session, connection.peer, route.name, is_new_topic)  # a reload empties the cache
     return route
 

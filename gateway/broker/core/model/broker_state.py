@@ -49,6 +49,7 @@ from gateway.common.base.counters import Ledger
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.limits import Limits
 from gateway.common.base.loop_prevention import Origin
+from gateway.common.base.owners import Claim
 from gateway.common.base.store_batch import ReadRow, Snapshot
 from gateway.common.base.token_bucket import Meter
 from gateway.common.base.topic_priority import Priorities
@@ -275,6 +276,10 @@ class Kind:
 
     def check(self, core: "Core", now: i64) -> None:
         """Do the periodic work, once a second."""
+
+    def keep(self, core: "Core", client_id: str, claim: Claim, message: Message, now: i64) -> None:
+        """Add a message that a claim has refused to the queue with this id. Only the kind of such queues does that."""
+        raise NotImplementedError
 
     def has_events(self, core: "Core") -> bool:
         """Tell whether the kind's service has something to collect. The driver asks in each iteration of its loop."""

@@ -30,6 +30,7 @@ from gateway.broker.core.model.sparkplug_nodes import COMMAND, Node, NodeTopic
 from gateway.broker.core.model.traffic import UNRESOLVED, SourceTally
 from gateway.common.base.acl import Permissions
 from gateway.common.base.identity import UNRECORDED
+from gateway.common.base.owners import Claim
 from gateway.common.base.topics import Subscription
 from gateway.common.base.value_options import Options
 from gateway.mqtt.packets import Will
@@ -87,6 +88,8 @@ class Route:
         self.is_node_data: bool = False  # from a Sparkplug node: all durable targets get QoS 0 at QoS 1
         self.is_command: bool = False  # a Sparkplug command, which is not data
         self.is_blocked: bool = False  # not routed: reserved, delayed, or denied by the ACL
+        self.claim: Claim | None = None  # blocked, because the topic is another machine's; its messages are kept
+        self.is_cacheable: bool = True  # False if its targets depend on which login has a Sparkplug node
         self.too_deep: bool = False  # blocked, because an uplink's remote sent it with too many levels
         self.delayed: bool = False  # a topic under $delayed/
         self.delay_s: int = 0

@@ -8,12 +8,16 @@ The session's policy sets ``session.permissions`` in ``apply``, at start-up, CON
 decisions, so a change of user or realm must raise ``core.subscriptions.generation``.
 """
 
+from typing import Final
+
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
-from gateway.common.base.acl import DEFAULT_REALM, REALM_COUNTER, WRITE, Permissions, Rule
+from gateway.common.base.acl import DEFAULT_REALM, NETWORK_REALM, REALM_COUNTER, WRITE, Acl, Permissions, Rule
 from gateway.common.base.identity import CERTIFICATE, UNVERIFIED
 from gateway.common.base.limits import ClientRule, Limits, users_of
 from gateway.common.base.name_patterns import matches
+
+_NO_RULES: Final = Acl([], [], {})
 
 
 def rule_of(limits: Limits, client_id: str, username: str | None) -> ClientRule | None:
@@ -50,17 +54,17 @@ def permissions_for(
         return nothing
     acl = core.limits.acl
     verified = auth_method != UNVERIFIED
+    is_on_network = realm == NETWORK_REALM
     found = core.limits.realms.get(realm)
     if found is not None:
         acl = found.foreign_acl if found.foreign_users and auth_method != CERTIFICATE else found.acl
         verified = verified or found.trusts_names
-    if acl is None:
-        return None
+        is_on_network = found.is_on_network
+    acl = acl or _NO_RULES
     permissions = acl.of(user, client_id) if verified else None
-    if (
-        permissions is None and auth_method == UNVERIFIED
-    ):  # even a trusted name cannot lift the limits of anonymous clients
-        permissions = acl.of_unverified(user, client_id)
+    if permissions is None and auth_method == UNVERIFIED:
+        # Even a trusted name cannot lift the limits of anonymous clients.
+        permissions = acl.of_network_client(user, client_id) if is_on_network else acl.of_unverified(user, client_id)
     if permissions is not None:
         permissions.wide = core.limits.acl_wide_subscriptions
         permissions.decoded_prefix = core.limits.decoded_prefix

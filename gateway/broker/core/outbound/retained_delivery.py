@@ -26,6 +26,7 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.retained import RetainedCursor
 from gateway.broker.core.model.session import Session, Target
 from gateway.broker.core.outbound.memory_queue import offer_qos0, offer_qos12, queue_full, queue_length
+from gateway.broker.core.outbound.ownership import withholds_command
 from gateway.broker.core.outbound.permissions import withholds, withholds_tag_topic
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.common.base.fifo import Fifo
@@ -117,7 +118,7 @@ def send_pending_retained(core: Core, session: Session, now: i64) -> None:
         replaced = entry.version > cursor.scan.version and (goes_to_log or not session.durable)
         if replaced or (message.expires_at and message.expires_at <= now) or withholds(session, entry.topic):
             pass
-        elif withholds_tag_topic(core, session.sid, entry.topic):
+        elif withholds_tag_topic(core, session.sid, entry.topic) or withholds_command(core, session, entry.topic):
             pass
         elif cursor.resend and not session.policy.may_resend(entry.topic, message):
             pass

@@ -146,13 +146,21 @@ def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topi
     """Check a will or delayed message against the current ACL. ``publisher`` is None if none was stored with it."""
     if is_uplink_status(core, topic):
         return False
+    is_unknown = publisher is None and client_id not in core.sessions and not core.kind_of(client_id).reserved
+    if is_unknown:
+        acl = core.limits.acl
+        return acl is None or acl.anyone_may_write(client_id, topic)
+    permissions = permissions_of_publisher(core, client_id, publisher)
+    return permissions is None or permissions.may_write(topic)
+
+
+def permissions_of_publisher(core: Core, client_id: str, publisher: Identity | None) -> Permissions | None:
+    """Return the present permissions of whoever has left a will or delayed message; None if that is unknown."""
     if core.kind_of(client_id).reserved:
-        return True
+        return None
     if publisher is None:
         session = core.sessions.get(client_id)
         if session is None:
-            acl = core.limits.acl
-            return acl is None or acl.anyone_may_write(client_id, topic)
+            return None
         publisher = Identity(session.user, session.auth_method, session.realm)
-    permissions = permissions_for(core, client_id, publisher.user, publisher.proof, publisher.realm)
-    return permissions is None or permissions.may_write(topic)
+    return permissions_for(core, client_id, publisher.user, publisher.proof, publisher.realm)

@@ -16,11 +16,13 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Connection, Group, Route, Session, Target
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event
+from gateway.broker.core.outbound.ownership import is_device, withholds_command
 from gateway.broker.core.outbound.permissions import withholds, withholds_tag_topic
 from gateway.broker.core.routing.authorize import is_uplink_status
-from gateway.common.base.commands import is_from_host
+from gateway.common.base.commands import is_command, is_from_host
 from gateway.common.base.destinations import ENGINE_ID
 from gateway.common.base.limits import Limits
+from gateway.common.base.owners import Claim
 from gateway.common.base.topics import Subscription, check_name_levels
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.mqtt.errors import PacketError
@@ -48,7 +50,11 @@ def resolve(core: Core, connection: Connection, topic: bytes) -> Route:
             if not route.name.startswith("$"):
                 why = "the ACL does not let it publish on some of its topics"
                 core.refusals.add(connection.peer, session.client_id, session.user, why, connection.last_packet_at)
-    if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+        elif (
+            not route.is_blocked and (claim := core.limits.owners.refusing(session.permissions, route.name)) is not None
+        ):
+            route = foreign_route(route, claim)
+    if len(topic) <= CACHED_TOPIC_BYTES_MAX and route.is_cacheable:
         own = core.routes.by_topic.get(topic) is not route
         charge(core, ENTRY_BYTES + len(topic) + (2 * ROUTE_BYTES if own else 0))
         connection.routes[topic] = route
@@ -106,6 +112,7 @@ def mapped_route(core: Core, policy: Policy, topic: bytes) -> Route:
     renamed.is_blocked = route.is_blocked
     renamed.needs_slow_path = True
     renamed.renamed = True
+    renamed.is_cacheable = route.is_cacheable
     return renamed
 
 
@@ -115,6 +122,30 @@ def denied_route(core: Core, session: Session, route: Route) -> Route:
     own = Route(route.topic, route.name, route.generation)
     own.is_blocked = True
     own.needs_slow_path = True
+    return own
+
+
+def foreign_route(route: Route, claim: Claim) -> Route:
+    """Return an unshared route whose messages are set aside, for a device that publishes as another machine."""
+    own = Route(route.topic, route.name, route.generation)
+    own.claim = claim
+    own.is_blocked = True
+    own.needs_slow_path = True
+    return own
+
+
+def route_without_devices(core: Core, route: Route) -> Route:
+    """Return a route for an old message, which a device could take for a command."""
+    devices = [target for target in route.targets if target.session is not None and is_device(target.session)]
+    if not devices:
+        return route
+    own = Route(route.topic, route.name, route.generation)
+    own.targets = [target for target in route.targets if target not in devices]
+    own.durable_targets = [target for target in route.durable_targets if target not in devices]
+    own.groups = route.groups
+    own.is_blocked = route.is_blocked
+    own.set_source(route.source)
+    intern_targets(core, own)
     return own
 
 
@@ -135,7 +166,7 @@ def build(core: Core, topic: bytes, name: str) -> Route:
         parse_delayed(route)
     else:
         find_targets(core, route)
-    if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+    if len(topic) <= CACHED_TOPIC_BYTES_MAX and route.is_cacheable:
         charge(core, ROUTE_BYTES + 2 * len(topic))
         core.routes.by_topic[topic] = route
     return route
@@ -183,8 +214,11 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
         session = core.by_sid.get(sid)
         if session is not None:
             policy = session.policy
+            if is_device(session) and is_command(topic):
+                route.is_cacheable = False
             if (
                 withholds(session, name)
+                or withholds_command(core, session, name)
                 or policy.reads_elsewhere(name)
                 or not (with_primary_host if policy.primary_host else with_others)
             ):

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from gateway.broker.core.model.session import Session
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.foreign_messages import ForeignPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.retired_topics import RetiredTopics
 from gateway.broker.net.control import CommandError
-from gateway.broker.services.alarms import collector_queues, faults, value_marks
+from gateway.broker.services.alarms import collector_queues, faults, foreign_senders, value_marks
 from gateway.broker.services.alarms.channels import Channels
 from gateway.broker.services.alarms.checks import Observed
 from gateway.broker.services.alarms.collectors import summary
@@ -326,6 +327,7 @@ class Alarms(Service):
         found = [*self._of_delivery, *faults.of_webhook(self._webhook_status()), *self._survey.found(now)]
         found += faults.of_channels(self._channels.status())
         found += self._nodes_still_without_birth(now)
+        found += foreign_senders.found(self._turn.router.port(ForeignPort).senders())
         found += collector_queues.undrained(settings.collector, own, self._left_out())
         found += collector_queues.replaced(self._turn.router.port(SourcePort).take_replacements())
         if self._added is not None:

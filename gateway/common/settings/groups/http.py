@@ -23,7 +23,8 @@ class HttpSettings:
         "http.login",
         Choice("auto", "always"),
         "auto",
-        'When the status page requires a login: "auto" exempts local browsers on a loopback listener.',
+        'When the web UI requires a login. On a loopback listener, "auto" exempts the metrics, and local browsers '
+        "until an admin exists.",
     )
     http_confirm_within: int = setting(
         "http.confirm_within",

@@ -22,7 +22,8 @@ class SecuritySettings:
         "allow_anonymous",
         Choice("auto", "true", "false"),
         "auto",
-        'Accept clients without a user name; "auto" = on loopback listeners only.',
+        'Accept clients without a user name; "auto" = on loopback listeners only. On any other listener, they get the '
+        "rights of a device.",
         effect=Effect("Machines without a login can no longer send.", lambda edited: edited.after == "false"),
     )
     password_file: Path | None = setting(

@@ -14,7 +14,7 @@ from tests.support.process.harness import free_port
 
 @pytest.mark.parametrize(
     ("options", "said", "denied"),
-    [((), "none: it may publish and read everything", 0), (("--role", "device"), "device: ", 1)],
+    [(("--role", "none"), "none: it may publish and read everything", 0), ((), "device: ", 1)],
 )
 def test_summary_matches_the_permissions(forebay: Forebay, options: tuple[str, ...], said: str, denied: int) -> None:
     ports = ("--port", str(free_port()), "--tls-port", str(free_port()))

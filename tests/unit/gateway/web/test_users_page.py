@@ -16,12 +16,12 @@ async def save(rig: Rig, name: str, password: str, role: str = "") -> int:
     return (await rig.post("/users", form={"action": "add", "name": name, "password": password, "role": role})).status
 
 
-async def test_preset_role_keeps_that_of_a_user_and_makes_a_new_one_a_device(rig: Rig, tmp_path: Path) -> None:
+async def test_a_new_user_is_a_device_and_a_name_that_exists_is_refused(rig: Rig, tmp_path: Path) -> None:
     select = (await rig.get("/users")).text.partition('<select id="field-role"')[2]
-    assert select.partition("<option ")[2].startswith('value="" selected')
+    assert select.partition("<option ")[2].startswith('value="device"')
     roles = {"monitor": "application", "roleless": "", "new": "device", "boss": "admin"}
     for name in roles:
-        assert await save(rig, name, "a new password") == 200
+        assert await save(rig, name, "a new password", "device") == (200 if name == "new" else 422)
     assert {name: Access(tmp_path / "access.toml").role_of(name) for name in roles} == roles
 
 

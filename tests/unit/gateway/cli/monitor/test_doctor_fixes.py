@@ -27,6 +27,7 @@ OLD_COLLECTOR = 'collector = [{ name = "historian", client_id = "historian", top
 NOT_RUN_HERE = {
     "resend",  # needs the time of a crash
     "acl list",
+    "acl remove",  # needs the number that acl list shows
     "backup",
     "collect",
     "output show",
@@ -88,7 +89,7 @@ class GatewayToFix(ConfiguredGateway):
 
     def add_user(self, name):
         (self.folder / "secret").write_text(PASSWORD)
-        self.command(f"user add {name} --password-file secret")
+        self.command(f"user add {name} --role none --password-file secret")
 
     def historian(self):
         return self.client("historian", "line/#", username="historian", password=PASSWORD)

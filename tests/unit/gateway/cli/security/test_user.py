@@ -17,11 +17,11 @@ from tests.support.process.harness import Broker
 def test_users_are_added_listed_and_removed(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes(b"from a file\r\nnot this\n")
     code, out, err = forebay("user", "add", "anna", "--password-file", "secret")
-    assert (code, out, f"using {tmp_path}/var/passwd" in err) == (0, "anna: added\n", True)
+    assert (code, out, f"using {tmp_path}/var/passwd" in err) == (0, "anna: added with the role device\n", True)
     assert Passwords(tmp_path / "var" / "passwd").verify("anna", b"from a file")
     assert forebay("user", "add", "anna", "--password-file", "-", stdin=b"typed\n").out == "anna: password changed\n"
     assert Passwords(tmp_path / "var" / "passwd").verify("anna", b"typed")
-    assert forebay("user", "list").out == "anna\n"
+    assert forebay("user", "list").out == "anna (device)\n"
     assert forebay("user", "remove", "anna").out == "anna: removed\n"
     assert forebay("user", "list") == (0, "", "")
     assert forebay("user", "remove", "anna") == (1, "", 'forebay: var/passwd: no user "anna"\n')
@@ -31,7 +31,7 @@ def test_password_is_read_from_the_environment(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FOREBAY_PASSWORD", "hush")
-    assert forebay("user", "add", "anna", "--data-dir", "d") == (0, "anna: added\n", "")
+    assert forebay("user", "add", "anna", "--data-dir", "d") == (0, "anna: added with the role device\n", "")
     assert Passwords(tmp_path / "d" / "passwd").verify("anna", b"hush")
 
 
@@ -61,8 +61,8 @@ def test_roles_are_assigned_and_removed(forebay: Forebay, tmp_path: Path) -> Non
     assert Access(tmp_path / "var" / "access.toml").roles == {"anna": "device", "plc-1": "application"}
     assert forebay("user", "list").out == "anna (device)\nplc-1 (application)\n"
     assert json.loads(forebay("user", "list", "--json").out) == [
-        {"user": "anna", "role": "device", "password": True},
-        {"user": "plc-1", "role": "application", "password": False},
+        {"user": "anna", "role": "device", "password": True, "unrestricted": False},
+        {"user": "plc-1", "role": "application", "password": False, "unrestricted": False},
     ]
     assert forebay("user", "role", "anna", "packer") == (
         2,
@@ -137,15 +137,16 @@ def test_a_generated_password_is_printed_and_works(forebay: Forebay, tmp_path: P
     assert forebay("user", "add", "plc", "--generate", "--password-file", "x").code == 2
 
 
-def test_short_admin_password_warns_a_script_and_is_refused_at_the_prompt(
+def test_short_admin_password_is_refused_from_a_script_and_at_the_prompt(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code, _, err = forebay("user", "add", "boss", "--role", "admin", "--password-file", "-", stdin=b"1\n")
-    assert code == 0 and "at least 8 characters for an admin" in err
+    assert code == 2 and "at least 8 characters for an admin" in err
+    assert forebay("user", "add", "boss", "--role", "admin", "--password-file", "-", stdin=b"12345678").code == 0
     monkeypatch.setattr("gateway.cli.security.user.read_password", lambda *_, twice: b"2")
     code, _, err = forebay("user", "add", "boss")
     assert code == 2 and "at least 8 characters for an admin" in err
-    assert Passwords(tmp_path / "var" / "passwd").verify("boss", b"1")
+    assert Passwords(tmp_path / "var" / "passwd").verify("boss", b"12345678")
 
 
 @pytest.mark.parametrize("role", ["admin", "operator", "viewer", "device"])

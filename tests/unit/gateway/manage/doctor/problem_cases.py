@@ -4,9 +4,12 @@ import dataclasses
 import re
 from types import SimpleNamespace
 
+from gateway.broker.core.model.message import Message
 from gateway.broker.features.conversion.port import ConversionPort
 from gateway.broker.features.engine_port import EnginePort
+from gateway.common.base.destinations import refused_queue_of_sender
 from gateway.common.base.limits import ClientRule
+from gateway.common.base.owners import Claim
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
@@ -109,6 +112,15 @@ def source(name, collected):
         return lambda: plant.configure(source=[])
 
     return provoke
+
+
+def foreign_sender(plant):
+    """tests/system/machines provokes this with real logins."""
+    router, queue = plant.b.router, refused_queue_of_sender("hub")
+    message = Message(b"lathe/speed", b"1", 1, False)
+    router.core.arrivals.date(message, plant.b.now)
+    router.core.kind_of(queue).keep(router.core, queue, Claim("lathe/#", "lathe", "lathe"), message, plant.b.now)
+    return lambda: router.discard(queue, plant.b.now)
 
 
 def gateway_was_down(plant):
@@ -405,6 +417,7 @@ CASES = {
     "table_covers_other": of_table(
         catalogue.TABLE_COVERS_OTHER, other="oven", topic="line/oven", name="press", machine="press"
     ),
+    "foreign_sender": foreign_sender,
     "count_restarted": of_table(catalogue.COUNT_RESTARTED, names="total", name="total", counter="total"),
     "named_field_stopped": of_table(catalogue.NAMED_FIELD_STOPPED, names="Pressure"),
     "number_became_text": values(lambda utc: '{"temp": "182.5"}'),

@@ -79,7 +79,9 @@ def test_removing_a_collector_keeps_an_admin_of_that_name(tmp_path: Path) -> Non
     users.set_role.function(gateway_in(tmp_path, "admin"), "ann", "admin")
     collectors.remove.function(gateway_in(tmp_path, "admin"), "ann")
     assert collectors.list_.function(gateway_in(tmp_path, "admin")) == []
-    assert users.list_.function(gateway_in(tmp_path, "admin")) == [{"user": "ann", "role": "admin", "password": True}]
+    assert users.list_.function(gateway_in(tmp_path, "admin")) == [
+        {"user": "ann", "role": "admin", "password": True, "unrestricted": False}
+    ]
 
 
 def test_a_change_that_cannot_be_written_leaves_no_trial(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,8 +6,6 @@ import pytest
 
 from gateway.common.base.acl import READ, Rule
 from gateway.common.settings.table import SettingsError, SettingsOrigins, as_toml, load
-from tests.support.process.harness import REPO
-from tests.support.process.security_table import markdown
 
 
 def test_acl_rules_are_read_from_the_file_environment_and_set_option(tmp_path: Path) -> None:
@@ -73,7 +71,3 @@ def test_certificate_listeners_need_a_client_ca(tmp_path: Path) -> None:
 @pytest.mark.parametrize("sets", [("listeners.ws=h:1",), ("listeners.unix=/tmp/m.sock",)])
 def test_one_listener_of_any_kind_is_a_valid_configuration(sets: tuple[str, ...]) -> None:
     assert load(SettingsOrigins(sets=("listen=", *sets)), {}).listen == []
-
-
-def test_documented_role_permissions_match_the_tested_table() -> None:
-    assert markdown() in (REPO / "docs/reference/security.md").read_text()

@@ -1,0 +1,55 @@
+"""Set aside what a device publishes as another machine. ``outbound.ownership`` decides what that is.
+
+No subscriber gets such a message. It goes to its sender's queue of refused messages, whose kind of session stores it.
+"""
+
+from mypy_extensions import i64
+
+from gateway.broker.core.inbound.publisher_acks import acknowledge, count_received
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.session import Connection, Route, Session
+from gateway.broker.core.outbound.ownership import claim_to_node
+from gateway.broker.core.routing.route_cache import foreign_route
+from gateway.common.base.acl import Permissions
+from gateway.common.base.destinations import refused_queue_of_sender
+from gateway.common.base.owners import Claim
+from gateway.mqtt.packets import Publish
+
+
+def route_for_node(core: Core, connection: Connection, session: Session, route: Route) -> Route:
+    """Return the route of a Sparkplug node's message, which is a foreign route while another login has the node."""
+    source = route.source
+    if source is None or source.node.connection is connection:
+        return route
+    claim = claim_to_node(core, session.permissions, source.node, route.name)
+    return route if claim is None else foreign_route(route, claim)
+
+
+def keep_published(
+    core: Core, connection: Connection, session: Session, claim: Claim, packet: Publish, message: Message, now: i64
+) -> None:
+    """Keep an admitted PUBLISH. It is acknowledged as a success, since the sender must not repeat it."""
+    assert session.permissions is not None
+    count_received(core, packet)
+    _keep(core, session.permissions.login, claim, message, now)
+    if packet.qos:
+        acknowledge(core, connection, session, packet, after_commit=True, reason=0)
+
+
+def keeps_if_foreign(core: Core, permissions: Permissions | None, route: Route, message: Message, now: i64) -> bool:
+    """Keep a will or a delayed message if its topic is another machine's now. Return whether it was kept."""
+    if permissions is None:
+        return False
+    claim = core.limits.owners.refusing(permissions, route.name)
+    source = route.source
+    if claim is None and source is not None and route.is_node_data:
+        claim = claim_to_node(core, permissions, source.node, route.name)
+    if claim is not None:
+        _keep(core, permissions.login, claim, message, now)
+    return claim is not None
+
+
+def _keep(core: Core, login: str, claim: Claim, message: Message, now: i64) -> None:
+    queue = refused_queue_of_sender(login)
+    core.kind_of(queue).keep(core, queue, claim, message, now)

@@ -1,0 +1,75 @@
+"""Keep a device from acting as another machine. These functions only decide, and change nothing.
+
+The settings and the logins say who owns a topic (``core.limits.owners``), so routes can cache that decision. A
+Sparkplug node that nobody owns in that way belongs to the login under which it is online, which can change with any
+message. An ACL rule that allows a device a topic lifts both limits there.
+"""
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.connection import BaseConnection
+from gateway.broker.core.model.session import Session, full_connection
+from gateway.broker.core.model.sparkplug_nodes import Node
+from gateway.common.base.acl import ANONYMOUS, Permissions
+from gateway.common.base.commands import is_command
+from gateway.common.base.identity import UNVERIFIED
+from gateway.common.base.owners import Claim
+
+
+def claim_to_node(core: Core, permissions: Permissions | None, node: Node, topic: str) -> Claim | None:
+    """Return the claim of another login under which a node is online, if that keeps a client from its topic."""
+    if permissions is None or permissions.beyond_role is None:
+        return None
+    holder = _holder_of(node)
+    if holder in ("", permissions.login):
+        return None
+    if permissions.beyond_role.may_write(topic) or core.limits.owners.declared(topic):
+        return None
+    return Claim(f"spBv1.0/{node.group}/+/{node.edge}/#", holder, f"{node.key} (login {holder})")
+
+
+def _holder_of(node: Node) -> str:
+    """Return the login under which a node is online, or ""."""
+    return _login_of(node.connection) if node.born and not node.mapped else ""
+
+
+def _login_of(connection: BaseConnection | None) -> str:
+    session = None if connection is None or connection.closed else full_connection(connection).session
+    if session is None:
+        return ""
+    if session.policy.internal:
+        return session.client_id
+    return session.user if session.user and session.auth_method != UNVERIFIED else ANONYMOUS
+
+
+def is_device(session: Session) -> bool:
+    """Tell whether a client has the rights of a device, with or without a login."""
+    permissions = session.permissions
+    return permissions is not None and permissions.beyond_role is not None
+
+
+def withholds_command(core: Core, session: Session, topic: str) -> bool:
+    """Tell whether the session is a device's, and the topic that of a Sparkplug command for another node."""
+    permissions = session.permissions
+    if permissions is None or permissions.beyond_role is None or not is_command(topic.encode()):
+        return False
+    if permissions.beyond_role.may_read(topic):
+        return False
+    levels = topic.split("/")
+    return len(levels) < 4 or not _has_node(core, session, permissions, levels[1], levels[3])
+
+
+def _has_node(core: Core, session: Session, permissions: Permissions, group: str, edge: str) -> bool:
+    data_topic = f"spBv1.0/{group}/NDATA/{edge}"
+    if permissions.beyond_role is not None and permissions.beyond_role.may_write(data_topic):
+        return True
+    if declared := core.limits.owners.declared(data_topic):
+        return any(claim.login == permissions.login for claim in declared)
+    node = core.nodes.by_key.get(f"{group}/{edge}")
+    if node is not None:
+        if holder := _holder_of(node):
+            return holder == permissions.login
+        if _login_of(node.unborn_connection) == permissions.login or node.clients.current == session.client_id:
+            return True
+    # The node is offline, and its device may need a command before it sends a birth.
+    will = session.will
+    return edge == permissions.login or (will is not None and will.topic.decode() == f"spBv1.0/{group}/NDEATH/{edge}")

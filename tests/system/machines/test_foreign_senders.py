@@ -1,0 +1,156 @@
+"""A device cannot act as another machine, and that rule costs no data. Time is virtual."""
+
+import json
+import time
+
+import pytest
+
+from gateway.common.util.times import utc_ms
+from tests.support.aged import life
+from tests.support.aged.table_rig import Plant
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.sparkplug import spb_bytes as spb
+
+NODE = "spBv1.0/plant/{}/mixer"
+
+
+@pytest.fixture
+def plant(tmp_path):
+    life.make_new(tmp_path)
+    with Plant(tmp_path, "db") as made:
+        for login in ("oven", "press", "saw"):
+            made.run(f"user add {login} --generate")
+        made.run("source add oven --topic plant/hall/oven/# --silence never")
+        made.run("source add saw --topic plant/hall/saw/# --silence never")
+        yield made
+
+
+def send(wire, topic, qos=1, **fields):
+    if qos:
+        assert wire.publish_done(topic, json.dumps(fields).encode(), qos).fields.get("code", 0) == 0
+    else:
+        wire.publish(topic, json.dumps(fields).encode())
+    time.sleep(6)
+
+
+def values(plant, name):
+    time.sleep(6)
+    return [value for _, _, value in plant.tables["db"].values(name)]
+
+
+def refusals(plant):
+    time.sleep(6)
+    return [one["text"] for one in plant.gateway.json("status")["health"]["reasons"] if one["code"] == "foreign_sender"]
+
+
+def received(wire):
+    """Return the topics that a client has got."""
+    time.sleep(2)
+    wire.ping()
+    return [packet["topic"] for packet in wire.quiet(0.1) if packet.type == mqtt.PUBLISH]
+
+
+def announce(wire, name, value):
+    """Send a birth that gives the alias 1 this name, and one value."""
+    wire.publish(NODE.format("NBIRTH"), spb.nbirth(0, 0, utc_ms(), spb.metric(name, value, alias=1)))
+    time.sleep(2)
+    wire.publish(NODE.format("NDATA"), spb.data(1, value + 1, utc_ms()))
+    time.sleep(6)
+
+
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_refused_values_are_delivered_with_their_times_when_the_sender_is_allowed(plant, qos):
+    send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
+    send(plant.gateway.wire("press", 5), "plant/hall/oven/t", qos, temp=20)
+    send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=181)
+    assert values(plant, "temp") == [180, 181]
+    assert [(gap["messages"], gap["dead_lettered"]) for gap in plant.gateway.json("report")["gaps"]] == [(1, True)]
+
+    plant.restart()
+    [text] = refusals(plant)
+    assert text.startswith("press publishes on the topics of oven (plant/hall/oven/#)")
+    assert plant.gateway.json("source allow press")["delivered"] == 1
+    send(plant.gateway.wire("press"), "plant/hall/oven/t", qos, temp=21)
+    assert values(plant, "temp") == [180, 20, 181, 21]
+    assert not refusals(plant) and not plant.gateway.json("report")["gaps"]
+    [note] = [one for one in plant.gateway.json("doctor")["findings"] if one["code"] == "sends_for_others"]
+    assert "press" in note["what"] and "plant/hall/oven/#" in note["what"]
+
+
+def test_a_sender_can_be_allowed_for_one_machine_and_its_other_messages_dropped(plant):
+    press = plant.gateway.wire("press")
+    send(press, "plant/hall/oven/t", temp=20)
+    send(press, "plant/hall/saw/t", temp=30)
+    send(press, "plant/hall/new/t", temp=40)
+    assert values(plant, "temp") == [40]
+    assert plant.gateway.json("source allow press --topic plant/hall/saw/#")["delivered"] == 1
+    send(press, "plant/hall/oven/t", temp=21)
+    assert values(plant, "temp") == [30, 40]
+    [text] = refusals(plant)
+    assert "oven" in text and "saw" not in text and "(2)" in text
+    assert "belongs to oven" in plant.run("queue peek --refused press").out
+
+    plant.run("queue drop --refused press --yes")
+    assert not refusals(plant)
+    plant.run("source allow press", 2)
+    assert values(plant, "temp") == [30, 40]
+
+
+def test_wills_and_delayed_messages_are_kept_too(plant):
+    press = plant.gateway.wire("press", will=mqtt.Will("plant/hall/oven/state", b'{"temp": 1}', 1))
+    send(press, "$delayed/2/plant/hall/oven/t", temp=2)
+    press.close()
+    assert values(plant, "temp") == []
+    assert plant.gateway.json("source allow press")["delivered"] == 2
+    assert values(plant, "temp") == [2, 1]
+
+
+def test_a_device_gets_no_command_from_another_device_and_no_kept_one_later(plant):
+    oven, press = plant.gateway.wire("oven"), plant.gateway.wire("press")
+    oven.subscribe("command/oven/#", "oven/#")
+    send(press, "command/oven/start")
+    send(press, "oven/stop")
+    assert received(oven) == []
+    assert plant.gateway.json("source allow press")["topics"] == ["command/oven/#", "oven/#"]
+    assert received(oven) == []
+    send(press, "command/oven/start")
+    assert received(oven) == ["command/oven/start"]
+
+
+def test_a_node_belongs_to_the_login_under_which_it_is_online(plant):
+    plant.run("user add scada --role sparkplug-host --generate")
+    oven, scada = plant.gateway.wire("oven"), plant.gateway.wire("scada")
+    press = plant.gateway.wire("press", will=mqtt.Will(NODE.format("NDEATH"), spb.ndeath(0), 1))
+    for device in (oven, press):
+        device.subscribe("spBv1.0/+/DCMD/#")
+    announce(oven, "Level", 10)
+    announce(press, "Force", 50)
+    scada.publish(NODE.format("DCMD") + "/plc", spb.payload(spb.metric("Setpoint", 900)))
+    assert (received(oven), received(press)) == ([NODE.format("DCMD") + "/plc"], [])
+    press.close()
+    time.sleep(6)
+    assert values(plant, "Force") == []
+    assert "plant/mixer (login oven)" in refusals(plant)[0]
+
+    assert plant.gateway.json("source allow press")["delivered"] == 3
+    oven.publish(NODE.format("NDATA"), spb.data(2, 12, utc_ms()))
+    assert (values(plant, "Level"), values(plant, "Force")) == ([10, 11, 12], [50, 51])
+
+
+def test_a_node_that_is_offline_is_open_and_machines_on_one_login_are_not_separated(plant):
+    first = plant.gateway.wire("first", user="oven")
+    announce(first, "Level", 10)
+    send(plant.gateway.wire("second", user="oven"), "plant/hall/oven/t", temp=180)
+    first.disconnect()
+    announce(plant.gateway.wire("press"), "Force", 50)
+    assert (values(plant, "temp"), values(plant, "Force")) == ([180], [50, 51])
+    assert not refusals(plant)
+
+
+def test_a_replacement_with_a_new_login_continues_the_series(plant):
+    send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
+    plant.run("user add oven2 --generate")
+    plant.run("source replace oven --topic plant/hall/sn2/# --finish")
+    send(plant.gateway.wire("oven2"), "plant/hall/sn2/t", temp=181)
+    plant.run("source allow oven2")
+    assert plant.tables["db"].values("temp") == [("plant/hall/oven/t", "temp", value) for value in (180, 181)]
