@@ -154,6 +154,7 @@ class ForeignPolicy(Policy):
         if route.is_blocked:  # the settings have reserved the topic since
             return message
         arrived(core, route, now)
+        core.first_messages.note(route.name)
         if route.source is not None:
             return _publish_as_history(core, route, route.source, message, now)
         core.converter.decide(None, route, message, False, now)

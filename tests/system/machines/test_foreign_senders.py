@@ -96,6 +96,16 @@ def test_a_sender_can_be_allowed_for_one_machine_and_its_other_messages_dropped(
     assert values(plant, "temp") == [30, 40]
 
 
+def test_a_retransmission_is_kept_once(plant):
+    for is_again in (False, True):
+        press = plant.gateway.wire("press", clean=False)
+        press.publish("plant/hall/oven/t", b'{"temp": 20}', 1, dup=is_again, pid=7)
+        time.sleep(2)
+        press.close()
+    plant.run("source allow press")
+    assert values(plant, "temp") == [20]
+
+
 def test_wills_and_delayed_messages_are_kept_too(plant):
     press = plant.gateway.wire("press", will=mqtt.Will("plant/hall/oven/state", b'{"temp": 1}', 1))
     send(press, "$delayed/2/plant/hall/oven/t", temp=2)
@@ -150,7 +160,7 @@ def test_a_node_that_is_offline_is_open_and_machines_on_one_login_are_not_separa
 def test_a_replacement_with_a_new_login_continues_the_series(plant):
     send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
     plant.run("user add oven2 --generate")
-    plant.run("source replace oven --topic plant/hall/sn2/# --finish")
+    plant.run("source replace oven --topic plant/hall/sn2/#")
     send(plant.gateway.wire("oven2"), "plant/hall/sn2/t", temp=181)
     plant.run("source allow oven2")
     assert plant.tables["db"].values("temp") == [("plant/hall/oven/t", "temp", value) for value in (180, 181)]

@@ -5,7 +5,6 @@ No subscriber gets such a message. It goes to its sender's queue of refused mess
 
 from mypy_extensions import i64
 
-from gateway.broker.core.inbound.publisher_acks import acknowledge, count_received
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Route, Session
@@ -14,7 +13,6 @@ from gateway.broker.core.routing.route_cache import foreign_route
 from gateway.common.base.acl import Permissions
 from gateway.common.base.destinations import refused_queue_of_sender
 from gateway.common.base.owners import Claim
-from gateway.mqtt.packets import Publish
 
 
 def route_for_node(core: Core, connection: Connection, session: Session, route: Route) -> Route:
@@ -26,17 +24,6 @@ def route_for_node(core: Core, connection: Connection, session: Session, route: 
     return route if claim is None else foreign_route(route, claim)
 
 
-def keep_published(
-    core: Core, connection: Connection, session: Session, claim: Claim, packet: Publish, message: Message, now: i64
-) -> None:
-    """Keep an admitted PUBLISH. It is acknowledged as a success, since the sender must not repeat it."""
-    assert session.permissions is not None
-    count_received(core, packet)
-    _keep(core, session.permissions.login, claim, message, now)
-    if packet.qos:
-        acknowledge(core, connection, session, packet, after_commit=True, reason=0)
-
-
 def keeps_if_foreign(core: Core, permissions: Permissions | None, route: Route, message: Message, now: i64) -> bool:
     """Keep a will or a delayed message if its topic is another machine's now. Return whether it was kept."""
     if permissions is None:
@@ -46,10 +33,11 @@ def keeps_if_foreign(core: Core, permissions: Permissions | None, route: Route, 
     if claim is None and source is not None and route.is_node_data:
         claim = claim_to_node(core, permissions, source.node, route.name)
     if claim is not None:
-        _keep(core, permissions.login, claim, message, now)
+        keep(core, permissions.login, claim, message, now)
     return claim is not None
 
 
-def _keep(core: Core, login: str, claim: Claim, message: Message, now: i64) -> None:
+def keep(core: Core, login: str, claim: Claim, message: Message, now: i64) -> None:
+    """Add a message to the queue of its sender's login."""
     queue = refused_queue_of_sender(login)
     core.kind_of(queue).keep(core, queue, claim, message, now)

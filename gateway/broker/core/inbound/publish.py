@@ -14,7 +14,7 @@ from mypy_extensions import i64
 from gateway.broker.core.inbound import floods, foreign, repeats, sparkplug_ingest
 from gateway.broker.core.inbound.admission import admit, admit_qos0
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
-from gateway.broker.core.inbound.publisher_acks import count_received, remember_qos2
+from gateway.broker.core.inbound.publisher_acks import acknowledge, count_received, remember_qos2
 from gateway.broker.core.log.outcomes import arrived
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import names_per_client
@@ -52,16 +52,14 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
             keep_if_unqueued(core, connection, session, route, packet, offset, now)
         return
 
-    if route.is_node_data:
-        route = foreign.route_for_node(core, connection, session, route)
+    route = foreign.route_for_node(core, connection, session, route) if route.is_node_data else route
     is_admitted = (
         admit(core, connection, session, route, packet, now)
         if packet.qos
         else admit_qos0(core, connection, session, route, packet, now)
     )
     if is_admitted and route.claim is not None:
-        message = message_of(core, connection, route, packet, now)
-        foreign.keep_published(core, connection, session, route.claim, packet, message, now)
+        _keep_foreign(core, connection, session, route, packet, now)
     elif is_admitted:
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
@@ -87,6 +85,20 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         connection.qos0_commit = core.open_commit.number
     elif packet.qos == 2:
         remember_qos2(core, session, route, packet, now)
+
+
+def _keep_foreign(
+    core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64
+) -> None:
+    """Keep an admitted PUBLISH. It is acknowledged as a success, since the sender must not repeat it."""
+    assert session.permissions is not None and route.claim is not None
+    count_received(core, packet)
+    message = message_of(core, connection, route, packet, now)
+    if not repeats.take_if_repeat(core, connection, session, route, packet, message, now):
+        foreign.keep(core, session.permissions.login, route.claim, message, now)
+    if packet.qos:
+        repeats.remember(core, connection, route, packet, message)
+        acknowledge(core, connection, session, packet, after_commit=True, reason=0)
 
 
 def _check(session: Session, topic: bytes, packet: Publish) -> None:
