@@ -221,11 +221,21 @@ def plant_rows(chosen: argparse.Namespace) -> int:
 def gateway_rows(chosen: argparse.Namespace) -> int:
     """Run the workloads with PLCs and databases."""
     # They import the gateway, unlike the others.
-    from tests.bench import general_broker, growth, many_plcs, outputs, running_line, small_board, tag_tables
+    from tests.bench import (
+        general_broker,
+        growth,
+        many_plcs,
+        outputs,
+        restart_time,
+        running_line,
+        small_board,
+        tag_tables,
+    )
 
     rounds = ["--rounds", str(chosen.rounds or 3)]
     statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
     statuses += [tag_tables.main(rounds), small_board.main([]), general_broker.main(rounds), growth.main([])]
+    statuses += [restart_time.main(rounds)]
     return max(statuses) if chosen.check else 0
 
 

@@ -1,8 +1,9 @@
 """Play the return of a network, and steady loads, on an imitated Raspberry Pi. Exits with 1 on a miss.
 
 ``returning``: 300 devices each send a buffered hour of eight values, while PostgreSQL is away, ten PLCs are polled each
-second and the card pauses for up to 10 s. ``devices`` and ``plcs``: a steady load at 70% and at 150% of what
-``forebay size`` allows. tests/support/process/slow_board.c says how the board is imitated.
+second and the card pauses for up to 10 s. Paho, MQTT.js, Paho Java and mosquitto_pub are among the devices.
+``devices`` and ``plcs``: a steady load at 70% and at 150% of what ``forebay size`` allows.
+tests/support/process/slow_board.c says how the board is imitated.
 """
 
 import argparse

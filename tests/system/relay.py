@@ -28,6 +28,8 @@ class _Link:
         self.up = bytearray()
         self.down = bytearray()
         self.writers: list[asyncio.StreamWriter] = []
+        self.loses_answers = False
+        self.has_lost_answers = False
 
     def abort(self) -> None:
         for writer in self.writers:
@@ -74,6 +76,15 @@ class Relay:
     def cut(self) -> None:
         """Break every connection."""
         self._loop.call_soon_threadsafe(self._cut)
+
+    def lose_answers(self) -> None:
+        """Pass nothing more from the broker on the present connections, as a link does that is about to fail."""
+        for link in list(self._links):
+            link.loses_answers, link.has_lost_answers = True, False
+
+    def links_with_lost_answers(self) -> int:
+        """Count the connections that have lost something since ``lose_answers``."""
+        return sum(link.has_lost_answers for link in list(self._links))
 
     def freeze(self, frozen: bool) -> None:
         """Stop or resume forwarding. A frozen relay still accepts connections."""
@@ -133,16 +144,23 @@ class Relay:
             await self._open.wait()
             from_broker, to_broker = await asyncio.open_connection("127.0.0.1", self._broker_port)
             link.writers.append(to_broker)
-            await asyncio.gather(self._pump(reader, to_broker, link.up), self._pump(from_broker, writer, link.down))
+            await asyncio.gather(
+                self._pump(reader, to_broker, link, link.up), self._pump(from_broker, writer, link, link.down)
+            )
         except OSError:
             pass
         finally:
             link.abort()
             self._tasks.discard(task)
 
-    async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, kept: bytearray) -> None:
+    async def _pump(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, link: _Link, kept: bytearray
+    ) -> None:
         while data := await reader.read(_READ_BYTES):
             await self._open.wait()
+            if link.loses_answers and kept is link.down:
+                link.has_lost_answers = True
+                continue
             kept += data
             writer.write(data)
             await writer.drain()

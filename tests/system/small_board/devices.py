@@ -5,20 +5,19 @@ import functools
 import json
 import random
 import socket
-import subprocess
 import threading
-from pathlib import Path
-
-from paho.mqtt import client as paho
 
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
 from tests.support.mqtt import wire_format as mqtt
+from tests.support.peers.senders import MosquittoPub, MqttJs, Paho, PahoJava
 
 TAGS = [f"tag{number}" for number in range(8)]
 VARIANTS = 7  # of the readings; more would only take longer to make
 PING = b"\xc0\0"
+LIBRARIES = (Paho, MqttJs, PahoJava, MosquittoPub)
+KEEP_ALIVES_S = (10, 60)
 
 
 @functools.cache
@@ -56,8 +55,11 @@ class Device:
         self.name, self.qos, self.keep_alive_s = f"dev{number}", qos, keep_alive_s
         self.topic = f"plant/{self.name}/data"
         self.buffer = (number % VARIANTS, count, until_ms)
-        self.closes = 0
         self.prepare()
+
+    @property
+    def kind(self):
+        return type(self).__name__
 
     def prepare(self):
         self.payloads = json_payloads(*self.buffer)
@@ -68,6 +70,8 @@ class Device:
 
 class Firmware(Device):
     """Writes its whole buffer to the socket, and pings only after that."""
+
+    closes = 0
 
     def packets(self):
         for at, payload in enumerate(self.payloads):
@@ -111,51 +115,34 @@ class SparkplugNode(Firmware):
             yield mqtt.publish(f"spBv1.0/plant/NDATA/{self.name}", payload)
 
 
-class Paho(Device):
+class RealClient(Device):
+    def __init__(self, library, *arguments):
+        self._library = library
+        super().__init__(*arguments)
+
+    @property
+    def kind(self):
+        return self._library.__name__
+
+    @property
+    def closes(self):
+        return self._sender.closes
+
     def start(self, port):
-        self._client = paho.Client(paho.CallbackAPIVersion.VERSION2, self.name)
-        self._client.on_connect, self._client.on_disconnect = self._publish, self._count_close
-        self._client.connect("127.0.0.1", port, self.keep_alive_s)
-        self._client.loop_start()
-
-    def _publish(self, client, *_):
-        payloads, self.payloads = self.payloads, []
-        for payload in payloads:
-            client.publish(self.topic, payload, self.qos)
-
-    def _count_close(self, *_):
-        self.closes += 1
+        self._sender = self._library(port, self.name, self.topic, self.qos, self.keep_alive_s)
+        self._sender.send(self.payloads)
 
     def stop(self):
-        self._client.on_disconnect = None
-        self._client.disconnect()
-        self._client.loop_stop()
-
-
-class MqttJs(Device):
-    def start(self, port):
-        arguments = map(str, (port, self.name, self.topic, self.qos, self.keep_alive_s))
-        line = ["node", str(Path(__file__).with_name("buffering_device.mjs")), *arguments]
-        self._process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        threading.Thread(target=self._run, daemon=True).start()
-
-    def _run(self):
-        with self._process.stdin as lines, self._process.stdout as closes:
-            lines.write(b"\n".join(self.payloads))
-            lines.close()
-            for _ in closes:
-                self.closes += 1
-
-    def stop(self):
-        self._process.kill()
-        self._process.wait()
+        self._sender.stop()
 
 
 def devices_of(count, messages, until_ms):
     """Return four of each real client, and firmware for the rest. Each has either QoS and either keep alive."""
     found = []
     for number in range(count):
-        qos, keep_alive_s = number % 2, (15, 60)[number // 2 % 2]
-        kind = (Paho, MqttJs)[number // 4] if number < 8 else (Firmware, Firmware, SparkplugNode)[number % 3]
-        found.append(kind(number, qos, keep_alive_s, messages, until_ms))
+        arguments = (number, number % 2, KEEP_ALIVES_S[number // 2 % 2], messages, until_ms)
+        if number // 4 < len(LIBRARIES):
+            found.append(RealClient(LIBRARIES[number // 4], *arguments))
+        else:
+            found.append((Firmware, Firmware, SparkplugNode)[number % 3](*arguments))
     return found

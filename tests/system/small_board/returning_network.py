@@ -93,7 +93,7 @@ def play(board, device_count, messages, pauses_s):
     board.until(lambda: board.polls_between(ended_ms, utc_ms()) > 2 * len(board.plc_names), "later polls are stored")
     return Outcome(
         incomplete=_incomplete(board, devices, messages, until_ms),
-        closed=[device.name for device in devices if device.closes],
+        closed=[f"{device.name} ({device.kind}, QoS {device.qos})" for device in devices if device.closes],
         drops=board.ask("status")["drops"],
         share_of_polls=board.polls_between(began_ms, ended_ms) / (len(board.plc_names) * (ended_ms - began_ms) / 1000),
         longest_beat_s=board.longest_beat_s(),
@@ -121,5 +121,5 @@ def _incomplete(board, devices, messages, until_ms):
     for device in devices:
         count, total = by_device.get(device.name, (0, 0))
         if count != messages * len(TAGS) or not math.isclose(total, device.sum_of_values(), abs_tol=0.005):
-            incomplete.append(f"{device.name} ({type(device).__name__}, QoS {device.qos}): {count} rows")
+            incomplete.append(f"{device.name} ({device.kind}, QoS {device.qos}): {count} rows")
     return incomplete
