@@ -416,7 +416,7 @@ class MqttProtocol:
         return False
 
     def _has_unread_flood(self, client: Connection, transport: asyncio.Transport) -> bool:
-        if client.read_ahead_bytes < FLOOD_BYTES:
+        if client.unhandled_bytes() < FLOOD_BYTES:
             return False
         sock = transport.get_extra_info("socket")
         return sock is not None and unread_bytes(sock.fileno()) > 0

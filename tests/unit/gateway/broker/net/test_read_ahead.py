@@ -1,14 +1,17 @@
 """A flood is read ahead within shared limits, loses nothing, and gets one PINGRESP for each PINGREQ."""
 
 import errno
+import functools
 import os
 import random
 import socket
+from types import SimpleNamespace
 
 import pytest
 
 from gateway.broker.core.session.takeover import WAIT_MS
 from gateway.broker.net.spool import BLOCK_BYTES, Spool
+from gateway.broker.services.replay.link import Link
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.broker.net.slow_loop import SlowLoop, buffer_of
 from tests.unit.gateway.broker.net.stepped_loop import PING, PONG
@@ -123,6 +126,35 @@ def test_a_ping_behind_waiting_messages_is_answered_after_a_fifth_of_the_keep_al
     assert transport.writes == [PONG]
     loop.commit()
     assert transport.writes == [PONG] and len(loop.seen) == messages_before + 1
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_a_flooded_gateway_gives_a_replay_no_proof_of_what_a_crash_would_lose(tmp_path, seed):
+    chance, loop = random.Random(seed), stalling(tmp_path)
+    connection, transport = loop.stalled_device("edge", keepalive=5)
+    flood, sent, stored, proofs = loop.device("flood"), [], [], []
+    apply = loop.store.apply
+    loop.store.apply = lambda batch: (stored.append(bytes(batch.records).count(b"replayed")), apply(batch))
+    link = Link(4, lambda: loop.now, lambda *_: None)
+    link.keep_alive_ms = 5000
+    link.connection_made(SimpleNamespace(write=connection.data_received, is_closing=lambda: False))
+
+    def on_answer(count, pinged_at):
+        proofs.append((link.is_proof(loop.now - pinged_at), sum(stored) >= count))
+
+    for second in range(40):
+        loop.commits = second // 5 % 2 == 0
+        loop.offer(flood, buffer_of("flood", 100))
+        sent.append(chance.choice([1, 1, 150]))
+        link.publish([("plant/edge", b"replayed" + bytes(100))] * sent[-1])
+        link.ping(functools.partial(on_answer, sum(sent)))
+        for _ in range(chance.randrange(1, 12)):
+            loop.step()
+            link.data_received(b"".join(transport.writes))
+            transport.writes.clear()
+        loop.tick(1)
+    loop.commit()
+    assert {(True, True), (False, False)} <= set(proofs) and (True, False) not in proofs
 
 
 @pytest.mark.parametrize("is_read_in_time", [True, False])
