@@ -9,6 +9,7 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.decoded_topics import metric_levels
+from gateway.common.base.series_ends import ELEMENT
 from gateway.common.base.value_options import Options
 from gateway.values import decoded
 from gateway.values.field_points import number_frame, whole_frame
@@ -160,7 +161,7 @@ class Definitions:
             unit = cursor.unit or ""
             if of_node and name in _SESSION_METRICS:
                 definition = _SESSION
-            elif cursor.unusual or not 0 < len(name) < NAME_CHARS_MAX or len(unit) > _UNIT_CHARS_MAX:
+            elif cursor.unusual or ELEMENT in name or not 0 < len(name) < NAME_CHARS_MAX or len(unit) > _UNIT_CHARS_MAX:
                 definition = _UNUSUAL
             else:
                 definition = Definition(name, cursor.datatype, unit)
@@ -448,14 +449,25 @@ def read_rows(rows: list[dict[str, object]], layout: Layout, clock: Clock, resul
     """Add the values of metrics that have the fields of decoded topics. ``result.error`` says why any are missing."""
     for row in rows:
         first = len(result.values)
+        metric, is_element, element = str(row["name"]).partition(ELEMENT)
+        if is_element:
+            row = row | {"name": f"{metric}/{element}"}
         try:
             decoded.read_metrics([row], clock, result)
         except UnreadableError as error:
             result.error = str(error)
-        topic = layout.topic_of(str(row["name"]))
+        topic = layout.topic_of(metric)
+        if _has_elements(str(row["datatype"])) and row["historical"] is not True:
+            result.wholes[metric] = time if isinstance(time := row["timestamp"], int) else 0
         for value in result.values[first:]:
             value.topic = topic
             value.series = series_of(topic, value.name)
             value.historical = row["historical"] is True
-            if value.name == row["name"]:  # it is no element of an array or a DataSet
+            if value.name == metric:
                 value.declared_type = str(row["datatype"])
+            else:
+                value.whole = metric
+
+
+def _has_elements(datatype: str) -> bool:
+    return datatype.endswith("Array") or datatype == "DataSet"

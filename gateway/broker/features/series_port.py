@@ -6,13 +6,18 @@ from typing import Final, final
 from gateway.broker.core.log.group_commit import pack_targets
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import SYNCHRONISED, UNSYNCHRONISED, Message
+from gateway.broker.core.model.node_lives import Life
 from gateway.broker.core.model.session import Route
 from gateway.broker.core.routing import fanout
 from gateway.broker.core.routing.history_intake import note_unqueued
 from gateway.broker.core.routing.route_cache import route_of
+from gateway.broker.core.sparkplug.lives import current_births
+from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.conversion.receivers import receiver_of_values
 from gateway.broker.features.conversion.state import conversion_of
+from gateway.broker.features.conversion.tied_series import tie_source
 from gateway.common.base.source_tags import SPARKPLUG
+from gateway.values.model import Value
 
 CURRENT_MAX: Final = 5000  # retained messages of one filter
 
@@ -44,6 +49,39 @@ class SeriesPort:
         for _topic, message in self._core.retained.match(topic):
             return int(self._core.arrivals.time_of(message, 0)[0])
         return 0
+
+    def take_lives(self) -> list[Life | Vanished]:
+        """Return the Sparkplug births and deaths since the last call, and the elements that arrays have lost."""
+        arrays = conversion_of(self._core).array_elements
+        if not self._core.lives.waiting and not arrays.vanished:
+            return []
+        return [*arrays.take_vanished(), *self._core.lives.take()]
+
+    def absent_nodes(self, away_since: Callable[[str], int]) -> list[Life]:
+        """Return a death for each node whose birth is from an earlier run, unless it sends data."""
+        deaths: list[Life] = []
+        for node in self._core.nodes.by_key.values():
+            births = current_births(node, None)
+            if births and not node.is_born_in_this_run and not node.is_online():
+                utc_ms = away_since(node.key)
+                lead_ms = node.birth_timestamp - births[0].birth.ingested_utc
+                node_ms = utc_ms + lead_ms if node.birth_timestamp > 0 else 0
+                deaths.append(Life(f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}", False, births, utc_ms, node_ms))
+        return deaths
+
+    def has_birth(self, birth_topic: str) -> bool:
+        source = self._core.nodes.sources.get(birth_topic)
+        return source is not None and len(source.births) > 0
+
+    def array_elements(self, topic: str) -> dict[str, list[Value]]:
+        return conversion_of(self._core).array_elements.of(tie_source(topic))
+
+    def last_row_time(self, topic: str) -> int:
+        """Return the latest time, in UTC ms, that a value of a node or device has had, or 0 if that is not known."""
+        tags = self._core.limits.source_options.tags_for(topic)
+        stored_topic = topic if tags is None else tags.topic
+        source = conversion_of(self._core).exact_times.memory.sources.get(tie_source(stored_topic))
+        return 0 if source is None else source.recent.newest
 
     def publish_to_all(self, topic: str, payload: bytes, now: int) -> None:
         """Publish in the place of an input."""

@@ -126,7 +126,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "series ends",
         "gateway.broker.services.series.service:SeriesEnds",
         lambda settings: True,
-        rows=("series ",),
+        rows=("series ", "dead "),
         commands=(commands.current_messages,),
         in_status=False,
     ),

@@ -15,6 +15,12 @@ from typing import Final
 from gateway.common.base.source_tags import TagRule, TopicTags
 
 FIRST_ROWS: Final = b'["first rows",{}]'  # it is stored in the form of an end
+ELEMENT: Final = "\x1e\x1f"  # in a metric's name, it stands for the slash before an element of an array
+
+
+def metric_for(address: str, whole: str) -> str:
+    """Return the name of the Sparkplug metric that gives a value. ``whole`` is its array or DataSet, if it has one."""
+    return whole + ELEMENT + address[len(whole) + 1 :] if whole else address
 
 
 def pack_ends(stored_topic: str, names: dict[str, str]) -> bytes:

@@ -40,6 +40,7 @@ class Arrival:
         # the results, beside the tie of each reading
         self.has_ties: bool = False  # a tie other than 0 exists under one of its times, so it must carry its own
         self.possible_doubles: int = 0  # values
+        self.late_times: list[int] = []  # of the readings whose series have later rows
         self._memory = memory
         self._offset = offset
         self._arrived = arrived
@@ -87,6 +88,8 @@ class Arrival:
 
     def _decide(self, source: Source, reading: TimedReading, is_event: bool) -> None:
         known = _Known(reading, [self._memory.series_of(source, name) for name in reading.series.names])
+        if known.has_later_rows:
+            self.late_times.append(reading.time)
         lists = self._memory.member_lists
         if self._needs_search(reading, known):
             known.add(source.recent.under(reading.time, known.members, lists, reading.fingerprint()))
@@ -209,6 +212,7 @@ class _Known:
         self.series = all_series
         self.members = Members([series.number for series in all_series])
         self.is_newest: bool = True  # the time is later than any that the series have had
+        self.has_later_rows: bool = False
         self.is_late: bool = False  # a series has had a later time, and comes back to this one
         self.last: int = NONE  # the tie of their last reading under this time
         self.top: int = NONE  # the highest tie there
@@ -220,6 +224,7 @@ class _Known:
         for series in all_series:
             visit = series.visit_at(reading.time)
             self.is_newest = self.is_newest and reading.time > series.live.time
+            self.has_later_rows = self.has_later_rows or reading.time < series.live.time
             self.is_late = self.is_late or (visit is NO_VISIT and reading.time < series.live.time)
             self.last = max(self.last, visit.tie)
             self.top = max(self.top, visit.top)

@@ -29,6 +29,7 @@ from gateway.broker.core.model.first_messages import FirstMessages
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.message_log import MessageLog
+from gateway.broker.core.model.node_lives import Lives
 from gateway.broker.core.model.outcomes import Outcomes
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.probe_capture import Watch
@@ -362,6 +363,7 @@ class Core:
         self.rows_to_read_at_start: dict[int, Segment] = {}  # stored ids to be read at the start
         self.periodic = PeriodicWork()
         self.nodes = Nodes()
+        self.lives = Lives()
         self.forwarded_births = RecentBirths(FORWARDED_BYTES_MAX, earlier_max=0)  # in force at other gateways
         self.origin = Origin()  # this gateway's identity, by which uplinks detect loops
         self.dead_letters = DeadLetters()

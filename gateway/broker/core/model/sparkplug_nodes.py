@@ -137,9 +137,11 @@ class Node:
         self.edge = edge
         self.key = group + "/" + edge
         self.connection: BaseConnection | None = None  # the open connection that sent the birth
+        self.left_after: i64 = 0  # monotonic ms of the last packet on the connection that has ended
         self.unborn_connection: BaseConnection | None = None  # the connection that sent data without a birth
         self.clients = NodeClients()
         self.born: bool = False
+        self.is_born_in_this_run: bool = False  # of the gateway
         self.epoch: i64 = 0  # number of accepted births
         self.expected_seq: i64 = -1  # the next sequence number, -1 = any
         self.advances_seq: bool = False  # data has advanced the sequence since the birth
@@ -260,7 +262,7 @@ class Node:
         now: i64,
     ) -> None:
         self.connection = connection
-        self.born = True
+        self.born = self.is_born_in_this_run = True
         self.born_at = now
         self.born_dup = dup
         self.reconnected = not same_connection and self.previous_timestamp > 0
@@ -290,7 +292,8 @@ class Node:
         self.born = False
         self.dead_bd_seq = bd_seq
 
-    def note_disconnect(self) -> None:
+    def note_disconnect(self, last_packet_at: i64) -> None:
+        self.left_after = last_packet_at
         self.connection = None
 
     def note_rebirth_request(self) -> None:
@@ -477,7 +480,7 @@ class Node:
 
     def accept_mapped_birth(self, connection: BaseConnection | None) -> None:
         self.connection = connection
-        self.born = self.in_sequence = True
+        self.born = self.is_born_in_this_run = self.in_sequence = True
         self.rebirth_requested = False
         self.expected_seq = 0
 

@@ -416,7 +416,8 @@ def apply_properties(core: Core, connection: Connection, connect: Connect) -> No
     connection.aliases.outgoing_max = max(properties.topic_alias_maximum, 0)
     if core.origin.forwards and ORIGIN in dict(properties.user_properties):
         connection.hop_properties = first_mark(core.origin.id)
-    if is_bridge(core, connect):
+    connection.peer_is_broker = connection.peer_is_gateway or is_bridge(core, connect)
+    if connection.peer_is_broker and not connection.peer_is_gateway:
         connection.retained_replay = RetainedReplay(connection.last_packet_at)
     connection.stamping.read_requests(properties.user_properties)
     connection.is_topic_browser = connection.peer == VOUCHED and connect.client_id.startswith(MONITOR_PREFIX)

@@ -6,9 +6,10 @@ from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place
 from gateway.broker.services.series.last_rows import LastRow, LastRows, Series, data_topic
+from gateway.broker.services.series.silences import Silence
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
-from gateway.common.base.series_ends import pack_ends
-from gateway.common.base.source_tags import SPARKPLUG, TopicTags
+from gateway.common.base.series_ends import metric_for, pack_ends
+from gateway.common.base.source_tags import SPARKPLUG, TopicTags, is_of_source
 from gateway.common.base.value_options import SourceOptions
 from gateway.values.model import BAD
 from sparkplug.datatypes import DataType
@@ -59,6 +60,21 @@ def ends_after_retirement(rows: LastRows, retired_at: int, today: SourceOptions)
     ]
 
 
+def ends_after_silence(rows: LastRows, silence: Silence) -> list[End]:
+    """Date all ends of a topic alike. A topic that has sent since the silence goes on."""
+    filters, heard_at = silence.filters, silence.heard_at
+    own = {series: last for series, last in rows.found.items() if any(is_of_source(one, last.topic) for one in filters)}
+    going_on = {last.topic for series, last in own.items() if silence.precedes(rows.heard_at.get(series, 0))}
+    last_times: dict[str, int] = {}
+    for last in own.values():
+        last_times[last.topic] = max(last_times.get(last.topic, 0), last.time)
+    return [
+        End(series, last, time_after(rows, last.topic, last_times[last.topic], heard_at))
+        for series, last in own.items()
+        if not last.has_ended and last.topic not in going_on
+    ]
+
+
 def is_continued(today: SourceOptions, series: Series, address: str) -> bool:
     """Tell whether a source that has replaced a device can give one of its series."""
     successors = (tag_set.for_series(series.topic) for tag_set in today.tag_sets)
@@ -86,8 +102,7 @@ def messages_for(ends: Iterable[End]) -> Iterator[EndMessage]:
     """Each message has the ends of one topic and one stored topic, and no address twice."""
     batches: dict[tuple[str, str], list[End]] = {}
     for end in ends:
-        if end.last.datatype or not end.last.topic.startswith(SPARKPLUG):  # no metric can stand for an array's element
-            batches.setdefault((end.last.topic, end.series.topic), []).append(end)
+        batches.setdefault((end.last.topic, end.series.topic), []).append(end)
     for (topic, stored_topic), own in batches.items():
         for batch in _split(own):
             props = encode_ends(pack_ends(stored_topic, {end.last.address: end.series.name for end in batch}))
@@ -128,11 +143,12 @@ def _sparkplug_message(topic: str, ends: list[End], props: bytes) -> EndMessage:
     data.timestamp = max(end.time for end in ends)
     for end in ends:
         datatype = DataType.__members__.get(end.last.datatype, DataType.Double)
-        defined = definitions.metrics.add(name=end.last.address, datatype=datatype, is_null=True)
+        name = metric_for(end.last.address, end.last.whole)
+        defined = definitions.metrics.add(name=name, datatype=datatype, is_null=True)
         if end.last.unit:
             defined.properties.keys.append("engUnit")
             defined.properties.values.add(type=DataType.String, string_value=end.last.unit)
-        metric = data.metrics.add(name=end.last.address, timestamp=end.time, is_null=True)
+        metric = data.metrics.add(name=name, timestamp=end.time, is_null=True)
         metric.properties.keys.append("Quality")
         metric.properties.values.add(type=DataType.Int32, int_value=BAD)
     return EndMessage(topic, data.SerializeToString(), with_definitions(props, definitions.SerializeToString()))

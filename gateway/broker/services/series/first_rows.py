@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from gateway.broker.services.series.end_messages import EndMessage, is_continued, time_after
 from gateway.broker.services.series.last_rows import LastRows, LastValue, Series, data_topic
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
-from gateway.common.base.series_ends import FIRST_ROWS
+from gateway.common.base.series_ends import FIRST_ROWS, metric_for
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.settings.groups.source_parts import FORMER
@@ -116,7 +116,8 @@ def _sparkplug_message(topic: str, firsts: list[FirstRow]) -> EndMessage:
     data.timestamp = max(first.time for first in firsts)
     for first in firsts:
         read = first.last.read
-        metric = data.metrics.add(name=read.name, timestamp=first.time)
+        name = metric_for(read.name, read.whole)
+        metric = data.metrics.add(name=name, timestamp=first.time)
         if isinstance(read.value, bool):
             datatype, metric.boolean_value = DataType.Boolean, read.value
         elif isinstance(read.value, int):
@@ -129,7 +130,7 @@ def _sparkplug_message(topic: str, firsts: list[FirstRow]) -> EndMessage:
         if read.quality != GOOD:
             metric.properties.keys.append("Quality")
             metric.properties.values.add(type=DataType.Int32, int_value=read.quality % (1 << 32))
-        defined = definitions.metrics.add(name=read.name, datatype=datatype, is_null=True)
+        defined = definitions.metrics.add(name=name, datatype=datatype, is_null=True)
         if read.unit:
             defined.properties.keys.append("engUnit")
             defined.properties.values.add(type=DataType.String, string_value=read.unit)

@@ -40,6 +40,7 @@ class LastRow:
     arrived: int
     has_ended: bool  # it is null, and bad
     value: Scalar = None
+    whole: str = ""  # of an element: its Sparkplug array or DataSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +60,7 @@ class LastRows:
         self.lead_ms: dict[str, int] = {}  # by topic: the most by which a value's time was ahead of its arrival
         self.sent: dict[str, dict[str, LastValue]] = {}  # by the topic of their data, and by address
         self.fed_at: dict[Series, int] = {}  # the arrival of each series' last value, apart from its end
+        self.heard_at: dict[Series, int] = {}  # the last arrival of any of its values, also from a buffer
         self.born_at: dict[str, int] = {}  # by the topic of their data: the offset of the last birth or death
         self.hole_until = 0  # UTC ms; the search may have missed earlier messages
         self.is_cut_short = False  # the search has reached a limit
@@ -133,6 +135,7 @@ class LastRows:
                     stored.arrived,
                     has_ended,
                     tagged.value,
+                    read.whole,
                 )
             if series in self.found:
                 lead_ms = time - stored.arrived
@@ -144,10 +147,20 @@ class LastRows:
         if known is None and self._sent_count >= SERIES_MAX:
             return
         self._sent_count += known is None
-        if known is None or (last.arrived, last.offset) > (known.arrived, known.offset):
-            self.sent.setdefault(topic, {})[last.read.name] = last
         if last.series is not None:
-            self.fed_at[last.series] = max(self.fed_at.get(last.series, 0), last.arrived)
+            self.heard_at[last.series] = max(self.heard_at.get(last.series, 0), last.arrived)
+        if known is not None and _recency(topic, last) <= _recency(topic, known):
+            return
+        self.sent.setdefault(topic, {})[last.read.name] = last
+        if last.series is not None:
+            is_only_feeder = known is not None and self.fed_at.get(last.series) == known.arrived
+            self.fed_at[last.series] = max(0 if is_only_feeder else self.fed_at.get(last.series, 0), last.arrived)
+
+
+def _recency(topic: str, last: LastValue) -> tuple[int, int, int]:
+    """A plain device's buffer may arrive after newer values. Sparkplug marks its buffers, and a birth has old times."""
+    time = 0 if topic.startswith(SPARKPLUG) else last.read.time or last.arrived
+    return time, last.arrived, last.offset
 
 
 def data_topic(topic: str) -> str:

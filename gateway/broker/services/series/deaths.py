@@ -1,0 +1,129 @@
+"""End the series of a Sparkplug node or device at its death, and take them up again at its birth.
+
+The time of each end is stored until the next birth. A node that the gateway's own restart has cut off is ended only if
+it does not return, so a restart adds no row.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Final, final
+
+from gateway.broker.core.model.node_lives import WAITING_MAX, Life
+from gateway.broker.features.conversion.array_elements import Vanished
+from gateway.broker.features.series_port import SeriesPort
+from gateway.broker.features.state_port import StatePort
+from gateway.broker.machines.sources import node_of
+from gateway.broker.services.base import Context
+from gateway.common.base.value_options import SourceOptions
+from gateway.common.util.threads import in_thread
+
+if TYPE_CHECKING:
+    from gateway.broker.services.series.end_messages import EndMessage
+
+ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
+RETURN_MS: Final = 60_000  # that a node has after the gateway's start
+
+
+@final
+class Deaths:
+    """``receivers`` gives the destinations of values, and ``options`` today's reading options and tags."""
+
+    def __init__(
+        self, context: Context, receivers: Callable[[], list[str]], options: Callable[[], SourceOptions]
+    ) -> None:
+        self._context, self._receivers, self._options = context, receivers, options
+        self._port = context.turn.router.port(SeriesPort)
+        rows = context.take_rows(ROW_PREFIX)
+        self._ended_at = {key.removeprefix(ROW_PREFIX): int(data) for key, data in rows.items() if data.isdigit()}
+        self._waiting: deque[Life | Vanished] = deque(maxlen=WAITING_MAX)
+        self._task: asyncio.Task[None] | None = None
+        self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
+
+    def run(self) -> None:
+        news = self._port.take_lives()
+        if self._return_by and self._context.turn.now() >= self._return_by:
+            self._return_by = 0
+            news += self._absent_nodes()
+        if news and not self._context.held:
+            self._waiting.extend(news)
+            if self._task is None or self._task.done():
+                self._task = asyncio.get_running_loop().create_task(self._work())
+
+    def stop(self) -> None:
+        """The next start ends the nodes that are still dead."""
+        if self._task is not None:
+            self._task.cancel()
+
+    def _absent_nodes(self) -> list[Life]:
+        """Return a death for each node that has not returned since the start, and forget the nodes that are gone."""
+        for topic in [topic for topic in self._ended_at if not self._port.has_birth(topic)]:
+            self._note(topic, 0)
+        recorder = self._context.recorder
+        if recorder is None or not recorder.previous_end:
+            return []
+        away_since = {node_of(topic): since for topic, since in recorder.nodes_offline().items()}
+        return self._port.absent_nodes(lambda key: away_since.get(key, recorder.previous_end))
+
+    async def _work(self) -> None:
+        while self._waiting:
+            next_one = self._waiting.popleft()
+            try:
+                if isinstance(next_one, Vanished):
+                    self._end_elements(next_one)
+                elif next_one.is_birth:
+                    await self._take_up(next_one)
+                else:
+                    await self._end(next_one)
+            except Exception as error:
+                self._context.log.defect("ends of series", error)
+
+    async def _end(self, death: Life) -> None:
+        if not self._receivers():
+            return
+        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
+        from gateway.broker.services.series.life_rows import ends_at_death
+
+        is_of_device = "/DDEATH/" in death.topic
+        for birth in death.births:
+            last_row = self._port.last_row_time(birth.topic)
+            has_ended = birth.topic in self._ended_at and last_row <= self._ended_at[birth.topic]
+            if has_ended or (is_of_device and birth.of_node):
+                continue
+            arrays = self._port.array_elements(birth.topic)
+            ends = await in_thread(partial(ends_at_death, death, birth, arrays, last_row, self._options()))
+            if ends:
+                self._publish(messages_for(ends))
+                self._note(birth.topic, ends[0].time)
+
+    async def _take_up(self, born: Life) -> None:
+        ended_at = self._ended_at.get(born.topic, 0)
+        if not ended_at and not born.outdated_times:
+            return
+        from gateway.broker.services.series.first_rows import messages_for  # these load protobuf
+        from gateway.broker.services.series.life_rows import rows_at_birth
+
+        self._publish(messages_for(await in_thread(partial(rows_at_birth, born, ended_at, self._options()))))
+        self._note(born.topic, 0)
+
+    def _end_elements(self, vanished: Vanished) -> None:
+        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
+        from gateway.broker.services.series.life_rows import ends_of_elements
+
+        self._publish(messages_for(ends_of_elements(vanished, self._options())))
+
+    def _publish(self, messages: "Iterable[EndMessage]") -> None:
+        for message in messages:
+            self._port.publish_to_values(*message, self._receivers(), self._context.turn.now())
+        self._context.turn.touch()
+
+    def _note(self, topic: str, ended_at: int) -> None:
+        """Store the time of an end; 0 deletes it."""
+        if ended_at:
+            self._ended_at[topic] = ended_at
+        elif self._ended_at.pop(topic, None) is None:
+            return
+        turn, data = self._context.turn, str(ended_at).encode() if ended_at else None
+        turn.router.port(StatePort).keep(ROW_PREFIX + topic, data, turn.now(), counts_as_pending=True)
+        turn.touch()

@@ -1,0 +1,74 @@
+"""Make the rows with which a Sparkplug death ends series, and with which a birth takes them up again.
+
+The births say which series there are, so no history is needed. These functions block, so use a thread.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from gateway.broker.core.model.node_lives import Life
+from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.features.conversion.array_elements import Vanished
+from gateway.broker.features.conversion.rules_in_force import Rules
+from gateway.broker.services.series.end_messages import End
+from gateway.broker.services.series.first_rows import FirstRow
+from gateway.broker.services.series.last_rows import LastRow, LastValue, Series, birth_as_stored, data_topic
+from gateway.broker.services.series.stored_values import StoredValues
+from gateway.common.base.value_options import SourceOptions
+from gateway.values.model import Value
+from gateway.values.tags import Tagging
+
+CLOCK_ERROR_MS: Final = 5000  # by which a row can be later than its node's clock suggests
+
+
+def ends_at_death(
+    death: Life, birth: KnownBirth, arrays: Mapping[str, list[Value]], last_row: int, today: SourceOptions
+) -> list[End]:
+    """End the series of one birth. ``arrays`` are its metrics' last elements, and ``last_row`` is a time or 0."""
+    values = [value for value in _values_of(birth, death.births, today) if value.whole not in arrays]
+    values += [element for elements in arrays.values() for element in elements]
+    is_dated_by_node = death.node_ms and any(value.from_device for value in values)
+    died_at = death.node_ms if is_dated_by_node else death.utc_ms
+    rows_until = [time for time in (last_row, *(value.time for value in values)) if time < died_at + CLOCK_ERROR_MS]
+    return list(_ends_of(data_topic(birth.topic), values, max([died_at, *rows_until]) + 1, today))
+
+
+def ends_of_elements(vanished: Vanished, today: SourceOptions) -> list[End]:
+    time = max(vanished.time, *(element.time + 1 for element in vanished.elements))
+    return list(_ends_of(data_topic(vanished.topic), vanished.elements, time, today))
+
+
+def rows_at_birth(born: Life, ended_at: int, today: SourceOptions) -> list[FirstRow]:
+    """Repeat each value that a birth has dated before its series' end, or before another later row.
+
+    The row precedes the birth by a millisecond, so that it replaces no data of the birth's own millisecond.
+    """
+    birth, born_at = born.births[-1], born.node_ms or born.utc_ms
+    if ended_at > born_at + CLOCK_ERROR_MS:
+        return []  # its clock was set back, and such a row would hide all that follow
+    time = max(born_at - 1, ended_at + 1)
+    return [
+        FirstRow(data_topic(birth.topic), LastValue(value, None, 0, born.utc_ms), time)
+        for value in _values_of(birth, born.births, today)
+        if value.value is not None and (value.time <= ended_at or value.time in born.outdated_times)
+        if value.time < time
+    ]
+
+
+def _values_of(birth: KnownBirth, births: list[KnownBirth], today: SourceOptions) -> list[Value]:
+    of_node = [known for known in births if known.of_node and known is not birth]
+    rules = Rules(today.for_topic(birth.topic), None)
+    return StoredValues().of(birth_as_stored(birth, of_node), birth.topic, rules).values
+
+
+def _ends_of(topic: str, values: Iterable[Value], time: int, today: SourceOptions) -> Iterator[End]:
+    tags, distinct = today.tags_for(topic), {value.name: value for value in values}
+    tagging = None if tags is None else Tagging(tags)
+    if tagging is not None:
+        tagging.begin(list(distinct))
+    for value in distinct.values():
+        if (tagged := value if tagging is None else tagging.tagged(value)) is not None:
+            last = LastRow(
+                topic, value.name, tagged.unit, tagged.declared_type, value.time, 0, False, whole=value.whole
+            )
+            yield End(Series(topic if tags is None else tags.topic, tagged.name), last, time)
