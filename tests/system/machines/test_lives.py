@@ -1,0 +1,199 @@
+"""A series is good only while its source lives. Time is virtual."""
+
+import json
+import struct
+import time
+
+import pytest
+
+from gateway.broker.services.series.deaths import RETURN_MS
+from sparkplug.datatypes import DataType
+from sparkplug.sparkplug_b_pb2 import Payload
+from tests.support.aged import life
+from tests.support.aged.table_rig import Plant
+from tests.support.mqtt import wire_format as mqtt
+
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture
+def plant(tmp_path):
+    life.make_new(tmp_path)
+    with Plant(tmp_path, "db") as made:
+        yield made
+
+
+def now(plant):
+    return plant.gateway.machine.utc_ms
+
+
+def values(plant, name):
+    return [value for _, _, value in plant.tables["db"].values(name)]
+
+
+class Node:
+    """Its clock is ``lead_ms`` ahead of the gateway's."""
+
+    def __init__(self, plant, lead_ms=0):
+        self.plant, self.lead_ms, self.session = plant, lead_ms, -1
+
+    def connect(self, **metrics):
+        self.session, self.seq = self.session + 1, 0
+        death = Payload()
+        death.metrics.add(name="bdSeq", datatype=DataType.Int64, long_value=self.session)
+        will = mqtt.Will("spBv1.0/plant/NDEATH/robot", death.SerializeToString(), 1, False)
+        self.wire = self.plant.gateway.wire("robot", will=will)
+        self.send("NBIRTH", bdSeq=self.session, **metrics)
+
+    def send(self, kind, device="", age_ms=0, is_historical=False, quality=None, **metrics):
+        self.seq = 0 if kind == "NBIRTH" else self.seq + 1
+        payload = Payload(timestamp=now(self.plant) + self.lead_ms, seq=self.seq)
+        for name, value in metrics.items():
+            metric = payload.metrics.add(name=name, timestamp=payload.timestamp - age_ms, is_historical=is_historical)
+            if isinstance(value, list):
+                metric.datatype, metric.bytes_value = DataType.Int32Array, struct.pack(f"<{len(value)}i", *value)
+            else:
+                metric.datatype, metric.long_value = DataType.Int64, value
+            if quality is not None:
+                metric.properties.keys.append("Quality")
+                metric.properties.values.add(type=DataType.Int32, int_value=quality)
+        self.wire.publish(f"spBv1.0/plant/{kind}/robot/{device}".rstrip("/"), payload.SerializeToString())
+        time.sleep(3)
+
+    def die(self):
+        self.wire.close()
+        time.sleep(3)
+
+
+@pytest.mark.parametrize("lead_ms", [0, 90_000, -90_000])
+def test_a_death_ends_the_node_and_its_devices_and_a_birth_takes_them_up(plant, lead_ms):
+    robot = Node(plant, lead_ms)
+    robot.connect(Speed=1)
+    robot.send("DBIRTH", "arm", Angle=10)
+    robot.send("DBIRTH", "tool", Force=20)
+    robot.send("NDATA", Speed=2)
+    robot.send("DDEATH", "tool")
+    assert [values(plant, name) for name in ("Speed", "Angle", "Force")] == [[1, 2], [10], [20, None]]
+    robot.die()
+    robot.connect(Speed=3)
+    robot.send("DBIRTH", "arm", Angle=11)
+    assert [values(plant, name) for name in ("Speed", "Angle", "Force")] == [
+        [1, 2, None, 3],
+        [10, None, 11],
+        [20, None],
+    ]
+    before, after = plant.repair("db")
+    assert before == after
+
+
+def test_a_buffered_hour_lies_between_the_death_and_the_birth(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    time.sleep(60)  # its link has failed, which the gateway notices late
+    robot.die()
+    time.sleep(600)
+    robot.connect(Speed=4)
+    robot.send("NDATA", age_ms=650_000, is_historical=True, Speed=2)
+    robot.send("NDATA", age_ms=300_000, is_historical=True, Speed=3)
+    assert values(plant, "Speed") == [1, None, 2, 3, 4]
+
+
+def test_a_birth_that_dates_steady_metrics_in_the_past_makes_them_good_also_after_a_restart(plant):
+    robot, changed_at = Node(plant), now(plant) - HOUR_MS
+    robot.connect(age_ms=HOUR_MS, Setpoint=180, Zones=[5])
+    robot.die()
+    plant.restart()
+    robot.connect(age_ms=now(plant) - changed_at, Setpoint=180, Zones=[5])
+    assert plant.tables["db"].values("Zones/0") == [("uns/plant/robot/_/Zones", "Zones/0", one) for one in (5, None, 5)]
+    assert values(plant, "Setpoint") == [180, None, 180]
+
+
+def test_a_rebirth_ends_a_stale_quality_and_repeats_no_other_metric(plant):
+    robot, changed_at = Node(plant), now(plant) - HOUR_MS
+    robot.connect(age_ms=HOUR_MS, Setpoint=180)
+    robot.send("NBIRTH", age_ms=now(plant) - changed_at, bdSeq=0, Setpoint=180)
+    assert values(plant, "Setpoint") == [180]
+    robot.send("NDATA", quality=500, Setpoint=180)
+    robot.send("NBIRTH", age_ms=now(plant) - changed_at, bdSeq=0, Setpoint=180)
+    stored = sorted(plant.tables["db"].stored.items())
+    assert [fields["quality"] for _, fields in stored] == ["192i", "500i", "192i"]
+
+
+def test_the_elements_of_an_array_end_when_it_shrinks_and_at_a_death(plant):
+    robot = Node(plant)
+    robot.connect(Zones=[1, 2])
+    robot.send("NDATA", Zones=[3, 4, 5, 6])
+    robot.send("NDATA", Zones=[7, 8, 9])
+    robot.die()
+    assert [values(plant, f"Zones/{at}") for at in (0, 2, 3)] == [[1, 3, 7, None], [5, 9, None], [6, None]]
+    assert {series for series, _, _ in plant.tables["db"].values()} == {"uns/plant/robot/_/Zones"}
+
+
+def test_an_end_has_the_name_of_its_tag(plant):
+    robot = Node(plant)
+    robot.connect(ai1=100, Spare=1)
+    plant.run("source tags plant/robot --set ai1,name=Pressure,scale=0.01")
+    robot.connect(ai1=200)
+    robot.die()
+    assert values(plant, "Pressure")[-2:] == [2, None]
+    assert values(plant, "ai1") == [100, None]
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_restart_ends_only_a_node_that_does_not_return(plant, returns):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    with robot.wire.sock.dup():  # the link outlasts the gateway
+        plant.restart()
+    time.sleep(10)
+    if returns:
+        robot.connect(Speed=2)
+    time.sleep(RETURN_MS / 1000 + 5)
+    assert values(plant, "Speed") == [1, 2 if returns else None]
+    if not returns:
+        plant.restart()
+        time.sleep(RETURN_MS / 1000 + 5)
+        assert values(plant, "Speed") == [1, None]
+
+
+def expect_oven(plant):
+    plant.run("source add oven --topic plant/oven/# --silence 1m")
+
+
+def test_an_expired_silence_ends_the_series_once_and_a_buffer_lies_after_the_end(plant):
+    expect_oven(plant)
+    first = now(plant)
+    plant.send("plant/oven/temp", {"timestamp": first, "temp": 1})
+    plant.send("plant/other", {"rpm": 1})
+    time.sleep(40)
+    assert values(plant, "temp") == [1]
+    time.sleep(60)
+    plant.restart()
+    time.sleep(120)
+    assert values(plant, "temp") == [1, None]
+    for temp, at in ((2, first + 10_000), (3, first + 150_000), (4, now(plant))):
+        plant.send("plant/oven/temp", {"timestamp": at, "temp": temp})
+    time.sleep(30)
+    assert (values(plant, "temp"), values(plant, "rpm")) == ([1, None, 2, 3, 4], [1])
+
+
+@pytest.mark.parametrize(("age_ms", "rows"), [(0, [180, None, 180]), (HOUR_MS, [170, 180, None, 180])])
+def test_a_message_that_is_dated_before_the_end_leaves_no_bad_last_value(plant, age_ms, rows):
+    expect_oven(plant)
+    changed_at = now(plant)
+    plant.send("plant/oven/setpoint", {"timestamp": changed_at, "setpoint": 180})
+    time.sleep(100)
+    for _ in range(5):
+        plant.send("plant/oven/setpoint", {"timestamp": changed_at - age_ms, "setpoint": 170 if age_ms else 180})
+    assert values(plant, "setpoint") == rows
+
+
+def test_a_changed_tag_begins_with_the_newest_reading_and_not_with_a_late_buffer(plant):
+    expect_oven(plant)
+    plant.run("user add oven --generate")
+    oven = plant.gateway.wire("oven")
+    for temp, age_ms in ((200, 0), (20, HOUR_MS)):
+        oven.publish_done("plant/oven/temp", json.dumps({"timestamp": now(plant) - age_ms, "temp": temp}).encode())
+        time.sleep(6)
+    plant.run("source tags oven --set temp,name=Heat")
+    assert values(plant, "Heat") == [200]
