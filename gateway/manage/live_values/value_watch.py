@@ -155,7 +155,7 @@ def watching(
     from gateway.manage.live_values.last_values import LastValues
 
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
-    values = LastValues(gateway.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
+    values = LastValues(revisions.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
     with client_of(gateway, filter, retain_as_published=False) as client:  # so that the flag marks a stored message
         yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway), series=series)
 

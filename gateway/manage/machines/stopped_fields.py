@@ -67,7 +67,7 @@ def stopped_fields(gateway: Gateway, filters: Collection[str]) -> list[StoppedFi
     """A filter may match a topic, or the topic under which its values are stored."""
     is_wanted = index_of(filters).overlaps
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
-    today, polled = gateway.settings.source_options, {row.topic for row in gateway.settings.input}
+    today, polled = revisions.settings.source_options, {row.topic for row in gateway.settings.input}
 
     def is_sampled(topic: str) -> bool:
         if topic in polled or topic.startswith("$"):

@@ -140,11 +140,12 @@ def test_an_end_has_the_name_of_its_tag(plant):
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_a_restart_ends_only_a_node_that_does_not_return(plant, returns):
+def test_a_restart_ends_only_a_node_that_does_not_return(plant, returns, monkeypatch):
     robot = Node(plant)
     robot.connect(Speed=1)
-    with robot.wire.sock.dup():  # the link outlasts the gateway
-        plant.restart()
+    monkeypatch.setattr(robot.wire, "close", lambda: None)  # the link outlasts the gateway
+    plant.restart()
+    robot.wire.sock.close()
     time.sleep(10)
     if returns:
         robot.connect(Speed=2)

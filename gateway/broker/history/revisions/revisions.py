@@ -58,7 +58,8 @@ class Revisions:
         self.texts = Texts()
         self.books: dict[str, Book] = {}  # by ``Stamp.receiver``
         self.damaged: set[str] = set()  # the names of the books that could not be loaded
-        self.today = Today(Settings(), self.texts)
+        self.settings = Settings()  # as they were last noted
+        self.today = Today(self.settings, self.texts)
         self._stored = {key: data for key, data in rows if key.startswith(ROW_PREFIX)}
         for key, data in self._stored.items():
             if key.startswith(_TEXT_ROW):
@@ -96,6 +97,7 @@ class Revisions:
         Tags apply from the ``present``. Reading options apply from a destination's ``first_unsent`` message, so a new
         destination reads everything with today's.
         """
+        self.settings = settings
         today = self.today = Today(settings, self.texts)
         is_first = present.offset <= 1 or NOBODY in self.damaged
         for name in dict.fromkeys((NOBODY, *today.receivers, *self.books)):
