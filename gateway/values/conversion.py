@@ -7,7 +7,7 @@ from gateway.common.base.value_options import Options
 from gateway.values import forms
 from gateway.values.model import CHARS_PER_WORK, STEP_WORK, SteppedReading, Value
 from gateway.values.reader import Reading
-from gateway.values.tags import Tagging
+from gateway.values.tags import Tagging, addresses_of
 
 _PLANNED_VALUES_PER_WORK: Final = 4
 
@@ -72,7 +72,7 @@ class Conversion:
             if not self._is_read:
                 return False
             if self._tagging is not None:
-                self._tagging.begin([value.name for value in reading.result.values])
+                self._tagging.begin(addresses_of(reading.result.values))
             if self._points is not None:
                 self._preparation = self._points.begin(self._topic, reading.result.values)
         if self._preparation is not None:

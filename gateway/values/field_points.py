@@ -58,6 +58,8 @@ class FieldPoints(Points):
 
 def number_frame(value: Value, source: str, as_fields: bool) -> Frame:
     """Return the frame for the numbers, or the booleans, that are like this value. It must have its ``series``."""
+    if value.number:
+        return _quoted_frame(value, source, as_fields)
     if as_fields:
         key = _key_of(value.name)
         return Frame(head_of(source), _number_key(key, value) + "=", _notes(key, value))
@@ -67,6 +69,14 @@ def number_frame(value: Value, source: str, as_fields: bool) -> Frame:
     return Frame(
         value.series, "value=" if field == "value" else field + "=", _USUAL_NOTES if notes == _USUAL_NOTES else notes
     )
+
+
+def _quoted_frame(value: Value, source: str, as_fields: bool) -> Frame:
+    if as_fields:
+        key = _key_of(value.name)
+        return Frame(head_of(source), f'{key}:text="', _notes(key, value), f'",{_number_key(key, value)}=')
+    fields = fields_of(value)
+    return Frame(value.series, 'value_string="', fields[fields.index(",") :], '",value=')
 
 
 def whole_frame(value: Value, source: str, as_fields: bool) -> Frame:
@@ -83,7 +93,8 @@ def _fields(value: Value) -> str:
     if reading is None:
         return _quality(key, value) + _unit(key, value)
     if isinstance(reading, str):
-        return f"{key}:text={quoted(reading)}{_notes(key, value)}"
+        twin = f",{_number_key(key, value)}={value.number}" if value.number else ""
+        return f"{key}:text={quoted(reading)}{twin}{_notes(key, value)}"
     number = "true" if reading is True else "false" if reading is False else repr(reading)
     digits = "" if value.datatype in ("Double", "Boolean") else f',{key}:digits="{number}"'
     return f"{_number_key(key, value)}={number}{digits}{_notes(key, value)}"

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 
 from gateway.values import roles
 from gateway.values.model import DEPTH_MAX, UnreadableError, joined
-from gateway.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, UNIT, VALUE, VALUES, Role
+from gateway.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
 from gateway.values.scalars import is_error, is_number
 from gateway.values.series import series_name
 
@@ -107,6 +107,12 @@ def may_name(field: Field) -> bool:
 
 def is_from_telegraf(fields: list[Field]) -> bool:
     return isinstance(content_of(fields, "tags"), tuple) and isinstance(content_of(fields, "fields"), tuple)
+
+
+def is_event(fields: list[Field]) -> bool:
+    """Tell whether an object is the envelope of an event, as in CloudEvents, whose "id" is new each time."""
+    has_data = isinstance(content_of(fields, "data"), tuple)
+    return has_data and any(field.key in ("eventType", "specversion") for field in fields)
 
 
 def telegraf_names(fields: list[Field], measurement: Field) -> list[str]:
@@ -223,7 +229,8 @@ def identifies(field: Field) -> bool:
     """Tell whether a field can tell two tags of one name apart."""
     if field.role.kind == DATA:
         return field.key.endswith(("Name", "_name")) and is_label(field.content)
-    return field.role.kind in (NAME, ID, DEVICE)
+    is_numbered_quantity = field.role.kind == TYPE and type(field.content) is int
+    return is_numbered_quantity or field.role.kind in (NAME, ID, DEVICE)
 
 
 def is_voltage(value: Field, fields: list[Field]) -> bool:
@@ -231,6 +238,28 @@ def is_voltage(value: Field, fields: list[Field]) -> bool:
     if len(value.key) != 1 or value.role.rank == 0:
         return False
     return any(field.key.lower() in _ELECTRICAL and type(field.content) in (int, float) for field in fields)
+
+
+def is_reactive_power(field: Field, fields: list[Field]) -> bool:
+    """Tell whether "q" is a number beside the active power "p", rather than a quality."""
+    if type(field.content) not in (int, float):
+        return False
+    return any(other.key in ("p", "P") and type(other.content) in (int, float) for other in fields)
+
+
+def is_lettered_tag(field: Field, fields: list[Field]) -> bool:
+    """Tell whether "d" is one tag among others, such as "c" and "e", rather than the wrapper of the data."""
+    if field.key != "d" or not _is_nameless_tag(field.content):
+        return False
+    others = [other for other in fields if other is not field]
+    return any(other.key in ("a", "b", "c", "e") or _is_nameless_tag(other.content) for other in others)
+
+
+def _is_nameless_tag(content: Any) -> bool:
+    if not isinstance(content, tuple) or len(content) > _DURATION_FIELDS_MAX:
+        return False
+    kinds = [roles.usual_role(key).kind for key, _ in content]
+    return VALUE in kinds and NAME not in kinds and ID not in kinds
 
 
 def stands_alone(fields: list[Field], value: Field, is_named: bool) -> bool:

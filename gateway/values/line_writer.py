@@ -19,11 +19,15 @@ _PLACES_MAX: Final = 8
 @mypyc_attr(acyclic=True)
 @final
 class Frame:
-    """The text around the number of one series: ``start``, a space, ``before``, the number and ``after``."""
+    """The text around the number of one series: ``start``, a space, ``before``, the number and ``after``.
 
-    def __init__(self, start: str, before: str, after: str) -> None:
+    A number in quotes is written twice, first as a text, with ``middle`` between the two.
+    """
+
+    def __init__(self, start: str, before: str, after: str, middle: str = "") -> None:
         self.start = start  # the measurement and the tags
         self.before = before
+        self.middle = middle
         self.after = after
         self.tagged: object = None  # what a source's tags last made of it; see ``tags.py``
 
@@ -42,8 +46,16 @@ class LineWriter:
 
     def add_text(self, frame: Frame, number: str, utc_ms: i64) -> None:
         self._begin(frame, utc_ms)
+        if len(frame.middle) > 0:
+            self._out.write(number)
+            self._out.write(frame.middle)
         self._out.write(number)
         self._out.write(frame.after)
+
+    def add_quoted(self, frame: Frame, text: str, number: float, utc_ms: i64) -> None:
+        """Write a number in quotes whose number is scaled."""
+        self._begin(frame, utc_ms)
+        self._out.write(f"{text}{frame.middle}{spelled(number)}{frame.after}")
 
     def add_number(self, frame: Frame, number: float, utc_ms: i64) -> None:
         """Like ``add_text`` with the ``spelled`` number, but without making that text."""

@@ -25,6 +25,7 @@ class Sample:
         self.serial: int = 0  # counts the messages of its topic
         self.unreadable: int = 0  # messages in a row, up to this one
         self.offset: int = 0  # in the log, or 0
+        self.hints: bytes = b""
         self.latest: Sample | None = None  # the last small message since
 
 
@@ -52,6 +53,7 @@ class Samples:
         now: int,
         error: str | None = None,
         offset: int = 0,
+        hints: bytes = b"",
     ) -> None:
         """``error`` says why the message is unreadable. It is "" if it is readable, and None if that is not known.
 
@@ -71,6 +73,7 @@ class Samples:
         sample.verdict = error if is_large else None
         sample.unreadable = 1 if error else 0
         sample.offset = offset
+        sample.hints = hints
         if known is not None:
             before = known if known.latest is None else known.latest
             if 0 < offset <= before.offset or (before.arrived == arrived and before.payload == payload):

@@ -11,7 +11,7 @@ from gateway.common.base.source_tags import NO_ADDRESSES, TagRule, TopicTags
 from gateway.common.base.topics import overlap
 from gateway.values.field_points import FieldPoints, number_frame, whole_frame
 from gateway.values.forms import Points, prepare_points
-from gateway.values.line_writer import Frame, LineWriter
+from gateway.values.line_writer import Frame, LineWriter, spelled
 from gateway.values.model import BAD, FrameTagging, Value
 from gateway.values.sparkplug_metrics import Layout
 
@@ -51,6 +51,12 @@ class Tagging(FrameTagging):
         rule = self.tags.rule_of(address)
         return None if rule is None or address in self._outranked else rule
 
+    def _address_of(self, value: Value) -> str:
+        """A row without the prefix applies to each device of a topic, unless the device has a row of its own."""
+        if value.prefix and self.tags.rule_of(value.name) is None:
+            return value.address()
+        return value.name
+
     def tagged(self, value: Value) -> Value | None:
         """Return None if the value is not stored, or denied."""
         made = self._changed(value)
@@ -66,21 +72,26 @@ class Tagging(FrameTagging):
         return any(covers(denial, topic) for denial in self._denials or [] for topic in topics)
 
     def _changed(self, value: Value) -> Value | None:
-        rule = self.rule_for(value.name)
+        address = self._address_of(value)
+        rule = self.rule_for(address)
         if rule is None:
             return _copy(value, value.name, value.unit) if self.tags.is_moved else value
         if not rule.is_stored:
             return None
         raw = value.value
+        name = rule.name if address == value.name else f"{value.prefix}/{rule.name}"
+        made = _copy(value, name, rule.unit or value.unit)
         if rule.is_scaled and (isinstance(raw, float) or (isinstance(raw, int) and not isinstance(raw, bool))):
             number = rule.scaled(raw)
-            made = _copy(value, rule.name, rule.unit or value.unit)
             made.value = number
             made.datatype = "Unknown" if number is None else "Double"
             made.declared_type = "Double" if value.declared_type else ""
             made.quality = BAD if number is None else value.quality
-            return made
-        return _copy(value, rule.name, rule.unit or value.unit)
+        elif rule.is_scaled and value.number:  # its text stays as the device has sent it
+            number = rule.scaled_text(value.number)
+            made.number = "" if number is None else spelled(number)
+            made.quality = BAD if number is None else value.quality
+        return made
 
     def all_tagged(self, values: list[Value]) -> list[Value]:
         found: list[Value] = []
@@ -110,13 +121,15 @@ class Tagging(FrameTagging):
             layout.name_series(made, example)
         source = tags.topic if layout is None else layout.base
         known.frame = number_frame(made, source, as_fields) if has_number else whole_frame(made, source, as_fields)
-        rule = tags.rule_of(example.name)
+        address = self._address_of(example)
+        rule = tags.rule_of(address)
         if has_number and rule is not None and rule.is_scaled and not isinstance(example.value, bool):
             known.scaling = rule
-            known.is_usable = made.value is not None
+            known.is_usable = made.value is not None and bool(made.number) == bool(example.number)
+        stored = made.name if address == example.name else made.name[len(example.prefix) + 1 :]
         if made.name == example.name:
-            known.is_usable = known.is_usable and tags.renamed_to(made.name) == 0
-        elif tags.renamed_to(made.name) > 1:
+            known.is_usable = known.is_usable and tags.renamed_to(stored) == 0
+        elif tags.renamed_to(stored) > 1:
             known.shared_name = made.name
 
     def write(self, writer: LineWriter, frame: Frame, number: str, utc_ms: int) -> bool:
@@ -132,7 +145,10 @@ class Tagging(FrameTagging):
         scaled = scaling.scaled_text(number)
         if scaled is None:
             return False
-        writer.add_number(tagged, scaled, utc_ms)
+        if len(tagged.middle) > 0:
+            writer.add_quoted(tagged, number, scaled, utc_ms)
+        else:
+            writer.add_number(tagged, scaled, utc_ms)
         return True
 
     def _is_name_taken(self, known: _TaggedFrame) -> bool:
@@ -155,8 +171,13 @@ def tagged_values(tags: TopicTags | None, values: list[Value]) -> list[Value]:
     if tags is None:
         return values
     tagging = Tagging(tags)
-    tagging.begin([value.name for value in values])
+    tagging.begin(addresses_of(values))
     return tagging.all_tagged(values)
+
+
+def addresses_of(values: list[Value]) -> list[str]:
+    """Return the addresses by which a table may know the values."""
+    return [value.name for value in values] + [value.address() for value in values if value.prefix]
 
 
 def _copy(value: Value, name: str, unit: str) -> Value:
@@ -166,6 +187,8 @@ def _copy(value: Value, name: str, unit: str) -> Value:
     copy.datatype = value.datatype
     copy.declared_type = value.declared_type
     copy.historical = value.historical
+    copy.number = value.number
+    copy.remark = value.remark
     copy.shift = value.shift
     copy.topic = value.topic
     return copy

@@ -46,3 +46,4 @@ class Record(NamedTuple):
     unborn_until: int = 0  # for a device without a birth at ``since``: its next birth's offset, at most ``offset``
     first_births: tuple[FirstBirth, ...] = ()  # of its node and device, as far as they had no birth before it
     definitions: bytes | None = None  # the part of a birth that names it, if it carries that itself
+    hints: bytes = b""  # what the gateway has decided about the values of a plain message

@@ -301,7 +301,7 @@ class StreamPort:
         message.cannot_refuse = True
         if core.limits.shares_commits:
             message.commit_due_at = core.qos0_due(now)
-        if route.tie_options is not None:
+        if route.reading_options is not None:
             core.arrivals.date(message, now)
             core.converter.decide(None, route, message, False, now)
         if retain:

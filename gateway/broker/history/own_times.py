@@ -8,9 +8,10 @@ from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.index import NUMBER_MAX, Span, spans_of
+from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
-from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions
+from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
 from gateway.values.model import Value
 from gateway.values.reader import Reading
 from gateway.values.sparkplug_wire import UnusualError, timestamps_in
@@ -53,8 +54,10 @@ class OwnTimes:
     def _options_for(self, message: Message) -> Options:
         topic = message.topic.decode(errors="replace")
         if self._rules_of is None:
-            return self.options_of(topic)
-        return self._rules_of(topic, place_of(message, message.arrived_utc)).options
+            options = self.options_of(topic)
+        else:
+            options = self._rules_of(topic, place_of(message, message.arrived_utc)).options
+        return with_hints(options, hints_in(message.props))
 
     def plain_values(self, message: Message) -> list[Value]:
         topic = message.topic.decode(errors="replace")

@@ -137,6 +137,12 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         in_status=False,
     ),
     Registration(
+        "hints",
+        "gateway.broker.services.hint_memory:HintMemory",
+        lambda settings: settings.output or settings.uplink or settings.collector or settings.mapping,
+        in_status=False,
+    ),
+    Registration(
         "backlog",
         "gateway.broker.services.backlog.service:BacklogRecorder",
         lambda settings: True,

@@ -12,7 +12,7 @@ from gateway.broker.features.live_stream_port import LiveStreamPort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import Turn
-from gateway.common.base.carried_decisions import definitions_in
+from gateway.common.base.carried_decisions import definitions_in, hints_in
 from gateway.common.base.destinations import stream_id
 from gateway.common.base.ingest_properties import is_late
 from gateway.common.base.stamp import time_properties
@@ -156,6 +156,7 @@ class Stream:
             clock,
             queued,
             message.qos,
+            hints=hints_in(message.props),
         )
 
     def claim(self, record: Record) -> bool:

@@ -20,7 +20,7 @@ from gateway.cli.common.source_options import declared_options
 from gateway.cli.common.terminal import print_error, wants_notes
 from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Client, Delivery, Subscription
-from gateway.common.base.carried_decisions import WANTS_DEFINITIONS
+from gateway.common.base.carried_decisions import WANTS_DEFINITIONS, WANTS_HINTS
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.settings.groups.values import Given
@@ -97,7 +97,7 @@ def collect(
             keepalive_s=_KEEPALIVE_S,
             deliver=_advising(collector.deliver, client_id, filters),
             on_connected=session_check,
-            user_properties=[REQUEST, WANTS_DEFINITIONS] if decodes else [REQUEST],
+            user_properties=[REQUEST, WANTS_DEFINITIONS, WANTS_HINTS] if decodes else [REQUEST],
             on_lost=lambda why: print_error(f"{why}; trying again"),
         )
         collector.attach(client)

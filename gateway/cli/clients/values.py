@@ -20,6 +20,7 @@ from gateway.cli.common.source_options import declared_options
 from gateway.cli.common.terminal import JsonOption, json_text, print_note, shown, stdout, table
 from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Delivery, Subscription
+from gateway.common.base.carried_decisions import WANTS_HINTS
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
 from gateway.common.settings.groups.values import Given
@@ -29,7 +30,8 @@ from gateway.connectors.collect.output import Row
 from gateway.connectors.collect.value_table import ValueTable, entry_of
 from gateway.manage.value_review.review import explain
 from gateway.values.forms import metric_of
-from gateway.values.model import QUALITY_NAMES
+from gateway.values.model import QUALITY_NAMES, Value
+from gateway.values.reader import read
 from gateway.values.recent import Message, Recent
 from sparkplug.topic import node_topic
 
@@ -57,14 +59,16 @@ def show_values(
     printer = _Printer(options_of(values) or DEFAULTS, declared_options(broker, config, data_dir), as_json)
     if payload is not None:
         data = sys.stdin.buffer.read() if payload == "-" else os.fsencode(payload)
-        if not printer.show(Row(topic, data, 0, False, time.time_ns() // 1_000_000, {}, clock="synchronised")):
+        if not printer.show(
+            Row(topic, data, 0, False, time.time_ns() // 1_000_000, {}, clock="synchronised", hints=b"")
+        ):
             raise typer.Exit(1)
         return
     new_client = broker.client_factory()
 
     async def work() -> None:
         received: asyncio.Queue[Delivery] = asyncio.Queue()
-        link = new_client(user_properties=[REQUEST], deliver=received.put_nowait)
+        link = new_client(user_properties=[REQUEST, WANTS_HINTS], deliver=received.put_nowait)
 
         async def show() -> None:
             seen = 0
@@ -85,10 +89,19 @@ def show_values(
     run_client(work())
 
 
+def _remarks_on(values: list[Value]) -> list[str]:
+    """Say in one line for each reason why values are not good, or have a prefix."""
+    names: dict[str, list[str]] = {}
+    for value in values:
+        if value.remark:
+            names.setdefault(value.remark, []).append(value.name)
+    return [f"{own[0]}{f' and {len(own) - 1} more' if own[1:] else ''}: {remark}" for remark, own in names.items()]
+
+
 class _Printer:
     def __init__(self, options: Options, sources: SourceOptions, as_json: bool) -> None:
         self._options, self._sources, self._as_json = options, sources, as_json
-        self._sparkplug = ValueTable()
+        self._table = ValueTable()
         self._recent = Recent()
 
     def show(self, row: Row) -> bool:
@@ -102,12 +115,16 @@ class _Printer:
             result = explain(row.topic, row.payload, message.arrived, message.synchronised, options, earlier)
             self._recent.add(row.topic, message)
             doubts = [doubt.as_record() for doubt in result.doubts.values()]
-            shape, error, notes = result.shape, result.error, list(result.notes)
+            notes = list(result.notes)
+            hinted = self._table.hinted(entry, options)
+            if hinted != options:  # the review looks at the payloads alone
+                result = read(row.topic, row.payload, message.arrived, message.synchronised, hinted)
+            shape, error, notes = result.shape, result.error, _remarks_on(result.values) + notes
             metrics = [
                 metric_of(value) | {"dated_by": "device" if value.from_device else "arrival"} for value in result.values
             ]
         else:
-            found, error = self._sparkplug.decoded(topic, entry)
+            found, error = self._table.decoded(topic, entry)
             metrics = [entry | {"dated_by": "device"} for entry in found if "name" in entry]
             shape, notes = "Sparkplug", list(dict.fromkeys(entry["note"] for entry in found if entry.get("note")))
         if self._as_json:

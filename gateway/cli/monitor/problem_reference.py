@@ -27,7 +27,7 @@ _GUIDES: Final = {  # a section of the user's guide, and the codes that it expla
     "what-happens.md#the-gateways-clock-is-wrong": ("clock_was_wrong",),
     "what-happens.md#the-database-loses-rows": ("output_repaired", "output_paused"),
     "every-day/report.md#what-to-do-about-a-gap": ("gap", "messages_dropped"),
-    "connect/check-values.md": ("values_misread", "payload_unreadable", "payload_lost", "number_became_text"),
+    "connect/check-values.md": ("values_uncertain", "payload_unreadable", "payload_lost", "number_became_text"),
     "connect/mqtt-device.md#a-hub-that-publishes-for-other-machines": ("foreign_sender",),
     "fix/resend.md#resend-refused-values": ("dead_letters",),
     "fix/replace-gateway.md": ("flash_ending", "flash_failing", "store_read_errors"),

@@ -37,7 +37,7 @@ OF_MACHINES: Final[Mapping[str, Fault]] = {
     "payload_lost": Fault("has sent an unreadable message", "have sent an unreadable message"),
     "number_became_text": Fault("sends text in place of a number", "send text in place of a number"),
     "named_field_stopped": Fault("no longer sends some values", "no longer send some values"),
-    "values_misread": Fault("has values that are stored wrongly", "have values that are stored wrongly"),
+    "values_uncertain": Fault("has values that stay uncertain", "have values that stay uncertain"),
     "table_covers_other": Fault("has tags that apply to another machine", "have tags that apply to other machines"),
     "count_restarted": Fault("has a counter that ran backwards", "have counters that ran backwards"),
     "topic_uncollected": Fault("has topics that reach no destination", "have topics that reach no destination"),

@@ -26,7 +26,7 @@ OF_SOURCES: Final[Mapping[str, str]] = {
     "payload_unreadable": "unreadable",
     "payload_lost": "unreadable",
     "number_became_text": "unreadable",
-    "values_misread": "wrong values",
+    "values_uncertain": "wrong values",
     "table_covers_other": "wrong values",
     "count_restarted": "wrong values",
     "named_field_stopped": "values missing",

@@ -5,6 +5,7 @@ from typing import NotRequired, TypedDict
 
 class LiveValue(TypedDict):
     has_parts: NotRequired[bool]  # it is an array, a data set or a template, whose parts are stored one by one
+    remark: NotRequired[str]  # why it is not good, or why its name has a prefix
     source: str  # a topic, or GROUP/NODE[/DEVICE]
     name: str
     value: str

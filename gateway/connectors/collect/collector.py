@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.client import Client, Delivery
+from gateway.common.base.carried_decisions import HINTS_KEY
 from gateway.common.util.files import BINARY, lock_now, sync_folder
 from gateway.connectors.collect.files import File
 from gateway.connectors.collect.output import FileError, Row
@@ -21,6 +22,7 @@ _HELD: Final = 10  # pending batches before reading pauses
 _ID: Final = "forebay-id"
 _DIGITS: Final = 20  # limit for an ingest id; longer text is not parsed
 _RECEIVED: Final = "forebay-received"
+_HINTS: Final = HINTS_KEY.decode()
 _CLOCK: Final = "forebay-clock"
 _TIME_DIGITS: Final = 18  # the most that SQLite stores as an integer
 
@@ -190,6 +192,8 @@ def row_of(delivery: Delivery) -> Row:
         delivery.topic, delivery.payload, delivery.qos, delivery.retain, time.time_ns() // 1_000_000, properties, ingest
     )
     user = dict(delivery.properties.user_properties)
+    if _HINTS in user:
+        row = row._replace(hints=user[_HINTS].encode())
     arrived = user.get(_RECEIVED, "")
     if not (ingest or _CLOCK in user) or not arrived.isdecimal() or len(arrived) > _TIME_DIGITS:
         return row
@@ -202,7 +206,9 @@ def _properties(delivery: Delivery) -> tuple[dict[str, Any], str]:
     document: dict[str, Any] = {}
     user = dict(found.user_properties)
     # The arrival time has its own fields. It stays here only as part of a Sparkplug message's ingest properties.
-    if pairs := [list(pair) for pair in found.user_properties if _ID in user or pair[0] not in (_RECEIVED, _CLOCK)]:
+    if pairs := [
+        list(pair) for pair in found.user_properties if _ID in user or pair[0] not in (_RECEIVED, _CLOCK, _HINTS)
+    ]:
         document["user"] = pairs
     if found.content_type is not None:
         document["content_type"] = found.content_type

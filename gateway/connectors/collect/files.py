@@ -12,9 +12,8 @@ from gateway.connectors.collect.output import REMEMBERED, TAIL_BYTES, AppendFile
 from gateway.connectors.collect.value_table import BatchValues, Values, ValueTable
 
 _HEAD: Final = b'{"topic": "'  # of a line
-_INSERT_MESSAGE: Final = (
-    f"INSERT OR IGNORE INTO messages ({', '.join(Row._fields)}) VALUES (:{', :'.join(Row._fields)})"
-)
+_COLUMNS: Final = [name for name in Row._fields if name != "hints"]
+_INSERT_MESSAGE: Final = f"INSERT OR IGNORE INTO messages ({', '.join(_COLUMNS)}) VALUES (:{', :'.join(_COLUMNS)})"
 # The column ``value`` has no type, so that numbers stay numbers and text stays text.
 _VALUES_SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS message_values (

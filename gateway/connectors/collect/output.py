@@ -31,6 +31,7 @@ class Row(NamedTuple):
     ingest: str = ""
     arrived: int | None = None
     clock: str | None = None
+    hints: bytes | None = None  # for reading its values, if the gateway has decided them
 
 
 @final

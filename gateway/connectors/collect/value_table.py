@@ -3,6 +3,7 @@
 import base64
 import json
 from collections.abc import Sequence
+from time import localtime
 from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.core.model.recent_births import RecentBirths
@@ -13,7 +14,7 @@ from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
-from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions
+from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
 from gateway.common.util.safe_csv import Cell, csv_line, utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
@@ -21,6 +22,7 @@ from gateway.values.model import BAD, Result
 from gateway.values.reader import read
 from gateway.values.tags import Tagging, tagged_values
 from gateway.values.times import Clock
+from gateway.values.watch.topics import Arrival, Watch
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
 
@@ -59,6 +61,7 @@ class Entry(NamedTuple):
     definitions: bytes | None = None  # the part of a birth that the gateway has sent with it
     stored: Unnamed | None = None  # the message from the store, with its births; no others then apply
     place: Place = Place(BY_TIME, BY_TIME, 0)  # of a stored message, which chooses its reading options and tags
+    hints: bytes | None = b""  # None for a live message whose hints the gateway has not decided
 
 
 class Decoded(NamedTuple):
@@ -73,9 +76,10 @@ def entry_of(row: Row) -> Entry:
     time = row.received if row.arrived is None else row.arrived
     late, repeated = user.get("forebay-late") == "1", user.get("forebay-repeated") == "1"
     foreign = user.get("forebay-foreign") == "1"
-    return Entry(
+    entry = Entry(
         row.topic, row.payload, time, row.arrived, row.clock, row.ingest, late, repeated, foreign, _definitions_of(row)
     )
+    return entry._replace(hints=row.hints)
 
 
 def _definitions_of(row: Row) -> bytes | None:
@@ -109,6 +113,8 @@ class ValueTable:
         self.sources = sources
         self._exact_times = exact_times
         self._rules_of = rules_of
+        self._watch = Watch()  # for the messages whose hints the gateway has not decided
+        self._watch.dating.site_offset = 1000 * localtime().tm_gmtoff
         self._interpreter = Interpreter()
         self._births = RecentBirths(_BIRTH_BYTES_MAX)
 
@@ -162,6 +168,7 @@ class ValueTable:
         if self._options is None or is_sparkplug(entry.topic.encode()):
             return [_plain(entry.payload)]
         options, tags = self._rules(entry)
+        options = self.hinted(entry, options)
         result = read(entry.topic, entry.payload, entry.time or 0, entry.clock == "synchronised", options)
         if result.error:
             self.unread += 1
@@ -172,7 +179,15 @@ class ValueTable:
             for value in result.values:
                 value.time -= value.shift
         shared = {"note": "; ".join(result.notes), **_series_of(tags)}
-        return [metric_of(value) | shared for value in tagged_values(tags, result.values)]
+        return [_with_remark(metric_of(value) | shared, value.remark) for value in tagged_values(tags, result.values)]
+
+    def hinted(self, entry: Entry, options: Options) -> Options:
+        """Return the options for the next plain message, with the gateway's hints or else with its own."""
+        if entry.hints is not None or not entry.time:
+            return with_hints(options, entry.hints or b"")
+        arrival = Arrival(entry.topic, entry.payload, entry.time, entry.clock == "synchronised", options)
+        arrival.is_retained = True  # an empty payload may be so
+        return with_hints(options, self._watch.hints_for(arrival))
 
 
 @final
@@ -188,6 +203,10 @@ class BatchValues:
         if rows is not self._batch:
             self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
         return self._found
+
+
+def _with_remark(row: Values, remark: str) -> Values:
+    return row | {"note": "; ".join(filter(None, (remark, row["note"]))), "remark": remark} if remark else row
 
 
 def _series_of(tags: TopicTags | None) -> Values:

@@ -7,7 +7,8 @@ from typing import final
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.scaling import Scaling, linear_scaling_of
 from gateway.connectors.inputs.model import Sample, Sink
-from gateway.values.model import BAD
+from gateway.values.failures import is_impossible, is_usual_marker
+from gateway.values.model import BAD, UNCERTAIN
 
 
 @final
@@ -16,6 +17,7 @@ class Scaler:
         self.failures: dict[str, str] = {}  # why a tag's value cannot be scaled, by its name
         scalings = {tag.name: linear_scaling_of(tag) for tag in row.tags if tag.scale or tag.offset}
         self._scalings = {name: scaling for name, scaling in scalings.items() if scaling != Scaling()}
+        self._with_markers = {tag.name for tag in row.tags if tag.no_value}  # the user has listed their fault codes
 
     def scaled(self, samples: Sequence[Sample]) -> Sequence[Sample]:
         if not self._scalings:
@@ -33,7 +35,17 @@ class Scaler:
             self.failures[sample.name] = str(error)
             return sample._replace(value=None, quality=BAD, error=str(error))
         self.failures.pop(sample.name, None)
+        if _is_suspect(sample.value, sample.name) and sample.name not in self._with_markers:
+            return sample._replace(value=value, quality=min(sample.quality, UNCERTAIN))
         return sample._replace(value=value)
+
+
+def _is_suspect(value: object, name: str) -> bool:
+    """Tell whether a raw value is a fault code, such as an S7's 32767. The scale would hide it from the reader."""
+    if isinstance(value, list):
+        return any(_is_suspect(element, name) for element in value)
+    number = _number(value)
+    return number is not None and (is_usual_marker(number, name) or is_impossible(number))
 
 
 def _scaled_value(value: object, scaling: Scaling) -> object:

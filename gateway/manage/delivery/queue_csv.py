@@ -12,6 +12,7 @@ from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.store.admin.log_reader import open_log
 from gateway.broker.store.admin.queue_reader import Waiting, queue_users
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.limits import Limits
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp
@@ -78,6 +79,5 @@ def entry_of_message(found: Waiting, births: list[KnownBirth]) -> Entry:
     topic = message.topic.decode("utf-8", "replace")
     stored = unnamed_of(message, found.arrived, births) if topic.startswith("spBv1.0/") else None
     place = place_of(message, arrived or 0)
-    return Entry(
-        topic, message.payload, arrived, arrived, found.clock or None, str(message.offset), stored=stored, place=place
-    )
+    entry = Entry(topic, message.payload, arrived, arrived, found.clock or None, str(message.offset))
+    return entry._replace(stored=stored, place=place, hints=hints_in(message.props))

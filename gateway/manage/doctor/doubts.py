@@ -1,21 +1,20 @@
 """Report the reader's doubts about the messages that are being read as values.
 
-The reader turns payloads into values. A doubt is a guess that it had to make, with the options that would settle it. If
-the messages show that rows are wrong, the doubt is a problem of the health. ``sample_review`` finds the doubts.
+The reader turns payloads into values. A doubt is a guess that it had to make, with the options that would settle it.
+``sample_review`` finds the doubts.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from gateway.common.problems import catalogue
 from gateway.common.problems.findings import GATEWAY, HERE, NOTE, PUBLISHER
-from gateway.manage.doctor.finding import Finding, finding_of
+from gateway.manage.doctor.finding import Finding
 
 _IF_WRONG: Final = "if Forebay's guess is wrong, values are stored with a wrong name, type, time or quality"
 
 
 def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Each topic has one finding with its fix. It is a note if the reader's guesses may be right."""
+    """Each topic has one note with its fix."""
     fixable: dict[str, list[Mapping[str, Any]]] = {}
     for doubt in doubts:
         topic = doubt["topic"]
@@ -26,17 +25,8 @@ def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
             what = f"on {topic}, {doubt['text']}"
             yield Finding("values_in_doubt", NOTE, what, _IF_WRONG, step, PUBLISHER, topic, topic=topic)
     for topic, own in fixable.items():
-        command = own[0]["command"]
-        harms = [doubt["observed"] for doubt in own if doubt.get("observed")]
-        guesses = "; and ".join(doubt["text"] for doubt in own if not doubt.get("observed"))
-        if harms:
-            also = f". The fix also settles a guess: {guesses}" if guesses else ""
-            found = catalogue.VALUES_MISREAD.found(topic, harm="; and ".join(harms), command=command, also=also)
-            yield finding_of(found, topic=topic)
-        else:
-            yield Finding(
-                "values_in_doubt", NOTE, f"on {topic}, {guesses}", _IF_WRONG, command, GATEWAY, HERE, topic=topic
-            )
+        what = f"on {topic}, " + "; and ".join(doubt["text"] for doubt in own)
+        yield Finding("values_in_doubt", NOTE, what, _IF_WRONG, own[0]["command"], GATEWAY, HERE, topic=topic)
 
 
 def check_limit(topics: int) -> Iterator[Finding]:

@@ -10,7 +10,7 @@ from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import socket_of
 from gateway.broker.store.admin.queue_reader import QueueError, newest
 from gateway.broker.store.db.connection import DATABASE
-from gateway.common.base.carried_decisions import ends_in
+from gateway.common.base.carried_decisions import ends_in, hints_in
 from gateway.common.base.series_ends import FIRST_ROWS
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
@@ -33,6 +33,7 @@ class EarlierMessage(NamedTuple):
     payload: bytes
     arrived: int  # UTC ms
     place: Place | None = None  # of a stored message
+    hints: bytes = b""
 
 
 def from_log(
@@ -54,7 +55,11 @@ def from_log(
         found += [(waiting.message, waiting.arrived) for waiting in queued]
     by_offset = {
         message.offset: EarlierMessage(
-            message.topic.decode(errors="replace"), message.payload, arrived, place_of(message, arrived)
+            message.topic.decode(errors="replace"),
+            message.payload,
+            arrived,
+            place_of(message, arrived),
+            hints_in(message.props),
         )
         for message, arrived in found
         if not (only_sent and ends_in(message.props) == FIRST_ROWS)

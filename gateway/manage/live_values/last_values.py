@@ -6,6 +6,7 @@ from typing import Any, Final, final
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.common.base.commands import is_from_host
+from gateway.common.base.hints import unpack_hints
 from gateway.common.base.series_ends import tags_of_ends
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, SourceOptions
 from gateway.common.status.values import LiveValue
@@ -54,14 +55,16 @@ class LastValues:
     def finds(self, source: str, name: str) -> bool:
         return self._search in f"{source}/{name}".lower()
 
-    def take(self, name: str, payload: bytes, now: int, stored: bool) -> None:
+    def take(self, name: str, payload: bytes, now: int, stored: bool, hints: bytes | None = None) -> None:
         """Read a message. A ``stored`` one is retained, or a birth from before the subscription."""
-        for value in self._read(name, payload, now, stored):
+        for value in self._read(name, payload, now, stored, hints):
             self._put(value, replaces=not stored)
             if value["name"] in self._sources[value["source"]]:
                 self._current.add((value["source"], value["name"]))
 
-    def take_earlier(self, name: str, payload: bytes, arrived: int, place: Place | None = None) -> None:
+    def take_earlier(
+        self, name: str, payload: bytes, arrived: int, place: Place | None = None, hints: bytes = b""
+    ) -> None:
         """Read a message from before the subscription, after the stored ones. It replaces only older stored values."""
         topic = node_topic(name)
         if topic is not None and topic.type not in _DATA:
@@ -69,7 +72,7 @@ class LastValues:
         if place is not None and place.ends:
             self._forget_ended(place.ends)
             return
-        for value in self._read(name, payload, arrived, False, place or _NOW):
+        for value in self._read(name, payload, arrived, False, hints, place or _NOW):
             known = self._sources[value["source"]].get(value["name"])
             if known is None and topic is not None:  # the present birth does not define it
                 continue
@@ -104,9 +107,11 @@ class LastValues:
         tags = self._rules_of(topic, place).tags
         return _source_of(topic if tags is None else tags.topic)
 
-    def _read(self, name: str, payload: bytes, now: int, stored: bool, place: Place = _NOW) -> list[LiveValue]:
+    def _read(
+        self, name: str, payload: bytes, now: int, stored: bool, hints: bytes | None, place: Place = _NOW
+    ) -> list[LiveValue]:
         name = name.removeprefix(CERTIFICATES)
-        if is_from_host(name) or not payload:
+        if is_from_host(name) or not (payload or unpack_hints(hints or b"").ended):
             return []
         topic = node_topic(name)
         source = self._source_at(name, place)
@@ -120,7 +125,7 @@ class LastValues:
             self.has_more = True
             rows: list[dict[str, Any]] = [{"note": "too large to show", "value": ""}]
         else:
-            rows = self._table.values(Entry(name, payload, now, now, "synchronised", place=place))
+            rows = self._table.values(Entry(name, payload, now, now, "synchronised", place=place, hints=hints))
         values = [
             _value(source, row, now, stored, topic is not None)
             for row in rows
@@ -192,6 +197,8 @@ def _value(source: str, row: dict[str, Any], now: int, stored: bool, is_sparkplu
     }
     if isinstance(value, list | dict):
         live["has_parts"] = True
+    if "remark" in row:
+        live["remark"] = row["remark"][:CHARS_MAX]
     return live
 
 

@@ -8,11 +8,13 @@ from typing import Final, final
 from gateway.broker.net.control_client import open_tunnel, unreachable
 from gateway.broker.net.small_client import FAILURE, ClientError, SmallClient, describe
 from gateway.broker.services.nodes.metric_names import Names
+from gateway.common.base.carried_decisions import WANTS_HINTS
 from gateway.common.base.identity import MONITOR_PREFIX
+from gateway.common.base.stamp import REQUEST
 from gateway.common.base.topics import overlap
 from gateway.common.errors import RefusedError
 from gateway.manage.gateway import Gateway
-from gateway.mqtt.packets import V5, Connack, Connect, Disconnect, Filter, Packet, Suback, Subscribe
+from gateway.mqtt.packets import V5, Connack, Connect, Disconnect, Filter, Packet, Properties, Suback, Subscribe
 from sparkplug.topic import CERTIFICATES
 
 ANSWER_S: Final = 10.0
@@ -38,7 +40,9 @@ class Monitor:
 
 
 @contextmanager
-def client_of(gateway: Gateway, filter: str = "", *more: str, retain_as_published: bool = True) -> Iterator[Monitor]:
+def client_of(
+    gateway: Gateway, filter: str = "", *more: str, retain_as_published: bool = True, with_hints: bool = False
+) -> Iterator[Monitor]:
     """Connect as the caller, and subscribe if there are filters."""
     try:
         tunnel = open_tunnel(gateway.control_socket)
@@ -48,7 +52,11 @@ def client_of(gateway: Gateway, filter: str = "", *more: str, retain_as_publishe
         client = SmallClient(V5, ANSWER_S)
         client.use_blocking(tunnel)
         monitor = Monitor(client, filter)
-        client.send(Connect(V5, f"{MONITOR_PREFIX}{secrets.token_hex(8)}", True, 0, gateway.caller.user or None))
+        connect = Connect(V5, f"{MONITOR_PREFIX}{secrets.token_hex(8)}", True, 0, gateway.caller.user or None)
+        if with_hints:
+            connect.properties = Properties()
+            connect.properties.user_properties = [REQUEST, WANTS_HINTS]
+        client.send(connect)
         connack = next(monitor.packets(ANSWER_S), None)
         if connack is None:
             raise RefusedError(f"the broker did not answer within {ANSWER_S:g} s")

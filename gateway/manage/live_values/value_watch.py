@@ -8,6 +8,7 @@ from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.sources import common
 from gateway.broker.net import history_flush
 from gateway.common.base.acl import covers
+from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.errors import NoBrokerError
@@ -106,7 +107,7 @@ class Watch:
         if not self._is_of_source(own) or name in self._large_inputs:
             return
         if name == own:
-            self._values.take(name, packet.payload, utc_ms(), packet.retain)
+            self._values.take(name, packet.payload, utc_ms(), packet.retain, hints_in(packet.props) or None)
         elif matches(self._filter, own) or matches(self._filter, _data_topic(own)):
             self._values.take(name, packet.payload, utc_ms(), True)
 
@@ -121,7 +122,7 @@ class Watch:
     def _ask_large_inputs(self) -> None:
         for row in self._inputs:
             for message in self._latest_of(row) if row.topic in self._large_inputs else ():
-                self._values.take(message.topic, message.payload, message.arrived, False)
+                self._values.take(message.topic, message.payload, message.arrived, False, b"")
 
     def _latest_of(self, row: InputRow) -> Iterator[earlier_messages.EarlierMessage]:
         """Yield an input's last values of the tags that the search finds, if they are new."""
@@ -156,7 +157,8 @@ def watching(
 
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     values = LastValues(revisions.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
-    with client_of(gateway, filter, retain_as_published=False) as client:  # so that the flag marks a stored message
+    # Without retain_as_published, the flag marks a stored message.
+    with client_of(gateway, filter, retain_as_published=False, with_hints=True) as client:
         yield Watch(gateway, client, filter, is_of_source, values, SourceLabels(gateway), series=series)
 
 
@@ -174,7 +176,7 @@ def last_known(
     with contextlib.ExitStack() as stack:
         client = None
         with contextlib.suppress(NoBrokerError):
-            client = stack.enter_context(client_of(gateway, filter, retain_as_published=False))
+            client = stack.enter_context(client_of(gateway, filter, retain_as_published=False, with_hints=True))
         watch = Watch(gateway, client, filter, index_of(filters).overlaps, values, only_sent=True, machines=machines)
         return watch.read(_RETAINED_S)
 

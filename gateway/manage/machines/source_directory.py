@@ -371,13 +371,9 @@ class _Directory:
         uncollected = set(self._facts["uncollected"])
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
         problems: dict[str | None, list[Found]] = {}
-        of_topics: dict[str, list[Found]] = {}  # by the name of their source
         for found in map(catalogue.from_row, self._facts["alarms"]):
             if found is not None and found.problem.alarm in states.OF_SOURCES:
                 problems.setdefault(found.subject, []).append(found)
-                if found.problem is catalogue.VALUES_MISREAD:  # its subject is a topic
-                    for owner in self._owners(found.subject):
-                        of_topics.setdefault(owner["name"], []).append(found)
         for source in self.sources:
             source["uncollected"] = [topic for topic in source["topics"] if topic in uncollected]
             if source["kind"] == DEVICE or source["clients"]:
@@ -387,7 +383,6 @@ class _Directory:
             if source["pause"] and source["state"] != SENDING:
                 source["state"] = PAUSED
             own = [found for subject in subjects_of(source) for found in problems.get(subject, ())]
-            own += [found for found in of_topics.get(source["name"], ()) if found not in own]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])
 
     def _refusals_of(self, source: SourceSummary) -> list[RefusalRow]:

@@ -71,7 +71,9 @@ class TagReader:
         if (origin.series, names) != self._names:
             self._note_names(origin.series, names)
         return [
-            Sample(value.time - value.shift or stored.arrived, value.value, value.quality, value.unit, origin.series)
+            Sample(
+                value.time - value.shift or stored.arrived, value.charted(), value.quality, value.unit, origin.series
+            )
             for value in result.values
             if value.name == self._tag
         ]

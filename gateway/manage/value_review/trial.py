@@ -9,6 +9,7 @@ from gateway.manage.value_review.qualities import is_good_status_byte, ratings_i
 from gateway.manage.value_review.transient import looks_generated
 from gateway.values.doubts import TURNS_BAD, Doubt
 from gateway.values.model import GOOD, Result, Value
+from gateway.values.quoted_numbers import RAW, is_hex_code, kind_of_texts
 from gateway.values.reader import read
 from gateway.values.scalars import (
     NO_QUALITY,
@@ -21,6 +22,7 @@ UNREADABLE: Final = "make a message unreadable"
 NEW_SERIES: Final = "start a new series with each message"
 LOSES_TIMES: Final = "discard good times of the device"
 ONE_TIME: Final = "give different readings the same time"
+HEX_AS_DECIMAL: Final = "read hexadecimal codes as decimal numbers"
 FAR_TIME: Final = "date readings far from their arrival"
 
 _STANDING_MS: Final = 2000  # a clock may count whole seconds, and a message may be delayed
@@ -80,9 +82,18 @@ class Trial:
                 return TURNS_BAD
             if has_device_time(before.result) and not has_device_time(after):
                 return LOSES_TIMES
+        if options.quoted_numbers and not self.options.quoted_numbers and self._converts_codes(results):
+            return HEX_AS_DECIMAL
         if options.time_field != self.options.time_field:
             return _harm_of_times(self._redated_by(options))
         return ""
+
+    def _converts_codes(self, results: list[Result]) -> bool:
+        """Tell whether a text has become a number, although its name or another of its texts shows it to be hex."""
+        texts = [value for parsed in self.messages for value in parsed.result.values if isinstance(value.value, str)]
+        hex_names = {value.name for value in texts if is_hex_code(str(value.value))}
+        converted = [value for result in results for value in result.values if value.spelling.isalnum()]
+        return any(value.name in hex_names or kind_of_texts(value.name) == RAW for value in converted)
 
     def _has_transient_name(self, before: Parsed, after: Result, options: Options) -> bool:
         if options.columns != self.options.columns:  # a cell has no key to judge it by

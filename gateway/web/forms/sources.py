@@ -73,15 +73,13 @@ async def _loses(job: Job) -> Content:
 
 
 async def _fix(job: Job) -> Content:
-    """Show what is wrong on a topic, and fill in the options that settle it."""
+    """Show the reader's guesses on a topic, and fill in the options that settle them."""
     topic = job.query.get("topic", "")
     doubts = [doubt for doubt in (await job.run(broker.facts)).get("doubts", ()) if doubt["topic"] == topic]
     settled = [doubt for doubt in doubts if doubt["fix"]]
     if not settled:
         raise HttpError(404, f"The latest messages on {topic} need no fix.")
-    notes = [
-        Note(f"On {topic}, {doubt['observed'] or doubt['text']}.", bad=bool(doubt["observed"])) for doubt in settled
-    ]
+    notes = [Note(f"On {topic}, {doubt['text']}.") for doubt in settled]
     options = settled[0]["fix"]
     notes.append(Note(payloads.effects_of(options)))
     return Content(notes, values=spread(payloads.VALUES, {name: value for name, value in options.items() if value}))

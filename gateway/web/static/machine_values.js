@@ -83,12 +83,13 @@
     big.append(" ", document.createElement("span"));
     card.append(newSpark());
     add(card, "p", { className: "ends" }).append(document.createElement("span"), document.createElement("span"));
+    add(card, "small");
     return card;
   };
 
   const cardOf = (value, isAmbiguous) => {
     value.card ??= newCard(value);
-    const [heading, big, spark, ends] = value.card.children;
+    const [heading, big, spark, ends, remark] = value.card.children;
     const [past, isSwitch] = [pastOf(value), ["true", "false"].includes(value.value)];
     write(heading, (value.name || "message") + (isAmbiguous ? ` (${value.source.split("/").at(-1)})` : ""));
     const text = value.trend.length ? withCommas(value.rounded) : value.rounded;
@@ -100,6 +101,7 @@
     const age = value.time === null ? "last known" : `${ageOf(value, watch.now)} ago`;
     write(ends.lastChild, value.quality !== "good" ? value.quality : isOld(value, watch.now) ? age : "");
     ends.lastChild.className = value.quality === "good" ? "" : `tag ${markOf(value)}`;
+    write(remark, value.remark ?? "");
     return value.card;
   };
 

@@ -41,7 +41,7 @@ const valueWatch = (() => {
         const key = JSON.stringify([value.source, value.name]);
         const before = watch.values.get(key) ?? { key, trend: [] };
         const trend = value.stored && before.trend.length ? before.trend : [...before.trend, ...value.points];
-        watch.values.set(key, Object.assign(before, value, { trend: trend.slice(-TREND_POINTS) }));
+        watch.values.set(key, Object.assign(before, { remark: "" }, value, { trend: trend.slice(-TREND_POINTS) }));
       }
       Object.assign(watch, { more: answer.more, now: answer.now, error: "", hasAnswered: true });
       changed();
@@ -115,7 +115,7 @@ const valueWatch = (() => {
     add(row, "td");
     add(row, "td");
     add(row, "td").append(newSpark());
-    add(add(row, "td"), "span");
+    add(row, "td").append(document.createElement("span"), document.createElement("small"));
     add(row, "td");
     return row;
   };
@@ -131,6 +131,7 @@ const valueWatch = (() => {
     write(quality.firstChild, value.quality);
     quality.firstChild.className = `tag ${markOf(value)}`;
     write(since, ageOf(value, now));
+    write(quality.lastChild, value.remark ? ` ${value.remark}` : "");
     return value.row;
   };
 

@@ -283,5 +283,6 @@ def with_content(delivery: Delivery, payload: bytes, props: bytes) -> Delivery:
         delivery.identifiers,
         None,
     )
+    made.message.is_for_one_receiver = True
     made.packet_id = delivery.packet_id
     return made

@@ -14,7 +14,7 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.broker.core.model.ack_hold import AckHold
-from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS, WANTS_DEFINITIONS
+from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS, WANTS_DEFINITIONS, WANTS_HINTS
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.identity import PASSWORD
 from gateway.common.base.stamp import NO_STAMP, OFF, REQUEST, Stamp
@@ -147,6 +147,7 @@ class Stamping:
         self._peer_supports_decisions: bool = False
         self.sends_decisions: bool = False  # the peer is a gateway that trusts this one
         self.sends_definitions: bool = False  # it is that, or a collector that asks for the names of late data
+        self.sends_hints: bool = False  # the peer is a client that reads the payloads as values
         self.births_sent: dict[str, int] = {}  # by topic: the digest of the last birth that the peer has got
         # for a receiver of values (conversion/plain_values.py)
         self.conversions: dict[object, object] = {}  # by message: its Conversion, if begun and not sent yet
@@ -163,6 +164,7 @@ class Stamping:
         self.requested = REQUEST in user_properties
         self._peer_supports_decisions = SUPPORTS_DECISIONS in user_properties
         self.sends_decisions = self.requested and self._peer_supports_decisions
+        self.sends_hints = self.requested and WANTS_HINTS in user_properties
         self.sends_definitions = self.sends_decisions or (self.requested and WANTS_DEFINITIONS in user_properties)
 
 

@@ -38,10 +38,13 @@ class Converter:
         return False
 
     def decide(self, connection: Connection | None, route: Route, message: Message, dup: bool, now: i64) -> None:
-        """Decide what tells a message's rows from others of the same time.
+        """Decide a message's hints, and what tells its rows from others of the same time.
 
         This may add a property, so call it before the message is retained or queued.
         """
+
+    def decide_for_will(self, login: str, route: Route, message: Message, now: i64) -> None:
+        """Like ``decide``. ``login`` is that of the will's client, or ""."""
 
     # delivery
 

@@ -85,6 +85,7 @@ class Route:
         self.source: NodeTopic | None = None  # set for a Sparkplug topic while the Sparkplug ingest is on
         self.upgraded: Route | None = None  # has the targets that upgrade QoS 0, if there are any
         self.tie_options: Options | None = None  # with which messages are read at arrival, to decide their ties
+        self.reading_options: Options | None = None  # likewise for their hints, which any destination of values needs
         self.is_node_data: bool = False  # from a Sparkplug node: all durable targets get QoS 0 at QoS 1
         self.is_command: bool = False  # a Sparkplug command, which is not data
         self.is_blocked: bool = False  # not routed: reserved, delayed, or denied by the ACL
@@ -105,6 +106,7 @@ class Route:
         self.packed_targets = other.packed_targets
         self.upgraded = other.upgraded
         self.tie_options = other.tie_options
+        self.reading_options = other.reading_options
         self.no_local = other.no_local
 
     def set_source(self, source: NodeTopic | None) -> None:

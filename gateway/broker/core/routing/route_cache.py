@@ -20,7 +20,7 @@ from gateway.broker.core.outbound.ownership import is_device, withholds_command
 from gateway.broker.core.outbound.permissions import withholds, withholds_tag_topic
 from gateway.broker.core.routing.authorize import is_uplink_status
 from gateway.common.base.commands import is_command, is_from_host
-from gateway.common.base.destinations import ENGINE_ID
+from gateway.common.base.destinations import ENGINE_ID, MAPPING_ID
 from gateway.common.base.limits import Limits
 from gateway.common.base.owners import Claim
 from gateway.common.base.topics import Subscription, check_name_levels
@@ -265,6 +265,7 @@ def find_targets(core: Core, route: Route) -> None:
         or route.is_blocked
         or route.source is not None
         or route.upgraded is not None
+        or route.reading_options is not None
         or name in core.limits.host_topics
         or name in core.limits.mirrored_topics
     )
@@ -296,6 +297,7 @@ def intern_targets(core: Core, route: Route) -> None:
         return
     route.packed_targets = pack_targets(route.durable_targets)
     route.tie_options = tie_options(core, route.durable_targets)
+    route.reading_options = route.tie_options or reading_options(core, route.durable_targets)
     # The targets that get QoS 0 as a stored QoS 1 copy have a route of their own.
     if upgrading := [target for target in route.durable_targets if target.upgrades_qos0]:
         upgraded = route.upgraded = Route(b"", "", route.generation)
@@ -321,6 +323,24 @@ def tie_options(core: Core, targets: list[Target]) -> Options | None:
                 elif session.policy.connects_out and core.converter.decides_for(session.client_id):
                     options = DEFAULTS
     return options
+
+
+def reading_options(core: Core, targets: list[Target]) -> Options | None:
+    """Return the reading options of the first target that gets values, here or behind an engine."""
+    for target in targets:
+        group = target.group
+        for session in [target.session] if group is None else list(group.members):
+            if session is None:
+                continue
+            options = session.policy.stamp().values
+            if options is not None:
+                return options
+            if session.client_id == MAPPING_ID:
+                return DEFAULTS
+            for collector in core.limits.declared if session.client_id == ENGINE_ID else []:
+                if collector.stamp.values is not None and not collector.is_output:
+                    return collector.stamp.values
+    return None
 
 
 def _options_behind_engine(limits: Limits) -> Options | None:

@@ -11,7 +11,9 @@ from gateway.broker.core.model.message import PROVISIONAL, Message
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.model.sparkplug_nodes import DDATA
 from gateway.broker.features.conversion.plain_values import LARGE_BYTES
+from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.stamp import is_sparkplug
+from gateway.common.base.value_options import with_hints
 from gateway.values.reader import read
 from gateway.values.sparkplug_wire import Cursor, UnusualError
 from gateway.values.times import EARLIEST_MS
@@ -41,7 +43,7 @@ def is_undated(core: Core, connection: Connection, message: Message) -> bool:
         return True
     topic = message.topic.decode()
     options = core.limits.source_options.for_topic(topic, receiver_options)
-    result = read(topic, message.payload, message.arrived_utc, False, options)
+    result = read(topic, message.payload, message.arrived_utc, False, with_hints(options, hints_in(message.props)))
     return len(result.values) == 0 or result.needs_clock()
 
 

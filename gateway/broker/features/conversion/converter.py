@@ -17,6 +17,7 @@ from gateway.broker.core.sparkplug.ingest import reserve
 from gateway.broker.features.conversion import (
     clock_wait,
     continuity,
+    hints,
     plain_values,
     point_limit,
     sparkplug_births,
@@ -35,6 +36,7 @@ class ValueConverter(Converter):
         self._state = conversion_of(core)
 
     def restore(self, snapshot: Snapshot, now: int) -> None:
+        hints.restore(self._core, snapshot)
         ties.restore(self._core, snapshot, now)
 
     def configure(self, now: i64) -> None:
@@ -44,7 +46,12 @@ class ValueConverter(Converter):
         return self._state.exact_times.is_on(uplink_id)
 
     def decide(self, connection: Connection | None, route: Route, message: Message, dup: bool, now: i64) -> None:
+        hints.decide_hints(self._core, connection, route, message, now)
         ties.decide_ties(self._core, connection, route, message, dup, now)
+
+    def decide_for_will(self, login: str, route: Route, message: Message, now: i64) -> None:
+        hints.decide_for_login(self._core, login, route, message, True, now)
+        ties.decide_ties(self._core, None, route, message, False, now)
 
     def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
         return plain_values.must_queue(self._core, connection, message, now)

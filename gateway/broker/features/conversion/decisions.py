@@ -26,11 +26,14 @@ from gateway.common.base.carried_decisions import (
     Classification,
     encode_birth,
     encode_classification,
+    encode_hints,
     encode_original,
     encode_ties,
+    hints_in,
     ties_in,
     with_definitions,
 )
+from gateway.common.base.hints import NONE_NEEDED
 
 _SPARE_BYTES: Final = 2048  # of a packet, for its header and the gateway's other properties
 
@@ -41,6 +44,14 @@ def identity_properties(message: Message) -> bytes:
     if not original.offset and not original.retained:
         return b""
     return encode_original(original) + encode_ties(ties_in(message.props))
+
+
+def hint_properties(core: Core, connection: Connection, message: Message) -> bytes:
+    """Return the hints for a gateway, or for a client. A client decides them itself unless it gets the property."""
+    hints = hints_in(message.props)
+    if not hints and connection.stamping.sends_hints and conversion_of(core).watch.follows(message.topic.decode()):
+        hints = NONE_NEEDED
+    return encode_hints(hints)
 
 
 def sparkplug_properties(core: Core, connection: Connection, delivery: Delivery, arrived: int) -> bytes:

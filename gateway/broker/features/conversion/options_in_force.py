@@ -47,5 +47,8 @@ class OptionsInForce:
 
 
 def _text_of(options: Options) -> str:
-    """Leave out the function ``zone``, which is another object in each run. ``time_zone`` stands for it."""
-    return repr(options._replace(zone=None))
+    """Leave out the function ``zone``, which is another object in each run. ``time_zone`` stands for it.
+
+    The text is part of a stored checksum, and the hints are no setting.
+    """
+    return repr(options._replace(zone=None)).replace(", hints=b''", "")

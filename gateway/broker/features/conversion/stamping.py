@@ -70,6 +70,8 @@ def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -
     )
     if connection.stamping.sends_decisions:
         props_with_time += decisions.identity_properties(message)
+    if stamp.values is None and (connection.stamping.sends_decisions or connection.stamping.sends_hints):
+        props_with_time += decisions.hint_properties(core, connection, message)
     props = props_with_time if in_properties else published_props
     found: list[Delivery | None]
     if stamp.values is not None:

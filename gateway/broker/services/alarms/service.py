@@ -346,7 +346,6 @@ class Alarms(Service):
         self._read_samples()
         yield
         found += self._values.found(now)
-        self._values.suspect(known.subject for known in found if known.problem is catalogue.VALUES_MISREAD)
         yield
         dropped = recorder and recorder.take_dropped_range()
         backlogs = {

@@ -15,7 +15,7 @@ from gateway.broker.core.model.traffic import source_name
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.sources import node_of
-from gateway.broker.services.alarms import value_marks
+from gateway.broker.services.alarms import lasting_doubts, value_marks
 from gateway.common.base.topics import matches
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key, Problem, argument
@@ -48,6 +48,7 @@ PROBLEMS: Final = (
     catalogue.PAYLOAD_UNREADABLE,
     catalogue.NEVER_READABLE,
     catalogue.NUMBER_BECAME_TEXT,
+    catalogue.VALUES_UNCERTAIN,
     catalogue.DEVICE_CLOCK,
     catalogue.DEVICE_CLOCK_STOPPED,
 )
@@ -83,6 +84,7 @@ class _Topic:
     lost: Found | None = None  # that message, unless an alarm of unreadable payloads has covered it
     lost_at: int = 0
     texts: int = 0  # samples in a row in which one of those was text
+    doubted_at: int | None = None  # since when each sample has been in doubt
     unreadable_at: int | None = None  # since when it has been unreadable
     changed_at: int | None = None  # since when it has had a problem of OF_CHANGES, also in earlier runs
     dated: _Dated | None = None  # the last sample
@@ -98,7 +100,8 @@ class ValueWatch:
     ``changes`` what that run has saved.
 
     ``advance`` reads the samples in rounds, and keeps each topic's findings in a ``_Topic``: a payload that is
-    unreadable, a number that has become text, and a device clock that is wrong or has stopped. ``found`` reports them.
+    unreadable, a number that has become text, a doubt that lasts, and a device clock that is wrong or has stopped.
+    ``found`` reports them.
     A "mark" is a checksum that remembers across a restart that a topic had values, or that a name had a number.
     """
 
@@ -160,10 +163,6 @@ class ValueWatch:
         reported = [found for by_subject in by_problem.values() for found in by_subject.values()]
         self._reported = {found.key for found in reported}
         return reported
-
-    def suspect(self, topics: Iterable[str]) -> None:
-        """Until the next ``found``, let these topics be among the samples that the health's survey gets."""
-        self._samples.suspects.update(topics)
 
     def _cases(self, now: int) -> tuple[list[Found], _Siblings]:
         """Return the cases that keep their subject, and those that may share an alarm."""
@@ -317,6 +316,7 @@ class ValueWatch:
             self.has_unsaved_marks |= not state.had_values
             state.had_values = True
             fields[catalogue.NUMBER_BECAME_TEXT] = self._became_text(state, result)
+            fields[catalogue.VALUES_UNCERTAIN] = self._lasting_doubt(topic, state, sample, result)
             if not self._bridge.state_port.waits_for_clock():  # otherwise every right clock looks wrong
                 fields |= _clock_faults(state, _dated(sample, result))
         elif state.had_values and (state.errors >= IN_A_ROW or catalogue.PAYLOAD_UNREADABLE in state.found):
@@ -364,14 +364,31 @@ class ValueWatch:
                 if mark in self._earlier_marks:
                     self._earlier_marks.remove(mark)
                     state.numbers.add(mark)
-                elif type(value.value) in (int, float):
+                elif type(value.charted()) in (int, float):
                     state.numbers.add(mark)
                     self.has_unsaved_marks = True
-            if isinstance(value.value, str) and value.quality == GOOD and mark in state.numbers:
+            if isinstance(value.charted(), str) and value.quality == GOOD and mark in state.numbers:
                 changed = changed or value.name
         state.texts = state.texts + 1 if changed else 0
         is_lasting = state.texts >= IN_A_ROW or catalogue.NUMBER_BECAME_TEXT in state.found
         return {"name": changed[:NAME_CHARS_MAX]} if changed and is_lasting else None
+
+    def _lasting_doubt(self, topic: str, state: _Topic, sample: Sample, result: Result) -> dict[str, str] | None:
+        question = lasting_doubts.question_about(result, sample.hints)
+        if question is None:
+            state.doubted_at = None
+            return None
+        if state.doubted_at is None:
+            state.doubted_at = self._now
+        has_lasted = self._now - state.doubted_at >= lasting_doubts.LASTING_MS
+        if not has_lasted and catalogue.VALUES_UNCERTAIN not in state.found:
+            return None
+        rule = next((rule for rule in self._rules if rule.name in self._declared and topic in rule.filters), None)
+        if rule is None:
+            command = f"forebay source add {name_for(topic, self._declared)} {shlex.quote(f'--topic={topic}')}"
+        else:
+            command = f"forebay source set {argument(rule.name)}"
+        return {"question": question.text, "answers": question.answers, "command": command}
 
     def _note(self, topic: str, state: _Topic, fields: Mapping[Problem, dict[str, str] | None]) -> None:
         """Begin or update each problem with its fields, or end it if they are None."""

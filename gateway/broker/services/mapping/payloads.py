@@ -11,7 +11,7 @@ from gateway.common.base.topics import matches
 from gateway.common.base.value_options import Options
 from gateway.common.settings.groups.mapping import LEVEL, MappingRow
 from gateway.values import reader
-from gateway.values.model import BAD, GOOD, Scalar
+from gateway.values.model import BAD, GOOD, Scalar, Value
 from gateway.values.roles import ID, NAME, usual_role
 from sparkplug.datatypes import DataType
 from sparkplug.topic import NodeId
@@ -21,7 +21,6 @@ TEXT_BYTES_MAX: Final = 4096
 _TARGETS_MAX: Final = 20_000  # cached topics
 _VALUE_KEYS: Final = ("value", "val", "v", "vs", "vb", "reading")
 _DATATYPES: Final = dict(DataType.__members__)  # faster than indexing the enum
-_BARE: Final = "\0"  # the topic for the reader, which marks the values that have no name of their own
 
 
 class Target(NamedTuple):
@@ -114,17 +113,20 @@ def own_options(row: MappingRow) -> Options | None:
     return row.values
 
 
-def read(target: Target, payload: bytes, arrived: int, synchronised: bool, options: Options | None) -> Steps[Reading]:
+def read(
+    target: Target, topic: str, payload: bytes, arrived: int, synchronised: bool, options: Options | None
+) -> Steps[Reading]:
     """Return a payload's values. Raises UnfitError."""
     if options is None:
         return Reading([_fields(target, payload, arrived)])
-    reading = reader.Reading(_BARE, payload, arrived, synchronised, options)
+    reading = reader.Reading(topic, payload, arrived, synchronised, options)
+    reading.mark_nameless()
     while not reading.advance():
         yield
     result = reading.result
     if result.error:
         # A heartbeat, or the deletion of a retained message, has no value to lose.
-        empty = {reader.read(_BARE, empty, arrived, synchronised, options).error for empty in (b"", b"{}")}
+        empty = {reader.read(topic, empty, arrived).error for empty in (b"", b"{}")}
         if result.error not in empty:
             raise UnfitError(result.error)
     rounds: list[dict[str, Sample]] = []
@@ -132,7 +134,7 @@ def read(target: Target, payload: bytes, arrived: int, synchronised: bool, optio
     for number, sample in enumerate(sorted(result.values, key=attrgetter("time")), 1):
         if number % STEP_VALUES == 0:
             yield
-        name = target.bare + sample.name[1:] if sample.name.startswith(_BARE) else target.folder + sample.name
+        name = _metric_name(target, sample)
         earlier = counts.get(sample.name, 0)
         if earlier == len(rounds):
             rounds.append({})
@@ -148,6 +150,14 @@ def read(target: Target, payload: bytes, arrived: int, synchronised: bool, optio
             value, sample.time, datatype, sample.quality, sample.unit, not sample.from_device, sample.spelling
         )
     return Reading(rounds, result.rejected_times)
+
+
+def _metric_name(target: Target, value: Value) -> str:
+    if not value.is_nameless:
+        return target.folder + value.name
+    _, slash, position = value.address().partition("/")  # of an item in a bare list
+    name = target.bare + slash + position
+    return f"{value.prefix}/{name}" if value.prefix else name
 
 
 def _fields(target: Target, payload: bytes, arrived: int) -> dict[str, Sample]:

@@ -10,12 +10,13 @@ from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.features.conversion.sparkplug_births import follows_current_birth
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.nodes.interpreter import Interpreter
+from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.source_tags import SPARKPLUG
-from gateway.common.base.value_options import Options
+from gateway.common.base.value_options import Options, with_hints
 from gateway.values.model import Result, Value
 from gateway.values.reader import read
 from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
-from gateway.values.tags import Tagging, tagged_values
+from gateway.values.tags import Tagging, addresses_of, tagged_values
 from gateway.values.times import Clock
 from sparkplug.topic import node_topic
 
@@ -40,8 +41,10 @@ class StoredValues:
     def of(self, stored: StoredMessage, topic: str, rules: Rules) -> Result:
         is_synchronised, kind = stored.clock == "synchronised", self._kind_of(topic)
         self.definitions = None
-        if not kind and stored.message.payload:
-            result = read(topic, stored.message.payload, stored.arrived, is_synchronised, rules.options)
+        hints = hints_in(stored.message.props)
+        if not kind and (stored.message.payload or hints):
+            options = with_hints(rules.options, hints)
+            result = read(topic, stored.message.payload, stored.arrived, is_synchronised, options)
         elif kind in _DATA or kind in _BIRTHS:
             only_name = self._only_name if rules.tags is None else ""  # a tag may give that name to any metric
             message = stored.unnamed()
@@ -62,7 +65,7 @@ class StoredValues:
             yield from ((value, value) for value in values)
             return
         tagging = Tagging(rules.tags)
-        tagging.begin([value.name for value in values])
+        tagging.begin(addresses_of(values))
         yield from ((value, tagging.tagged(value)) for value in values)
 
     def _read_sparkplug(

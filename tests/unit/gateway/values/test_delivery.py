@@ -140,7 +140,7 @@ def test_device_text_stays_text_and_each_field_has_one_type():
         "time value=2,quality=192i",
         "on value_bool=true,quality=192i",
         f'n value={2**63},digits="{2**63}",quality=192i',
-        "none quality=192i",
+        "none quality=0i",
     ]
 
 

@@ -28,14 +28,8 @@ def rows(result):
 @pytest.mark.parametrize(
     ("payload", "code", "row"),
     [
-        ({"temp": "21.5", "serial": "17"}, "quoted_number", ("17/temp", 21.5, NOW, GOOD)),
         ({"power": "3,5 kW"}, "quoted_number", ("power", 3.5, NOW, GOOD)),
-        ('"21.5"', "quoted_number", ("top", 21.5, NOW, GOOD)),
-        ({"tag": "a", "value": "15"}, "quoted_number", ("a", 15, NOW, GOOD)),
         ({"payload": '{"a": 1}', "ts": T}, "quoted_json", ("a", 1, T, GOOD)),
-        ({"temp": -9999, "rh": 40}, "no_value_marker", ("temp", None, NOW, BAD)),
-        ({"temp": -127.0}, "no_value_marker", ("temp", None, NOW, BAD)),
-        ({"level": "N/A"}, "no_value_marker", ("level", None, NOW, BAD)),
         ([{"tag": "a", "value": 1, "quality": 0}], "all_bad", ("a", 1, NOW, GOOD)),
         ([{"tag": "a", "value": 1, "q": 0}, {"tag": "b", "value": 2, "q": 1}], "unknown_quality", ("b", 2, NOW, BAD)),
         ({"tag": "a", "value": 1, "quality": 2}, "unknown_quality", ("a", 1, NOW, GOOD)),
@@ -44,8 +38,6 @@ def rows(result):
         ({"tag": "a", "value": 1, "invalid": True}, "status_field", ("a", 1, NOW, BAD)),
         ({"temp": 0, "sensorStatus": "fault"}, "status_field", ("temp", 0, NOW, BAD)),
         ({"tag": "a", "value": "1.5", "measureUnit": "K"}, "unit_field", ("a", 1.5, NOW, GOOD)),
-        ({"mac": "a4:cf", "temp": 1}, "device_name", ("a4:cf/temp", 1, NOW, GOOD)),
-        ({"info": {"devEui": "70b3"}, "object": {"t1": 1}}, "device_name", ("70b3/object/t1", 1, NOW, GOOD)),
         ({"obis": "1.8.0", "value": 7}, "tag_name", ("1.8.0", 7, NOW, GOOD)),
         ({"tagName": "a", "res": 7}, "tag_name", ("a", 7, NOW, GOOD)),
         ([{"code": "a", "zone": "x", "value": 1}], "tag_name", ("a", 1, NOW, GOOD)),

@@ -255,7 +255,7 @@ def test_spellings_of_a_quality(key, given, quality):
         ({"name": "press", "error": True}, "error", True, GOOD),
         ({"a": {"StatusCode": {"Code": 0x8000_0000}}}, "a", None, BAD),
         ({"Status": 0x8000_0000, "Payload": {"a": 1}}, "a", 1, BAD),
-        ({"Status": 0x8000_0000, "a": 1}, "a", 1, GOOD),
+        ({"Status": 0x8000_0000, "a": 1}, "a", 1, BAD),
         ({"quality": 0, "values": {"a": 1}}, "a", 1, BAD),
         ({"quality": 50, "values": {"a": 1}}, "a", 1, GOOD),
         ({"valid": False, "a": 1}, "a", 1, BAD),
@@ -332,7 +332,7 @@ def test_options_describe_an_unknown_shape():
     assert found == [("list/a", 1.5, T, GOOD, "m"), ("list/b", 2, T, BAD, "s")]
 
 
-@pytest.mark.parametrize("payload", ["500,25", '{"top":500,25}', '{"value":"500,25","unit":"kg"}'])
+@pytest.mark.parametrize("payload", ["500,25", '{"top":500,25}'])
 def test_decimal_comma_is_refused_with_the_option_that_settles_it(payload):
     assert "--decimal-comma" in result_of(payload).error
     assert values_of(payload, decimal_comma=True) == [("top", 500.25, ARRIVED)]

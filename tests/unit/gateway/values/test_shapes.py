@@ -5,7 +5,8 @@ public "document" or the model's "memory", which may differ from the product. A 
 
 - ``values``: the readings that matter. The topic or the name holds each part of ``name``. ``second`` counts from
   2026-03-02T10:00:00Z, and is null for the arrival time.
-- ``options``, if it needs any. The reader must suggest them, in this order.
+- ``options``, if it needs any. The reader must suggest them, in this order. ``device_field`` is an exception: a
+  single device keeps its names, and several get their prefixes without the option.
 - ``misread_with``, if no suggested option gives these values: the doubts that the reader states instead.
 """
 
@@ -30,7 +31,8 @@ def matches(value, expected, topic):
     return (
         all(part in f"{topic}/{value.name}" for part in expected["name"])
         and ("not_in_name" not in expected or expected["not_in_name"] not in value.name)
-        and (value.value, value.time, value.quality) == (expected["value"], time, expected.get("quality", GOOD))
+        and expected["value"] in (value.value, value.charted())
+        and (value.time, value.quality) == (time, expected.get("quality", GOOD))
         and value.unit == expected.get("unit", value.unit)
     )
 
@@ -47,7 +49,8 @@ def test_shape_is_right_by_default_or_with_suggested_options(shape):
     result = explained(shape["topic"], shape["payload"])
     for option, setting in shape.get("options", {}).items():
         suggested.update(pair for doubt in result.doubts.values() for pair in doubt.options.items())
-        assert (option, setting) in suggested or (option, "") in suggested  # an empty one is for the user to fill in
+        is_suggested = (option, setting) in suggested or (option, "") in suggested  # the user fills in an empty one
+        assert is_suggested or option == "device_field"
         applied[option] = setting
         result = explained(shape["topic"], shape["payload"], applied)
     assert missing(shape, result) == []

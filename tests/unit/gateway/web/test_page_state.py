@@ -130,10 +130,10 @@ async def test_doctor_page_shows_the_doubts_about_live_sources(tmp_path: Path) -
     sample = {"topic": "line/silo", "options": "true", "arrived": 1_772_445_600_000, "synchronised": True}
     async with Rig(tmp_path) as rig:
         all_answers(rig)
-        rig.answers["value_samples"] = [sample | {"payload": base64.b64encode(b'{"level":"19.5"}').decode()}]
+        rig.answers["value_samples"] = [sample | {"payload": base64.b64encode(b'{"level":"19.5 m"}').decode()}]
         page = (await rig.site.view("flows")).view
-        assert "on line/silo, a number is in quotes" in page
-        assert "a number is in quotes" in page and "apply the fix" in page
+        assert "on line/silo, a number in quotes has a unit" in page
+        assert "apply the fix" in page
 
 
 async def test_cached_answer_is_for_its_arguments_and_ends_in_time(tmp_path, virtual_clock):
@@ -169,24 +169,3 @@ async def test_a_larger_plant_renews_its_health_and_sources_less_often(tmp_path,
             await rig.site.ask(commands.sparkplug_online.call())
         asked = [request["cmd"] for request in rig.asked]
         assert [asked.count(name) for name in ("health", "source_facts", "sparkplug_online")] == [renewals] * 2 + [20]
-
-
-async def test_large_plant_keeps_a_misread_topic_for_a_minute_or_until_the_settings_change(tmp_path, monkeypatch):
-    sample = {"topic": "line/oven", "options": "true", "arrived": 1_772_445_600_000, "synchronised": True}
-    harmed = [sample | {"payload": base64.b64encode(b'{"temp":19.5,"quality":192}').decode()}]
-
-    async def is_reported(second, samples):
-        monkeypatch.setattr(page_state, "time", SimpleNamespace(monotonic=lambda: second))
-        rig.answers["value_samples"] = samples
-        return any("line/oven" in reason["text"] for reason in (await rig.site.judged()).reasons)
-
-    async with Rig(tmp_path, config="") as rig:
-        all_answers(rig)
-        (await rig.site.poll.fresh())["status"]["sessions"]["total"] = 3000
-        assert await is_reported(0, harmed)
-        assert await is_reported(50, [])
-        assert not await is_reported(60, [])
-        rig.site.forget()
-        assert await is_reported(61, harmed)
-        rig.config.write_text("# edited outside the browser\n")
-        assert not await is_reported(75, [])

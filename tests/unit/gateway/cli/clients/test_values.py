@@ -99,9 +99,10 @@ def test_source_settles_a_doubt_without_expecting_messages(tmp_path):
         return CliRunner().invoke(source_commands, [*words, "--config", str(config)], catch_exceptions=False).stdout
 
     def shown():
-        return json.loads(run("line/silo", '{"level":"19.5","t1":-9999}', "--json", "--config", str(config)).stdout)
+        return json.loads(run("line/silo", '{"level":"19.5 m","t1":-9999}', "--json", "--config", str(config)).stdout)
 
-    assert [doubt["options"] for doubt in shown()["doubts"]] == [{"quoted_numbers": True}, {"no_value": "-9999"}]
+    assert [doubt["options"] for doubt in shown()["doubts"]] == [{"quoted_numbers": True}]
+    assert shown()["notes"][0] == 't1: this number usually means "no value"'
     source("add", "silos", "--topic", "line/#", "--quoted-numbers")
     source("set", "silos", "--no-value=-9999")
     assert ([metric["value"] for metric in shown()["metrics"]], shown()["doubts"]) == ([19.5, None], [])
@@ -109,7 +110,7 @@ def test_source_settles_a_doubt_without_expecting_messages(tmp_path):
     source("set", "silos", "--silence", "5m")
     assert json.loads(source("list", "--json"))["sources"][0]["silence_s"] == 300
     source("set", "silos", "--no-values")
-    assert len(shown()["doubts"]) == 2
+    assert len(shown()["doubts"]) == 1
 
 
 def test_port_chooses_among_several_running_gateways(monkeypatch):

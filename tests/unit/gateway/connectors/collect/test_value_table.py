@@ -39,7 +39,7 @@ def test_a_sources_options_and_the_state_of_the_clock_apply_and_faults_are_count
 def test_the_gateways_properties_describe_a_message(flag):
     user = [(f"forebay-{flag}", "1"), *((DEFINITIONS_KEY.decode(), part) for part in ("YW", "Jj"))]
     assert entry_of(Row("t", b"1", 1, False, 9, {"user": user}, "id", 5, "clock")) == Entry(
-        "t", b"1", 5, 5, "clock", "id", definitions=b"abc", **{flag: True}
+        "t", b"1", 5, 5, "clock", "id", definitions=b"abc", hints=None, **{flag: True}
     )
 
 

@@ -86,3 +86,12 @@ def test_a_scale_applies_to_numbers_and_arrays_and_fails_for_anything_else():
 def test_a_change_of_exactly_the_deadband_never_passes():
     for first, second in [(83.4, 83.5), (83.6, 83.7)]:
         assert passing(Deadband(row("deadband", "0.1")), [first, second]) == [first]
+
+
+@pytest.mark.parametrize(
+    ("raw", "quality"),
+    [(32767, UNCERTAIN), (-32768, UNCERTAIN), (2.4e-41, UNCERTAIN), ([5, 32767], UNCERTAIN), (27648, GOOD), (0, GOOD)],
+)
+def test_a_scale_does_not_hide_a_fault_code(raw, quality):
+    (scaled,) = Scaler(row_of("plc", "s7://plc", "name,address,type,scale\na,%IW64,Int,0.00036")).scaled([at(1, raw)])
+    assert scaled.quality == quality

@@ -30,7 +30,7 @@ def exported(table, topic, payload, properties):
 
 def collected(table, topic, payload, properties):
     row = SimpleNamespace(
-        topic=topic, payload=payload, properties={"user": properties}, arrived=T0, clock="", ingest=""
+        hints=None, topic=topic, payload=payload, properties={"user": properties}, arrived=T0, clock="", ingest=""
     )
     return table.values(entry_of(row))
 

@@ -155,10 +155,11 @@ def values(payload_at):
     return provoke
 
 
-def values_misread(plant):
-    plant.doubts = [
-        {"topic": "hall", "observed": "why", "command": "forebay source add hall --topic=hall --device-field id"}
-    ]
+def values_uncertain(plant):
+    mend = values(lambda utc: '{"temp": -9999}')(plant)
+    for _ in range(31):
+        plant.step(0)
+    return mend
 
 
 def of_table(problem, **fields):
@@ -413,14 +414,14 @@ CASES = {
     "input_clock": status(inputs=[INPUT | {"clock_ahead_s": 7200}]),
     "payload_unreadable": values(lambda utc: "182,5"),
     "payload_lost": payload_lost,
-    "values_misread": values_misread,
+    "values_uncertain": values_uncertain,
     "table_covers_other": of_table(
         catalogue.TABLE_COVERS_OTHER, other="oven", topic="line/oven", name="press", machine="press"
     ),
     "foreign_sender": foreign_sender,
     "count_restarted": of_table(catalogue.COUNT_RESTARTED, names="total", name="total", counter="total"),
     "named_field_stopped": of_table(catalogue.NAMED_FIELD_STOPPED, names="Pressure"),
-    "number_became_text": values(lambda utc: '{"temp": "182.5"}'),
+    "number_became_text": values(lambda utc: '{"temp": "182.5 C"}'),
     "device_clock": values(lambda utc: f'{{"temp": 1, "timestamp": {utc - 7_200_000}}}'),
     "device_clock_stopped": values(lambda utc: f'{{"temp": {utc % 997}, "timestamp": 1767225600000}}'),
     "publish_qos0": scene(route={"qos": (0,)}),

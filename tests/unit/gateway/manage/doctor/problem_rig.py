@@ -19,7 +19,7 @@ from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.table import Settings
 from gateway.common.status.history import HistoryStatus
 from gateway.common.util.log import Log
-from gateway.manage.doctor import doubts, gaps
+from gateway.manage.doctor import gaps
 from gateway.manage.doctor.doctor import examine
 from gateway.manage.doctor.health import for_alarms, judge, problems_of
 from tests.support.core.report_rig import ReportRig
@@ -99,7 +99,7 @@ class ProblemRig(ReportRig):
         """End every fault that was only stated."""
         self.status, self.scene, self.snapshot = {}, {}, {}
         self.gaps, self.destinations, self.log_is_kept = [], [], False
-        self.doubts, self.of_tables = [], []
+        self.of_tables = []
         self.traffic = lambda: None  # before each check
         self.is_surveyed = True
 
@@ -114,7 +114,6 @@ class ProblemRig(ReportRig):
         self.b.advance(ms)
         self.tick()
         findings = examine(dataclasses.replace(scene(**self.scene), **self.snapshot), Ask()).findings
-        findings += doubts.check(self.doubts)
         problems = [
             *problems_of(findings),
             *gaps.check(self.gaps, self.destinations, self.log_is_kept),

@@ -7,7 +7,9 @@ import pytest
 from gateway.broker.server.diagnostics import OTHERS_BYTES_MAX, value_samples
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.common.settings.table import Settings
+from gateway.manage.doctor.doubts import check
 from gateway.manage.doctor.sample_review import doubts_in
+from gateway.manage.operations import sources
 from gateway.manage.value_review import trial
 from gateway.manage.value_review.review import explain
 from gateway.values import recent
@@ -15,6 +17,7 @@ from gateway.values.model import BAD, GOOD, UNCERTAIN
 from gateway.values.reader import read
 from gateway.values.recent import Message
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Samples
+from tests.unit.gateway.manage.prepared import prepared
 
 T = 1_772_439_300_000
 UUID = "5f0e7c1a-93b2-4d6e-8a41-7c2d9e0b3f55"
@@ -64,24 +67,10 @@ def test_field_that_is_new_in_each_message_is_not_offered_as_a_name(payloads):
 
 
 @pytest.mark.parametrize(
-    ("payloads", "field"),
-    [
-        ([{"serial": UUID, "temp": n} for n in range(2)], "serial"),
-        ([{"sn": 17, "temp": n} for n in range(2)], "sn"),
-        ([{"device": {"uuid": UUID}, "temp": 1}], "device/uuid"),
-        ([{"sn": 17, "mac": "a4:cf", "temp": 1}], "mac"),
-        ([{"mac": f"a4:c{n}", "temp": 1} for n in range(8)], "mac"),
-        ([{"model": "Tower", "id": number, "temp": 1} for number in (2041, 9377)], "id"),
-    ],
-)
-def test_lasting_name_is_offered(payloads, field):
-    assert advice(*payloads) == {"device_field": field}
-
-
-@pytest.mark.parametrize(
     ("payloads", "harm"),
     [
-        ([{"serial": 700_000 + n, "temp": 1} for n in range(8)], trial.NEW_SERIES),
+        ([{"power": "3 kW", "pdin": "1204"}], trial.HEX_AS_DECIMAL),
+        ([{"power": "3 kW", "word": word} for word in ("12A0", "1204")], trial.HEX_AS_DECIMAL),
         (tags("quality", 1, 0), trial.TURNS_BAD),
         (tags("quality", "Good", "Clamped"), trial.TURNS_BAD),
         (tags("state", "heating", "cooling"), trial.TURNS_BAD),
@@ -89,7 +78,6 @@ def test_lasting_name_is_offered(payloads, field):
         ([{"speed": 1.5, "speed_status": 0}], trial.TURNS_BAD),
         ([{"ts": T, "temp": 1}, {"ts": 93_012, "temp": 1}], trial.LOSES_TIMES),
         ([{"created_at": T, "temp": n} for n in range(2)], trial.ONE_TIME),
-        ([{"tag": "a", "value": value, "measureUnit": "K"} for value in ("1,5", 2)], trial.UNREADABLE),
     ],
 )
 def test_harmful_option_is_withdrawn_and_the_note_says_why(payloads, harm):
@@ -126,46 +114,6 @@ def test_good_qualities(good, expected):
     assert {code: values(*tags("quality", code), good_quality=good)[0].quality for code in expected} == expected
 
 
-@pytest.mark.parametrize(
-    "payloads",
-    [
-        [[{"ts": T, "spot": spot, "data": {"gap": 1.5}} for spot in ("left", "right")]],
-        [[{"ts": T + n, "spot": f"probe-{n % 2}", "data": {"gap": 1.5}} for n in range(4)]],
-        [{"ts": T, "spot": spot, "gap": 1.5} for spot in ("left", "right")],
-        [{"id": name, "gap": 1.5, "n2": n} for n, name in enumerate(["oven", "kiln"] * 2)],
-        [{"id": name, "gap": 1.5} for name in ["oven", "kiln"] * 2],
-        [{"unit_id": n % 2, "gap": 1.5, "n2": n} for n in range(4)],
-    ],
-)
-def test_devices_in_one_series_are_noticed_and_separated(payloads):
-    options = doubts(*payloads)["shared_series"].options
-    names = {value.name for payload in payloads for value in values(payload, **options) if value.value == 1.5}
-    assert len(names) == 2
-    assert doubts(*payloads, **options) == {}
-
-
-@pytest.mark.parametrize("step_ms", [0, 1000])
-@pytest.mark.parametrize(
-    ("key", "contents"),
-    [
-        ("spot", ["left"] * 4),
-        ("name", ["old", "old", "new", "new"]),
-        ("seq", [1, 2, 3, 4]),
-        ("rpm", [10, 20, 10, 20]),
-        ("door", ["open", "closed"]),
-        ("valve", ["opening", "opened"] * 2),
-        ("phase", ["heat", "cool"] * 2),
-        ("tool", ["T1", "T2"] * 2),
-        ("barcode", ["A17", "A18"]),
-        ("uid", [UUID[:-1] + digit for digit in "1234"]),
-    ],
-)
-def test_samples_of_one_device_are_no_shared_series(key, contents, step_ms):
-    batch = [{"ts": T + n * step_ms, key: content, "gap": n + 0.5} for n, content in enumerate(contents)]
-    assert "shared_series" not in doubts(batch)
-    assert "shared_series" not in doubts(*batch)
-
-
 def test_names_in_a_header_are_offered_as_columns_if_they_stay():
     def table(*names):
         return {"head": {"fields": [{"name": name} for name in names]}, "data": [{"ts": T, "vals": [1.5, 2.5]}]}
@@ -178,10 +126,10 @@ def test_names_in_a_header_are_offered_as_columns_if_they_stay():
 def test_doctor_sees_several_messages(pause_ms):
     samples = Samples()
     for n in range(20):
-        payload = json.dumps({"id": f"press-{n % 3}", "force": n}).encode()
+        payload = json.dumps({"tag": "force", "value": n, "quality": (128, 192)[n % 2]}).encode()
         samples.offer("presses", payload, T + n * pause_ms, True, DEFAULTS, n * pause_ms)
     (doubt,) = doubts_in(value_samples(samples, 20 * pause_ms), Settings())
-    assert doubt["command"] == "forebay source add presses --topic=presses --device-field id"
+    assert doubt["command"] == "forebay source add presses --topic=presses --good-quality 128,192"
 
 
 def advice_on_stream(payload_of):
@@ -191,14 +139,6 @@ def advice_on_stream(payload_of):
         samples.offer("line", json.dumps(payload_of(n)).encode(), T + n * 1000, True, DEFAULTS, n * 1000)
     found = doubts_in(value_samples(samples, 500_000), Settings())
     return {option: value for doubt in found for option, value in doubt["options"].items() if value}
-
-
-@pytest.mark.parametrize("devices", [3, 8, 32])
-@pytest.mark.parametrize(
-    ("key", "label"), [("id", "press-{}"), ("unit_id", "{}"), ("machineCode", "M{}"), ("serial", "7000{:02}")]
-)
-def test_many_devices_that_take_turns_are_noticed(key, label, devices):
-    assert advice_on_stream(lambda n: {key: label.format(n % devices), "force": n + 0.5})["device_field"] == key
 
 
 STREAMS_OF_ONE_DEVICE = {
@@ -283,3 +223,36 @@ def test_time_of_an_event_or_a_period_is_not_suggested(payload, count):
 )
 def test_time_field_is_suggested_only_if_it_moves_with_the_readings(payload, expected):
     assert every_ten_seconds(payload, 4) == expected
+
+
+def sampled(payloads):
+    samples = Samples()
+    for n, payload in enumerate(payloads):
+        samples.offer("hall", json.dumps(payload).encode(), T + 500 * n, True, DEFAULTS, 500 * n)
+    return value_samples(samples, 500 * len(payloads))
+
+
+def test_a_destination_that_lags_behind_another_adds_no_sample():
+    samples = Samples()
+    for offset in (1, 2, 1, 3, 2, 3):
+        samples.offer("press", b"%d" % offset, 10**12 + offset, True, DEFAULTS, 0, offset=offset)
+    assert [message.payload for message in samples.recent.of("press")] == [b"1", b"2"]
+    assert samples.by_topic["press"].latest.serial == 2
+
+
+def test_a_quality_that_is_used_is_not_said_to_be_ignored():
+    assert doubts_in(sampled([{"temp": 1.5, "quality": "BAD"}] * 3), Settings()) == []
+
+
+def test_a_topic_has_one_finding_whose_command_has_all_options():
+    (finding,) = check(doubts_in(sampled([{"power": "3 kW", "extra": '{"a": 1}', "x": 1}] * 3), Settings()))
+    assert finding.setting.split()[-2:] == ["--quoted-numbers", "--quoted-json"]
+
+
+def test_a_fix_adds_its_options_to_those_of_the_topics_source(tmp_path):
+    gateway = prepared(tmp_path)
+    for options in ({"time_zone": "UTC"}, {"quality_field": "quality"}):
+        sources.fix.function(gateway, "hall", options)
+        gateway.reread_settings()
+    (rule,) = gateway.settings.source
+    assert (rule.values.time_zone, rule.values.quality_field, rule.silence) == ("UTC", "quality", 0)

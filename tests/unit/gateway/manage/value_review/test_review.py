@@ -41,17 +41,6 @@ def flags(code, *payloads, **options):
         ("item_date", {"ts": T, "values": [TAG | {"updated": T - 5}]}, "--time-field updated"),
         ("item_date", {"ts": T, "values": [TAG | {"updated": T - 5, "ts": T}]}, None),
         ("item_date", {"ts": T, "values": [TAG | {"x": T - 5}]}, None),
-        ("device_name", {"host_name": "NORTH", "a": 1}, None),
-        ("device_name", {"host_name": "nor", "a": 1}, "--device-field host_name"),
-        ("device_name", {"src": "oven", "a": 1}, "--device-field src"),
-        ("device_name", {"src": "12", "a": 1}, None),
-        ("device_name", {"sender": "plc7", "a": 1}, "--device-field sender"),
-        ("device_name", {"pump_id": "P", "a": 1}, "--device-field pump_id"),
-        ("device_name", {"pump_id": "P", "status": 1}, None),
-        ("device_name", {"pump_id": "P", "mac": "m", "a": 1}, "--device-field mac"),
-        ("device_name", {"device": "d", "mac": "m", "a": 1}, None),
-        ("device_name", {"data": {"id": "oven", "a": 1}}, "--device-field data/id"),
-        ("device_name", {"id": "x", "mac": "m", "data": {"a": 1}}, "--device-field mac"),
         ("tag_name", [{"port": n, "amps": 1.5} for n in (1, 2)], "--name-field port --value-field amps"),
         ("tag_name", [{"eid": n, "x": 1, "y": 2} for n in (1, 2)], "--name-field eid"),
         ("tag_name", [{"port": 1, "amps": n} for n in (1, 2)], None),
@@ -98,12 +87,6 @@ def flags(code, *payloads, **options):
         ("status_field", {"x": 1, "error": "timeout"}, ""),
         ("status_field", {"x": 1, "error": "none"}, None),
         ("status_field", {"state": "fault"}, None),
-        ("status_field", {"a": {"code": 200, "data": 1}, "b": {"code": 503}}, ""),
-        ("status_field", {"b": {"code": 503}}, None),
-        ("no_value_marker", {"a": -999, "b": -999, "c": -1e38}, "--no-value=-999,-1e+38"),
-        ("no_value_marker", {"serial": 65535, "level": -127}, None),
-        ("no_value_marker", {"value": -999, "q": False}, None),
-        ("no_value_marker", {"value": "n/a", "type": "String"}, None),
         ("quoted_number", [{"n": "a", "vs": "1"}], None),
         ("packed_text", "Station 4", None),
         ("packed_text", "a=1;b=2", "--split-text"),
@@ -128,9 +111,7 @@ def test_a_doubt_needs_all_of_its_signs(code, payload, expected):
     [
         ("unused_date", {"x": T, "a": 1}, {"arrival_time": True}, None),
         ("companion_field", {"a": 1, "a_ts": T}, {"arrival_time": True}, None),
-        ("device_name", {"mac": "m", "k": "d", "a": 1}, {"device_field": "k"}, None),
         ("status_field", TAG | {"sts": 0}, {"quality_field": "k"}, None),
-        ("no_value_marker", {"a": 65535}, {"no_value": "7"}, "--no-value 7,65535"),
         ("no_time_field", {"a": 1}, {"time_field": "at"}, ""),
         ("no_time_field", {"a": 1, "at": 5}, {"time_field": "at"}, None),
         ("all_bad", {"a": 1, "a_q": 0}, {"quality_field": "*_q"}, "--good-quality 0"),
@@ -142,10 +123,3 @@ def test_the_users_options_are_respected(code, payload, options, expected):
 
 def test_neither_an_unreadable_message_nor_a_coarse_clock_withdraws_an_option():
     assert flags("unused_date", "{", {"x": T, "a": 1}, {"x": T, "a": 2}) == "--time-field x"
-
-
-@pytest.mark.parametrize(
-    ("turns", "expected"), [("121", None), ("1212", "--device-field spot"), ("121" + "2" * 8, None)]
-)
-def test_devices_share_a_series_only_while_they_take_turns(turns, expected):
-    assert flags("shared_series", *({"spot": f"p{turn}", "x": n} for n, turn in enumerate(turns))) == expected

@@ -53,7 +53,7 @@ def test_a_recent_loss_says_whether_anything_shows_that_it_goes_on():
 
 
 def test_safe_is_never_said_with_a_problem_that_can_lose_or_spoil_data_or_without_a_destination():
-    spoiling = {"values_misread", "payload_lost", "misdated", "dead_letters", "topic_uncollected", "survey_fails"}
+    spoiling = {"values_uncertain", "payload_lost", "misdated", "dead_letters", "topic_uncollected", "survey_fails"}
     for name, problem in catalogue.PROBLEMS.items():
         loses = (problem.diagnosis and problem.diagnosis.loses) or problem.code in ("gap", "buffer_filling")
         if loses or name in spoiling or (problem.level == "failing" and not problem.only_delays):

@@ -217,7 +217,7 @@ def test_reading_is_not_shared_with_a_message_that_differs_in_any_input(other):
 
 def test_correction_applies_to_a_conversion_that_has_begun():
     b, collector = plant(JSON_VALUES)
-    connect(b, "plc").put("spindle", json.dumps({"wave": ["1.5"] * 2000}).encode())
+    connect(b, "plc").put("spindle", json.dumps({"wave": ["1.5"] * 5000}).encode())
     b.advance(1)
     assert not collector.link.inbox
     b.limits.source_options = SourceOptions([("spindle", Options(quoted_numbers=True))])

@@ -142,7 +142,9 @@ def test_a_will_and_a_delayed_message_get_their_ties_when_they_are_published():
     connect(plant.b, "dying", clean=True, expiry=0, will=will).drop()
     plant.b.advance(5)
     plant.restart()
-    assert plant.ties() == [0, 1, 2]
+    *stopped, (will_time, _) = plant.keys()
+    assert stopped == [(STOPPED, 0), (STOPPED, 1)]
+    assert will_time >= T0 + 1500  # a will is dated by its publication
 
 
 def test_a_destination_with_other_options_keeps_the_readings_of_one_millisecond_apart():

@@ -49,7 +49,7 @@ def problems(payload_at, pause_ms=10_000, count=60, active=()):
     [
         (lambda n, utc: "182,5" if n else "181.5", "payload_unreadable"),
         (lambda n, utc: "182,5", "payload_unreadable"),
-        (lambda n, utc: {"v": "182.5" if n else 181.5}, "number_became_text"),
+        (lambda n, utc: {"v": "182.5 C" if n else 181.5}, "number_became_text"),
         (lambda n, utc: {"v": n, "timestamp": utc + 2 * HOUR}, "device_clock"),
         (lambda n, utc: {"v": n, "timestamp": utc - 9600 * HOUR}, "device_clock"),
         (lambda n, utc: {"v": n, "timestamp": START - HOUR}, "device_clock_stopped"),
@@ -151,7 +151,7 @@ def test_a_change_while_the_gateway_is_down_is_noticed_also_after_two_restarts()
     before.send({"oven": "181.5", "meter": '{"kw": 1.5, "state": "on"}', "camera": "{"})
     assert before.watch.has_unsaved_marks
     after = Plant(Plant(before.watch.marks_to_save()).watch.marks_to_save())
-    found = after.send({"oven": "182,5", "meter": '{"state": "on", "kw": "1.5"}', "camera": "{"})
+    found = after.send({"oven": "182,5", "meter": '{"state": "on", "kw": "1.5 kW"}', "camera": "{"})
     names = {key.subject: case.problem.name for key, case in found.items()}
     assert names == {"oven": "payload_unreadable", "meter": "number_became_text", "camera": "never_readable"}
     assert found["number_became_text", "meter"].fields["name"] == "kw"

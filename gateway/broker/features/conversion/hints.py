@@ -1,0 +1,87 @@
+"""Decide a message's hints when it arrives, so that every later delivery and resend gives the same rows.
+
+``decide_hints`` must run before the ties are decided, since those belong to the values that the hints give. The rules
+are in values/watch.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.message import SYNCHRONISED, Message
+from gateway.broker.core.model.session import Connection, Route
+from gateway.broker.features.conversion.plain_values import is_decoded_topic, plain_reading, put_rows
+from gateway.broker.features.conversion.state import ConversionState, conversion_of
+from gateway.common.base.carried_decisions import encode_hints, ends_in
+from gateway.common.base.stamp import is_sparkplug
+from gateway.common.base.store_batch import Snapshot
+from gateway.common.base.value_options import Options, with_hints
+from gateway.values.model import SteppedReading
+from gateway.values.watch.topics import Arrival
+
+LEARNED_KEY: Final = "hints.learned"  # in meta; see services/hint_memory.py
+_STEP_MS: Final = 1000  # a smaller change of the gateway's clock does not matter
+
+
+@final
+class _SharedArrival(Arrival):
+    """The ties and the receivers that keep up share its readings."""
+
+    def __init__(self, core: Core, topic: str, message: Message, options: Options) -> None:
+        super().__init__(topic, message.payload, message.arrived_utc, message.clock_state == SYNCHRONISED, options)
+        self.last_reading: SteppedReading | None = None
+        self._core = core
+
+    def reading(self, hints: bytes) -> SteppedReading:
+        options = with_hints(self.options, hints)
+        reading = plain_reading(self._core, self.topic, self.payload, self.arrived, self.is_synchronised, options)
+        self.last_reading = reading
+        return reading
+
+
+def restore(core: Core, snapshot: Snapshot) -> None:
+    state = conversion_of(core)
+    state.watch.load(snapshot.bridge)
+    state.has_learned_history = bool(snapshot.meta.get(LEARNED_KEY))
+
+
+def decide_hints(core: Core, connection: Connection | None, route: Route, message: Message, now: i64) -> None:
+    if connection is None:
+        decide_for_login(core, "", route, message, False, now)
+    elif not connection.stamping.takes_decisions:  # otherwise its first gateway has decided
+        session = connection.session
+        decide_for_login(core, "" if session is None else session.user or "", route, message, False, now)
+
+
+def decide_for_login(core: Core, login: str, route: Route, message: Message, is_will: bool, now: i64) -> None:
+    options = route.reading_options
+    if options is None or not message.arrived_utc or is_sparkplug(message.topic):
+        return
+    if len(ends_in(message.props)) > 0 or is_decoded_topic(core, message):  # the gateway's own values
+        return
+    arrival = _SharedArrival(core, route.name, message, core.limits.source_options.for_topic(route.name, options))
+    arrival.login = login
+    arrival.is_retained = message.retain
+    arrival.is_will = is_will
+    arrival.awaits_clock = core.arrivals.unset.waits_until != 0
+    state = conversion_of(core)
+    _follow_clock(core, state)
+    hints = state.watch.hints_for(arrival)
+    if len(hints) > 0:
+        message.add_property(encode_hints(hints))
+    if len(state.watch.unsaved) > 0:
+        put_rows(core, state.watch.take_unsaved(), now)
+    reading = arrival.last_reading
+    if reading is not None and route.tie_options is None:  # otherwise the ties count it
+        state.shared_readings.count(reading.result.work)
+
+
+def _follow_clock(core: Core, state: ConversionState) -> None:
+    """Tell the watch if the gateway's clock was set since the last message."""
+    offset_ms: int = core.arrivals.offset_ms
+    step_ms = offset_ms - state.clock_offset_ms
+    if abs(step_ms) > _STEP_MS:
+        if state.clock_offset_ms:
+            state.watch.follow_step(step_ms)
+        state.clock_offset_ms = offset_ms

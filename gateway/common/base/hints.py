@@ -1,0 +1,134 @@
+"""The hints of a message: what its payload cannot tell, and the gateway has decided at its arrival.
+
+``gateway.values.watch`` decides them, and ``gateway.values.hinted`` applies them. Most messages have none. The packed
+form is a stored format: a JSON object with the keys of ``Hints._as_record``. Unknown keys and wrong types are skipped.
+"""
+
+import json
+from typing import Final, final
+
+from mypy_extensions import mypyc_attr
+
+NONE_NEEDED: Final = b"{}"  # tells a client that the gateway follows the topic, and has decided on no hint
+_CACHED_MAX: Final = 1024
+_CACHED_BYTES_MAX: Final = 1024
+_LATE_MS_MAX: Final = 1_000_000_000_000
+_NO_NAMES: Final[list[str]] = []  # shared, and never changed
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Hints:
+    """A list is replaced, and never changed in place. Unpacked hints are shared, and must not be changed at all."""
+
+    def __init__(self) -> None:
+        # Whose readings they are
+        self.apart_by: str = ""  # the field whose content precedes the names
+        self.login: str = ""  # precedes the names
+        self.unsure_label: str = ""  # a field with a new content, which may or may not mean another device
+        # What they are worth
+        self.code_fields: list[str] = _NO_NAMES  # quality fields whose numbers are OPC DA codes
+        self.words: list[str] = _NO_NAMES  # series of numbers that have a word in this message
+        self.hex_codes: list[str] = _NO_NAMES  # series of hexadecimal codes, whose digits are no number
+        self.ended: list[str] = _NO_NAMES  # series that get a bad null
+        # When they were taken
+        self.late: int | None = None  # the newest reading was taken so many ms before the arrival
+        self.is_time_unsure: bool = False
+        self.is_will: bool = False
+
+    def pack(self) -> bytes:
+        """Return b"" if there is no hint."""
+        record = self._as_record()
+        return json.dumps(record, separators=(",", ":")).encode() if record else b""
+
+    def _as_record(self) -> dict[str, object]:
+        record: dict[str, object] = {
+            "by": self.apart_by,
+            "login": self.login,
+            "whose": self.unsure_label,
+            "codes": self.code_fields,
+            "words": self.words,
+            "hex": self.hex_codes,
+            "ended": self.ended,
+            "when": self.is_time_unsure,
+            "will": self.is_will,
+        }
+        record = {key: content for key, content in record.items() if content}
+        if self.late is not None:
+            record["late"] = self.late
+        return record
+
+    def is_same(self, other: "Hints") -> bool:
+        """This is much faster than packing both."""
+        has_same_names = self.apart_by == other.apart_by and self.login == other.login
+        has_same_doubts = self.unsure_label == other.unsure_label and self.is_time_unsure == other.is_time_unsure
+        has_same_time = self.late == other.late and self.is_will == other.is_will
+        has_same_codes = self.code_fields == other.code_fields and self.hex_codes == other.hex_codes
+        has_same_failures = self.words == other.words and self.ended == other.ended
+        return has_same_names and has_same_doubts and has_same_time and has_same_codes and has_same_failures
+
+
+NO_HINTS: Final = Hints()
+_unpacked: Final[dict[bytes, Hints]] = {}
+_undated: Final[dict[bytes, bytes]] = {}
+
+
+def unpack_hints(packed: bytes) -> Hints:
+    """Anything invalid counts as no hint."""
+    if len(packed) == 0:
+        return NO_HINTS
+    hints = _unpacked.get(packed)
+    if hints is None:
+        hints = _parsed(packed)
+        if len(_unpacked) >= _CACHED_MAX:
+            _unpacked.clear()
+        if len(packed) <= _CACHED_BYTES_MAX:
+            _unpacked[packed] = hints
+    return hints
+
+
+def without_lateness(packed: bytes) -> bytes:
+    rest = _undated.get(packed)
+    if rest is None:
+        hints = _parsed(packed)
+        hints.late = None
+        rest = hints.pack()
+        if len(_undated) >= _CACHED_MAX:
+            _undated.clear()
+        if len(packed) <= _CACHED_BYTES_MAX:
+            _undated[packed] = rest
+    return rest
+
+
+def _parsed(packed: bytes) -> Hints:
+    hints = Hints()
+    try:
+        record = json.loads(packed)
+    except (ValueError, RecursionError):
+        return hints
+    if not isinstance(record, dict):
+        return hints
+    hints.apart_by = _text(record.get("by"))
+    hints.login = _text(record.get("login"))
+    hints.unsure_label = _text(record.get("whose"))
+    hints.code_fields = _names(record.get("codes"))
+    hints.words = _names(record.get("words"))
+    hints.hex_codes = _names(record.get("hex"))
+    hints.ended = _names(record.get("ended"))
+    hints.is_time_unsure = record.get("when") is True
+    hints.is_will = record.get("will") is True
+    late = record.get("late")
+    if type(late) is int and 0 <= late < _LATE_MS_MAX:
+        hints.late = late
+    return hints
+
+
+def _text(given: object) -> str:
+    """JSON can spell half of a surrogate pair, which no row could hold."""
+    return given.encode(errors="replace").decode() if isinstance(given, str) else ""
+
+
+def _names(given: object) -> list[str]:
+    if not isinstance(given, list):
+        return _NO_NAMES
+    return [_text(name) for name in given if isinstance(name, str) and name]

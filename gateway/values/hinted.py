@@ -1,0 +1,120 @@
+"""Apply a message's hints to the values that were read from it. A user's option wins over the matching hint.
+
+At this point, a value without a time of its own has the time 0.
+"""
+
+from typing import Final
+
+from gateway.common.base.hints import Hints
+from gateway.common.base.stamp import iso8601
+from gateway.common.base.value_options import NONE, Options
+from gateway.values.model import BAD, GOOD, UNCERTAIN, Result, Value, joined
+
+DEVICE_TIME: Final = "device_time"  # the series that keeps a time which is in doubt
+_PREFIX_CHARS_MAX: Final = 128
+
+
+def follows_clock(options: Options) -> bool:
+    """Tell whether the options leave a device's times to the hints."""
+    return not (options.arrival_time or options.time_field or options.time_zone)
+
+
+def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) -> None:
+    if follows_clock(options) and arrived:
+        _redate(result, hints, arrived)
+    if not options.device_field:
+        _set_apart(result.values, hints)
+    if hints.hex_codes and not options.quoted_numbers:
+        _keep_codes(result.values, set(hints.hex_codes))
+    if hints.words and options.no_value != NONE:
+        _mark_words(result.values, set(hints.words))
+    if hints.ended:
+        _end_series(result, hints.ended, arrived)
+
+
+def redated(time: int, newest: int, arrived: int, late: int) -> int:
+    """Move a device's time, so that its ``newest`` one lies ``late`` ms before the arrival. 0 is the arrival itself."""
+    age = late + newest - time
+    return max(arrived - age, 1) if age else 0
+
+
+def _redate(result: Result, hints: Hints, arrived: int) -> None:
+    """If no value has a time, the date was in a field such as "created_at", and applies to all of them."""
+    late = hints.late
+    if late is None or not result.values:
+        return
+    newest = result.newest_time
+    if hints.is_time_unsure and newest and all(value.name != DEVICE_TIME for value in result.values):
+        spelling = result.unplaced_times.get(newest) or iso8601(newest)
+        result.add(Value(DEVICE_TIME, spelling, newest, GOOD, ""))
+    for value in result.values:
+        if value.time or not newest:
+            value.time = redated(value.time, newest, arrived, late)
+            value.from_device = value.time != 0
+            if hints.is_time_unsure:
+                value.lower(UNCERTAIN, "the gateway cannot yet tell what the device's time means")
+    result.has_relative_times = True
+
+
+def labels_in(values: list[Value], apart_by: str) -> dict[int, Value]:
+    """Return the field ``apart_by`` of each list item, and under 0 the one outside the lists. The outermost wins."""
+    ending = "/" + apart_by
+    labels: dict[int, Value] = {}
+    for value in values:
+        is_label = type(value.value) is int or (isinstance(value.value, str) and value.value != "")
+        if is_label and (value.name == apart_by or value.name.endswith(ending)):
+            known = labels.get(value.item)
+            if known is None or value.name.count("/") < known.name.count("/"):
+                labels[value.item] = value
+    return labels
+
+
+def prefix_of(content: object) -> str:
+    return str(content).strip("/")[:_PREFIX_CHARS_MAX] or "_"
+
+
+def _set_apart(values: list[Value], hints: Hints) -> None:
+    if hints.login:
+        for value in values:
+            _add_prefix(value, hints.login, "several logins send on this topic, so the name begins with the login")
+    elif hints.apart_by:
+        labels = labels_in(values, hints.apart_by)
+        remark = f"several devices send on this topic, so the name begins with their {hints.apart_by}"
+        for value in values:
+            label = labels.get(0) or labels.get(value.item)
+            if label is not None:
+                _add_prefix(value, label.value, remark)
+    elif hints.unsure_label:
+        for value in values:
+            value.lower(UNCERTAIN, f"{hints.unsure_label} has changed, so this may be another device's reading")
+
+
+def _add_prefix(value: Value, content: object, remark: str) -> None:
+    value.prefix = prefix_of(content)
+    value.name = f"{value.prefix}/{value.name}"
+    value.remark = value.remark or remark
+
+
+def _keep_codes(values: list[Value], names: set[str]) -> None:
+    for value in values:
+        if value.name in names:
+            value.number = ""
+            if value.bare_text:
+                value.value, value.datatype = value.bare_text, "String"
+
+
+def _mark_words(values: list[Value], names: set[str]) -> None:
+    for value in values:
+        if value.name in names and isinstance(value.value, str) and not value.number:
+            value.lower(UNCERTAIN, "the device sent a text in place of a number")
+
+
+def _end_series(result: Result, names: list[str], arrived: int) -> None:
+    """The end must be the last row, also if the device's clock is a little ahead."""
+    present = {value.name for value in result.values}
+    latest = max([value.time for value in result.values], default=0)
+    for name in names:
+        if name not in present:
+            end = Value(joined("", name), None, latest if latest > arrived else 0, BAD, "")
+            end.remark = "the device no longer sends this series"
+            result.add(end)

@@ -1,0 +1,129 @@
+"""What the watch remembers of one topic. ``stored`` says which parts outlive a restart."""
+
+from typing import Final, final
+
+from mypy_extensions import mypyc_attr
+
+from gateway.common.base.hints import NO_HINTS, Hints
+from gateway.values.failures import rating_in
+from gateway.values.quoted_numbers import IDENTIFIER, kind_of_texts
+from gateway.values.roles import CACHED_KEYS_MAX, words_of
+from gateway.values.watch.clocks import DeviceClock
+from gateway.values.watch.labels import NO_LABEL, Label, is_about_reception, kind_of
+
+SERIES_MAX: Final = 4096  # of one topic
+NAME_CHARS_MAX: Final = 256  # a longer name is not followed
+
+# Estimates of RAM
+_TOPIC_BYTES: Final = 700
+_SERIES_BYTES: Final = 160
+_CLOCK_BYTES: Final = 300
+_LABEL_BYTES: Final = 600
+_SIGHTING_BYTES: Final = 1200
+
+# How far a memory may grow, given the size of all
+ROOM: Final = 0
+LITTLE_ROOM: Final = 1  # only for the series that say something about others
+NO_ROOM: Final = 2
+
+# What a series has held
+TEXTS: Final = 0
+NUMBERS: Final = 1
+HEX_CODES: Final = 2
+
+_DATING: Final = frozenset("created measured captured reported recorded seen updated time timestamp ts unix".split())
+_OTHER_TIMES: Final = frozenset("start end stop boot next due since until cycle run up".split())
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Traits:
+    """What a value's name suggests."""
+
+    def __init__(self, name: str) -> None:
+        words = words_of(name.rpartition("/")[2])
+        rating = rating_in(name)
+        self.may_hold_codes: bool = rating is not None and rating.may_hold_da_codes
+        self.label_kind: int = kind_of(name)
+        self.may_date: bool = not _DATING.isdisjoint(words) and _OTHER_TIMES.isdisjoint(words)
+        self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_reception(name)
+        # Its numbers say something about the other values.
+        self.is_notable: bool = self.may_hold_codes or self.may_date or self.label_kind != NO_LABEL
+
+
+_traits: Final[dict[str, Traits]] = {}
+
+
+def traits_of(name: str) -> Traits:
+    traits = _traits.get(name)
+    if traits is None:
+        if len(_traits) >= CACHED_KEYS_MAX:
+            _traits.clear()
+        traits = _traits[name] = Traits(name)
+    return traits
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Series:
+    def __init__(self, traits: Traits) -> None:
+        self.traits = traits
+        self.holds: int = TEXTS
+        self.login: str = ""  # the first that has sent it
+
+
+@final
+class Memory:
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.heard: int = 0  # UTC ms
+        self.saved_heard: int = 0
+        self.is_unsaved: bool = False
+        self.saved_series: int = 0  # their number
+        self.counted_bytes: int = 0
+        self.room: int = ROOM
+        self.hints: Hints = NO_HINTS  # of the last message, which the next one probably shares
+        self.packed: bytes = b""
+        # contents.py
+        self.series: dict[str, Series] = {}
+        self.codes: dict[str, bool] = {}  # by a rating's key: it has shown a good OPC DA code, and no other number
+        self.words_since: dict[str, int] = {}  # the series of numbers whose last value was a word
+        self.has_hex_codes: bool = False
+        # senders.py
+        self.apart_by: str = ""  # the field that is proven to tell the devices apart
+        self.is_apart_by_login: bool = False
+        self.has_plain_series: bool = True  # those without a prefix have not been ended
+        self.labels: dict[str, Label] = {}  # by name
+        self.logins: Label | None = None
+        # dating.py
+        self.clocks: dict[str, DeviceClock] = {}
+        self.date_field: str = ""  # a date that the reader stores as a value, such as "created_at"
+        self.ignores_date_fields: bool = False
+        self.uptime: int = 0  # the last number of a time field that counts from the device's start
+        self.saved_uptime: int = 0
+        self._name_chars: int = len(topic)
+
+    def is_split(self) -> bool:
+        return self.is_apart_by_login or self.apart_by != ""
+
+    def add_series(self, name: str) -> Series | None:
+        """Return None if there is no room for it."""
+        if len(self.series) >= SERIES_MAX or len(name) > NAME_CHARS_MAX or self.room == NO_ROOM:
+            return None
+        traits = traits_of(name)
+        if self.room == LITTLE_ROOM and len(self.series) > 0 and not traits.is_notable:
+            return None
+        series = self.series[name] = Series(traits)
+        self._name_chars += len(name)
+        return series
+
+    def size(self) -> int:
+        """Estimate its bytes of RAM."""
+        size = _TOPIC_BYTES + self._name_chars + _SERIES_BYTES * len(self.series) + _CLOCK_BYTES * len(self.clocks)
+        size += _SERIES_BYTES * (len(self.codes) + len(self.words_since))
+        size += 2 * len(self.packed)
+        for label in self.labels.values():
+            size += _LABEL_BYTES + _SIGHTING_BYTES * label.contents()
+        if self.logins is not None:
+            size += _LABEL_BYTES * self.logins.contents()
+        return size

@@ -1,0 +1,181 @@
+"""Find out whose readings a message has, if several devices may take turns on its topic.
+
+A field that tells the devices apart is preferred to their logins. Once either is proven, it precedes the names of all
+of them for good. ``labels`` has the rules of the proof.
+"""
+
+import re
+from typing import Final
+
+from gateway.common.base.hints import Hints
+from gateway.values.hinted import labels_in, prefix_of
+from gateway.values.model import Value
+from gateway.values.watch.contents import NAMES_MAX
+from gateway.values.watch.labels import EQUIPMENT, NO_LABEL, VAGUE, Label
+from gateway.values.watch.memory import NAME_CHARS_MAX, NO_ROOM, SERIES_MAX, Memory, traits_of
+from gateway.values.watch.view import View
+
+_LABELS_MAX: Final = 16  # of one topic
+_SEEN_MAX: Final = 64  # labels of one message
+_READINGS_MAX: Final = 24  # that are compared for a vague label
+_CONTENT_CHARS_MAX: Final = 128
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+
+
+def name_as_proven(memory: Memory, login: str, hints: Hints) -> None:
+    hints.apart_by = memory.apart_by
+    hints.login = login if memory.is_apart_by_login else ""
+
+
+def follow_senders(memory: Memory, view: View, login: str, hints: Hints, arrived: int) -> None:
+    """``view`` has the names without a prefix. ``login`` is "" if it is not known."""
+    _follow_fields(memory, view, hints, arrived)
+    if login and not memory.is_split():
+        _follow_login(memory, view, login, hints, arrived)
+    if memory.is_split():
+        name_as_proven(memory, login, hints)
+        memory.labels, memory.logins, memory.is_unsaved = {}, None, True
+    if hints.apart_by or hints.login:
+        hints.unsure_label = ""
+
+
+def end_plain_series(memory: Memory, view: View, hints: Hints) -> None:
+    """After a split, the series without a prefix must not keep a good last value. ``view`` has the new names."""
+    names = [value.address() for value in view.values() if value.prefix]
+    if names:
+        hints.ended = list(dict.fromkeys(names))[:NAMES_MAX]
+        memory.has_plain_series, memory.is_unsaved = False, True
+
+
+def _follow_fields(memory: Memory, view: View, hints: Hints, arrived: int) -> None:
+    seen = 0
+    proven: Value | None = None
+    for field in view.notable:
+        label = _label_of(memory, field)
+        if label is None or label.is_spent():
+            continue
+        content = str(field.value)
+        if label.is_routine(content):
+            label.repeat(arrived)
+        elif seen < _SEEN_MAX:
+            seen += 1
+            _see_field(memory, view, field, label, hints, arrived)
+            if label.is_proven and (proven is None or _is_finer(label, memory.labels[proven.name])):
+                proven = field
+        memory.is_unsaved = memory.is_unsaved or label.is_unsaved
+    if proven is not None:
+        memory.apart_by = _address_of(proven, view.values())
+
+
+def _label_of(memory: Memory, field: Value) -> Label | None:
+    """Return None if the value is no label, or if there is no room for another."""
+    content = field.value
+    is_text = isinstance(content, str) and 0 < len(content) <= _CONTENT_CHARS_MAX
+    if not is_text and type(content) is not int:
+        return None
+    label = memory.labels.get(field.name)
+    if label is not None or len(memory.labels) >= _LABELS_MAX or memory.room == NO_ROOM:
+        return label
+    series = memory.series.get(field.name)
+    if field.is_tag or len(field.name) > NAME_CHARS_MAX or (series is None and len(memory.series) >= SERIES_MAX):
+        return None
+    kind = (traits_of(field.name) if series is None else series.traits).label_kind
+    if kind == NO_LABEL or (kind == VAGUE and _UUID.fullmatch(str(content))):
+        return None
+    label = memory.labels[field.name] = Label(kind, str(content))
+    return label
+
+
+def _see_field(memory: Memory, view: View, field: Value, label: Label, hints: Hints, arrived: int) -> None:
+    values = view.values()
+    beside = [value for value in values if value.name != field.name and field.item in (0, value.item)]
+    if not beside:
+        return
+    label.see(str(field.value), _readings_in(memory, beside) if label.kind == VAGUE else {}, arrived)
+    if memory.room == NO_ROOM:
+        label.forget_oldest()
+    if label.is_in_doubt and label.kind == EQUIPMENT:
+        hints.apart_by = hints.apart_by or _address_of(field, values)
+    elif label.is_in_doubt:
+        hints.unsure_label = field.name
+    elif label.has_new_owner and label.kind == EQUIPMENT and not hints.ended:
+        hints.ended = _prefixed(label.owner, [field, *beside])
+
+
+def _is_finer(label: Label, other: Label) -> bool:
+    """Of two proven labels, the one with more contents tells more devices apart."""
+    if label.contents() != other.contents():
+        return label.contents() > other.contents()
+    return label.kind > other.kind
+
+
+def _address_of(field: Value, values: list[Value]) -> str:
+    """Return the label's key, which then applies in every folder. If that would find another field, return its name."""
+    key = field.name.rpartition("/")[2]
+    labels = labels_in(values, key)
+    found = labels.get(0) or labels.get(field.item)
+    return key if found is not None and found.name == field.name else field.name
+
+
+def _readings_in(memory: Memory, values: list[Value]) -> dict[str, float]:
+    readings: dict[str, float] = {}
+    for value in values:
+        series, given = memory.series.get(value.name), value.value
+        if series is None or series.traits.is_measurement:
+            if value.number:
+                readings[value.name] = float(value.number)
+            elif isinstance(given, (int, float)):
+                readings[value.name] = float(given)
+        if len(readings) == _READINGS_MAX:
+            break
+    return readings
+
+
+def _prefixed(content: str, values: list[Value]) -> list[str]:
+    """Return the names that a replacement had while it was a newcomer."""
+    return [f"{prefix_of(content)}/{value.name}" for value in values[:NAMES_MAX]]
+
+
+def _follow_login(memory: Memory, view: View, login: str, hints: Hints, arrived: int) -> None:
+    """Logins that send different series on one topic share nothing, and so keep their names."""
+    label = memory.logins
+    if label is None:
+        label = memory.logins = Label(EQUIPMENT, login)
+    if label.is_spent():
+        return
+    if label.is_routine(login):
+        label.repeat(arrived)
+    elif login == label.owner or _sends_series_of_another(memory, view, login):
+        former = label.owner
+        label.see(login, {}, arrived)
+        memory.is_apart_by_login = label.is_proven
+        if label.is_in_doubt and not hints.apart_by:
+            hints.login = login
+        if label.has_new_owner and not hints.ended:
+            hints.ended = _prefixed(login, view.values())
+        if label.owner != former:
+            _hand_over(memory, former, login)
+    memory.is_unsaved = memory.is_unsaved or label.is_unsaved
+
+
+def note_login(memory: Memory, view: View, login: str) -> None:
+    """Remember who has first sent each series."""
+    if login and view.is_whole and not memory.is_split():
+        for value in view.notable:
+            series = memory.series.get(value.name)
+            if series is not None and not series.login:
+                series.login = login
+
+
+def _sends_series_of_another(memory: Memory, view: View, login: str) -> bool:
+    for value in view.values():
+        series = memory.series.get(value.name)
+        if series is not None and series.login and series.login != login:
+            return True
+    return False
+
+
+def _hand_over(memory: Memory, former: str, login: str) -> None:
+    for series in memory.series.values():
+        if series.login == former:
+            series.login = login

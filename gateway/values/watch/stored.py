@@ -1,0 +1,89 @@
+"""The stored form of a topic's memory: one row of the state table, which holds a JSON object.
+
+A row has what was learned, so that a restart repeats no doubt. It lacks what the next few messages show again.
+"""
+
+import json
+from typing import Any, Final
+
+from gateway.values.watch.clocks import DeviceClock
+from gateway.values.watch.labels import Label
+from gateway.values.watch.memory import HEX_CODES, Memory
+
+ROW_PREFIX: Final = "hints "  # precedes the topic
+
+
+def pack_memory(memory: Memory) -> bytes:
+    """Also notes that the memory is saved."""
+    logins = memory.logins
+    record = {
+        "heard": memory.heard,
+        "series": {name: [series.holds, series.login] for name, series in memory.series.items()},
+        "codes": memory.codes,
+        "by": memory.apart_by,
+        "by_login": memory.is_apart_by_login,
+        "plain": memory.has_plain_series,
+        "labels": {name: _packed_label(label) for name, label in memory.labels.items()},
+        "logins": None if logins is None else _packed_label(logins),
+        "clocks": {key: _packed_clock(clock) for key, clock in memory.clocks.items()},
+        "date_field": memory.date_field,
+        "no_date_field": memory.ignores_date_fields,
+        "uptime": memory.uptime,
+    }
+    memory.is_unsaved = False
+    memory.saved_heard, memory.saved_uptime, memory.saved_series = memory.heard, memory.uptime, len(memory.series)
+    return json.dumps(record, separators=(",", ":")).encode()
+
+
+def unpack_memory(topic: str, row: bytes) -> Memory | None:
+    """Return None if the row is damaged."""
+    try:
+        return _memory_of(topic, json.loads(row))
+    except (ValueError, TypeError, LookupError, AttributeError):
+        return None
+
+
+def _memory_of(topic: str, record: Any) -> Memory:
+    memory = Memory(topic)
+    memory.heard = memory.saved_heard = int(record["heard"])
+    for name, entry in record["series"].items():
+        series = memory.add_series(name)
+        if series is not None:
+            series.holds, series.login = int(entry[0]), str(entry[1])
+            memory.has_hex_codes = memory.has_hex_codes or series.holds == HEX_CODES
+    memory.saved_series = len(memory.series)
+    memory.codes = {str(key): bool(has_codes) for key, has_codes in record["codes"].items()}
+    memory.apart_by = str(record["by"])
+    memory.is_apart_by_login = bool(record["by_login"])
+    memory.has_plain_series = bool(record["plain"])
+    memory.labels = {str(name): _label_of(entry) for name, entry in record["labels"].items()}
+    memory.logins = None if record["logins"] is None else _label_of(record["logins"])
+    memory.clocks = {str(key): _clock_of(entry) for key, entry in record["clocks"].items()}
+    memory.date_field = str(record["date_field"])
+    memory.ignores_date_fields = bool(record["no_date_field"])
+    memory.uptime = memory.saved_uptime = int(record["uptime"])
+    return memory
+
+
+def _packed_label(label: Label) -> list[object]:
+    label.is_unsaved = False
+    return [label.kind, label.owner, label.owner_pause, label.changes, label.doubts_left]
+
+
+def _label_of(entry: Any) -> Label:
+    label = Label(int(entry[0]), str(entry[1]))
+    label.owner_pause, label.changes, label.doubts_left = int(entry[2]), int(entry[3]), int(entry[4])
+    label.is_unsaved = False
+    return label
+
+
+def _packed_clock(clock: DeviceClock) -> list[object]:
+    clock.saved_offset = None if clock.is_ahead_unconfirmed else clock.offset
+    return [clock.saved_offset, clock.has_stood]
+
+
+def _clock_of(entry: Any) -> DeviceClock:
+    clock = DeviceClock()
+    clock.offset = clock.saved_offset = None if entry[0] is None else int(entry[0])
+    clock.has_stood = bool(entry[1])
+    return clock

@@ -1,0 +1,75 @@
+"""The parts of a message's reading that the watch looks at. With a plan, most values are never made."""
+
+from typing import Final, final
+
+from gateway.values.model import STEP_WORK, SteppedReading, Value
+from gateway.values.plans.plan import Match, Slot
+from gateway.values.watch.memory import Memory
+
+WORK_MAX: Final = 20 * STEP_WORK  # a larger message would hold up the other clients at its arrival
+
+
+@final
+class View:
+    """``notable`` has the values that may say something new: all of them, unless the memory knows their plan.
+
+    It is empty if the message is unreadable, too large, or was already converted by a gateway.
+    """
+
+    def __init__(self, reading: SteppedReading, memory: Memory) -> None:
+        self.reading = reading
+        self.notable: list[Value] = []
+        self.is_readable: bool = True
+        self.is_whole: bool = True  # ``notable`` has all values
+        self.has_new_series: bool = False  # the memory has left some for the next message
+        self.newest_time: int = 0  # that the device has given a value, as it gave it
+        self.first_name: str = ""
+        if isinstance(reading, Match):
+            self._take_match(reading, memory)
+        else:
+            self._take_result()
+
+    def values(self) -> list[Value]:
+        if not self.is_whole:
+            self.reading.advance()
+            return self.reading.result.values
+        return self.notable
+
+    def remember_plan(self, memory: Memory) -> None:
+        """Call this once the memory has the message's series."""
+        reading = self.reading
+        is_known = self.is_whole and not self.has_new_series
+        if is_known and isinstance(reading, Match) and reading.plan.watched_by is not memory:
+            reading.plan.watched_by = memory
+            reading.plan.watched_slots = [slot for slot in reading.plan.slots if _is_notable(slot, memory)]
+
+    def _take_match(self, match: Match, memory: Memory) -> None:
+        plan = match.plan
+        self.newest_time = match.newest_time
+        self.first_name = plan.slots[0].name
+        needs_numbers = memory.has_hex_codes or len(memory.words_since) > 0
+        if plan.watched_by is memory and not needs_numbers:
+            self.is_whole = False
+            for slot in plan.watched_slots:
+                self.notable.append(match.value_of(slot))
+        else:
+            match.advance()
+            self.notable = match.result.values
+
+    def _take_result(self) -> None:
+        reading = self.reading
+        is_read = reading.advance()
+        while not is_read and reading.result.work < WORK_MAX:
+            is_read = reading.advance()
+        result = reading.result
+        self.is_readable = is_read and len(result.values) > 0 and result.shape != "decoded values"
+        if self.is_readable:
+            self.notable = result.values
+            self.newest_time = result.newest_time
+            self.first_name = result.values[0].name
+
+
+def _is_notable(slot: Slot, memory: Memory) -> bool:
+    """The fixed text of a plan can still be a word in place of a number."""
+    series = memory.series.get(slot.name)
+    return series is not None and (series.traits.is_notable or slot.is_fixed_text())
