@@ -571,23 +571,15 @@ NUMBER_BECAME_TEXT: Final = _of_values(
     recovery="{subject} no longer sends text in place of a number, or has done so for seven days",
     link=_SHOW_VALUES,
 )
-VALUES_MISREAD: Final = _surveyed(
-    name="values_misread",
-    message="the values on {subject} are stored wrongly, although none is lost: {harm}",
-    step="`{command}`",
-    general_step="apply the fix that `forebay doctor` prints for the topic",
-    ends="when the fix is applied, or an hour after the last such message",
-    begins="devices on one topic [share a series, or their quality codes are ignored](values.md#wrong-rows)",
-    recovery="the values on {subject} are no longer stored wrongly",
-    link=Link(
-        "Review the fix",
-        "/sources/fix?topic={subject}",
-        "Apply the fix, so that new values are stored correctly.",
-        True,
-    ),
-    diagnosis=Diagnosis(
-        "the fix applies to new and queued values; stored rows stay as they are{also}", severity=WARNING
-    ),
+VALUES_UNCERTAIN: Final = _of_values(
+    name="values_uncertain",
+    message="the values of {subject} on {topic} stay uncertain until you answer: {question}",
+    step="run `{command}` with {answers}",
+    general_step="give the source the reading option that answers the question",
+    ends="at a message without that doubt, or after an hour without messages",
+    begins="the gateway has [marked a topic's values as uncertain](values.md#what-the-gateway-decides) for 10 minutes",
+    recovery="the values of {subject} are no longer in doubt",
+    link=Link("Show the values", "/values", "Answer with a reading option of the source: {answers}."),
 )
 TABLE_COVERS_OTHER: Final = _surveyed(
     name="table_covers_other",

@@ -66,7 +66,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         count_for_publisher(core, connection, session, route, packet, now)
         message = message_of(core, connection, route, packet, now)
         is_repeat = repeats.take_if_repeat(core, connection, session, route, packet, message, now)
-        if route.tie_options is not None and route.source is None and not is_repeat:
+        if route.reading_options is not None and route.source is None and not is_repeat:
             may_be_repeat = repeats.may_be_repeat(core, connection, packet, now)
             message.was_cut_off = packet.dup and not may_be_repeat
             core.converter.decide(connection, route, message, may_be_repeat, now)
