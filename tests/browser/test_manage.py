@@ -54,7 +54,7 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         submit("Create the admin", {"Setup code": "AAAA-AAAA-AAAA", **admin}, "Wrong setup code")
         submit("Create the admin", {"Setup code": gateway.code, **admin}, "First steps")
         leave_for("/users")
-        submit("Save the user", {"Name": "plc", "Password": "device password"}, "User plc is saved")
+        submit("Add the user", {"Name": "plc", "Password": "device password"}, "User plc is added")
 
         leave_for("/collectors/add")
         page.get_by_label("Product").select_option("telegraf")

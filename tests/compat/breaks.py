@@ -26,7 +26,6 @@ OF_INTERFACE: dict[str, str] = {
     r"cli forebay (resend|history export) --own-times ": "`--own-times`",
     r"operation \w+ /(resend|history)\S* \(own_times\)": "the API's `own_times`",
     r"operation POST /users \((strict|default_role)\)": "the API's `strict` and `default_role`",
-    r"cli forebay init --role ": "**A new login is a device,**",
     r"operation POST /collectors \(values\)": "`values` is now true for Telegraf",
     r"(environment FOREBAY_STORE_FORMAT|setting store\.format|json api /settings \.result\.store\.format)": (
         "`--set store.format` and `FOREBAY_STORE_FORMAT`"

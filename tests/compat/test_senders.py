@@ -1,13 +1,13 @@
 """A plant of the latest release loses no value and no client at its update, nor at the rollback.
 
-It has logins without a role, a hub, a shared login, an anonymous sensor, and a PostgreSQL without TLS.
+It has logins without a role, a hub, a shared login, an anonymous sensor and dashboard, and a PostgreSQL without TLS.
 """
 
 import json
 
 from tests.compat import rows
 from tests.compat.release import Gateway, configure, round_trip
-from tests.compat.scenario import put
+from tests.compat.scenario import PERSISTENT, put
 from tests.compat.value_kinds import DEVICE_MS
 from tests.support.peers.databases import PASSWORD, USER
 from tests.support.process.harness import free_port
@@ -69,8 +69,13 @@ def test_every_sender_goes_on(released, postgresql, tmp_path):
     for turn, gateway in enumerate(round_trip(released, folder, OnNetwork, port=port)):
         reader = connect(gateway, "scada", "scada")
         reader.subscribe("plant/hall/oven/t", qos=1)
+        dashboard = gateway.connect("dashboard", **PERSISTENT)
+        if turn == 0:
+            dashboard.subscribe("plant/meters/1", qos=1)
         publish(gateway, turn)
         assert json.loads(reader.take().payload)["count"] == turn
+        while json.loads(dashboard.take().payload)["count"] != turn:  # a kill may repeat a message
+            pass
         rows.wait_until_stored(gateway, ["postgresql"])
         stored = postgresql.query(f"SELECT count(*) FROM forebay_values WHERE name = 'count' AND value = {turn}")
         assert stored == [(ROWS_OF_A_TURN,)], f"turn {turn}"

@@ -2,20 +2,27 @@
 
 Those releases let a device publish anywhere. The machine watch has stored who sends on which topic. Each sender whom
 the ownership of topics would now refuse gets an ACL rule, which adds nothing to its rights after a rollback.
+
+An anonymous client is now a device on a network, so each of its stored subscriptions gets a rule too.
 """
 
+import contextlib
 from collections.abc import Iterator, Mapping
 
+from gateway.broker.core.model.record_format import Corrupt, unpack_state
 from gateway.broker.machines.known_sources import NO_LOGIN, SOURCE_PREFIX, KnownSource, is_not_added, stored_sources
 from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.sources import node_of
 from gateway.broker.upgrade.destinations import follows_earlier_release
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access, sender_rule
-from gateway.common.base.acl import ANONYMOUS, DEVICE, Rule
+from gateway.common.base.acl import ANONYMOUS, DEVICE, READ, Rule, covers
+from gateway.common.base.commands import COMMANDS, STATES
+from gateway.common.base.identity import UNVERIFIED
+from gateway.common.base.name_patterns import is_plain
 from gateway.common.base.owners import Owners
 from gateway.common.base.store_batch import Snapshot
-from gateway.common.base.topics import overlap
+from gateway.common.base.topics import overlap, without_share
 from gateway.common.settings.table import Settings
 
 
@@ -28,13 +35,14 @@ def keep_rights(settings: Settings, snapshot: Snapshot) -> None:
     owners = owners_of(settings, with_password, access.roles)
     sent = list(dict.fromkeys(_sent(known, with_password | access.roles.keys())))
     devices = {login for login, role in access.roles.items() if role == DEVICE}
-    if settings.allow_anonymous == "true" or settings.listeners_anonymous:
+    rules: list[Rule] = []
+    if _admits_anonymous_devices(settings, access):
         devices.add(ANONYMOUS)
+        rules += _anonymous_subscriptions(snapshot)
     senders_of_node: dict[str, set[str]] = {}
     for login, topic in sent:
         if node_of(topic):
             senders_of_node.setdefault(topic, set()).add(login)
-    rules: list[Rule] = []
     for login, topic in sent:
         if login in devices:
             rules += [sender_rule(login, filter) for filter in _foreign_filters(owners, login, topic)]
@@ -43,6 +51,35 @@ def keep_rights(settings: Settings, snapshot: Snapshot) -> None:
     if not set(rules) <= set(access.rules):
         with access.change():
             access.add_rules(rules)
+
+
+def _admits_anonymous_devices(settings: Settings, access: Access) -> bool:
+    acl = access.acl(settings.acl)
+    has_own_rules = acl is not None and acl.of("", "") is not None
+    return not has_own_rules and (settings.allow_anonymous == "true" or bool(settings.listeners_anonymous))
+
+
+def _anonymous_subscriptions(snapshot: Snapshot) -> Iterator[Rule]:
+    """Yield a rule for each stored subscription of a client without a login, unless a device may make it too."""
+    client_ids = {
+        sid: client_id
+        for sid, client_id, *_ in snapshot.sessions
+        if is_plain(client_id) and not client_id.startswith("$") and _is_anonymous(snapshot.cursors.get(sid))
+    }
+    for sid, filter, *_ in snapshot.subscriptions:
+        with contextlib.suppress(ValueError):  # the start skips such a damaged filter too
+            if sid in client_ids and not any(covers(own, filter) for own in (*COMMANDS, *STATES)):
+                yield Rule(True, READ, without_share(filter), ANONYMOUS, client_ids[sid])
+
+
+def _is_anonymous(packed_state: bytes | None) -> bool:
+    if packed_state is None:
+        return True
+    try:
+        state = unpack_state(packed_state)
+    except Corrupt:
+        return False
+    return not state.user or state.auth_method == UNVERIFIED
 
 
 def _sent(known: Mapping[str, KnownSource], logins: set[str]) -> Iterator[tuple[str, str]]:

@@ -1,10 +1,12 @@
 """A device cannot act as another machine, and that rule costs no data. Time is virtual."""
 
 import json
+import random
 import time
 
 import pytest
 
+from gateway.broker.features.foreign_messages import CLAIMS_MAX
 from gateway.common.util.times import utc_ms
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
@@ -68,6 +70,7 @@ def test_refused_values_are_delivered_with_their_times_when_the_sender_is_allowe
 
     plant.restart()
     [text] = refusals(plant)
+    assert [one["code"] for one in plant.gateway.json("status")["health"]["reasons"]] == ["foreign_sender"]
     assert text.startswith("press publishes on the topics of oven (plant/hall/oven/#)")
     assert plant.gateway.json("source allow press")["delivered"] == 1
     send(plant.gateway.wire("press"), "plant/hall/oven/t", qos, temp=21)
@@ -94,6 +97,25 @@ def test_a_sender_can_be_allowed_for_one_machine_and_its_other_messages_dropped(
     assert not refusals(plant)
     plant.run("source allow press", 2)
     assert values(plant, "temp") == [30, 40]
+
+
+def test_messages_beyond_the_listed_filters_are_delivered_by_a_second_action(plant):
+    press = plant.gateway.wire("press")
+    for number in range(CLAIMS_MAX + 2):
+        press.publish(f"line{number}/oven", b"1")
+    time.sleep(12)
+    assert [plant.gateway.json("source allow press")["delivered"] for _ in range(2)] == [CLAIMS_MAX, 2]
+
+
+def test_kept_messages_stay_within_the_disk_limit_and_displace_no_value(plant):
+    plant.run("config set store.max_bytes=4MiB")
+    press, noise = plant.gateway.wire("press"), random.Random(1)
+    for _ in range(80):
+        press.publish_done("plant/hall/oven/t", noise.randbytes(100_000))
+        time.sleep(1)
+    send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
+    [kept] = plant.gateway.ask("foreign_senders")
+    assert 0 < kept["messages"] < 45 and values(plant, "temp") == [180]
 
 
 def test_a_retransmission_is_kept_once(plant):

@@ -92,6 +92,7 @@ def test_machine_is_silent_only_if_all_its_topics_are(plant):
 def test_doctor_corrects_a_table_that_covers_another_machine(plant):
     add(plant, "press", "oven")
     declare_as_earlier_release(plant, wide_table("press"))
+    plant.run("acl allow write plant/# --user oven")  # as the update does for such a sender
     send(plant, "press", "plant/data/press", ai1=400)
     send(plant, "oven", "plant/data/oven", ai1=850)
     preview = plant.gateway.json("source tags press --set ai1,unit=bar --dry-run")["change"]

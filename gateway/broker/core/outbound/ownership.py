@@ -41,7 +41,7 @@ def _login_of(connection: BaseConnection | None) -> str:
     return session.user if session.user and session.auth_method != UNVERIFIED else ANONYMOUS
 
 
-def is_device(session: Session) -> bool:
+def has_device_rights(session: Session) -> bool:
     """Tell whether a client has the rights of a device, with or without a login."""
     permissions = session.permissions
     return permissions is not None and permissions.beyond_role is not None

@@ -16,7 +16,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Connection, Group, Route, Session, Target
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event
-from gateway.broker.core.outbound.ownership import is_device, withholds_command
+from gateway.broker.core.outbound.ownership import has_device_rights, withholds_command
 from gateway.broker.core.outbound.permissions import withholds, withholds_tag_topic
 from gateway.broker.core.routing.authorize import is_uplink_status
 from gateway.common.base.commands import is_command, is_from_host
@@ -136,7 +136,7 @@ def foreign_route(route: Route, claim: Claim) -> Route:
 
 def route_without_devices(core: Core, route: Route) -> Route:
     """Return a route for an old message, which a device could take for a command."""
-    devices = [target for target in route.targets if target.session is not None and is_device(target.session)]
+    devices = [target for target in route.targets if target.session is not None and has_device_rights(target.session)]
     if not devices:
         return route
     own = Route(route.topic, route.name, route.generation)
@@ -214,7 +214,7 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
         session = core.by_sid.get(sid)
         if session is not None:
             policy = session.policy
-            if is_device(session) and is_command(topic):
+            if has_device_rights(session) and is_command(topic):
                 route.is_cacheable = False
             if (
                 withholds(session, name)
