@@ -139,7 +139,7 @@ def _add_postgresql_output(operator):
 
 
 def _orphan_session(operator):
-    operator.run("user add ann --password-file -", PASSWORD.encode())
+    operator.run("user add ann --role application --password-file -", PASSWORD.encode())
     operator.leave_session("-old one", "ann")
     operator.run("user remove ann")
 

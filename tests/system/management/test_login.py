@@ -72,7 +72,8 @@ def test_a_login_has_the_current_role_of_its_user(gateway: Managed, forebay: For
     assert forebay("--gateway", "plc", "user", "list").code == 0
     admin("user", "role", "plc", "device")
     assert forebay("--gateway", "plc", "status").code == 1
-    admin("user", "add", "plc", "--role", "operator", "--password-file", "-", stdin=b"another password")
+    admin("user", "add", "plc", "--password-file", "-", stdin=b"another password")
+    admin("user", "role", "plc", "operator")
     assert forebay("--gateway", "plc", "status").code == 1
 
 
@@ -84,7 +85,7 @@ def test_command_runs_on_several_gateways_and_reports_each_result(
         add = ["user", "add", "plc", "--password-file", "-"]
         assert "no such login" in forebay("--gateway", "gw,tow", *add, stdin=SECRET).err
         assert forebay("--gateway", "gw", *add, "--gateway=two", stdin=SECRET).out == (
-            "== gw ==\nplc: added\n== two ==\nplc: added\n"
+            "== gw ==\nplc: added with the role device\n== two ==\nplc: added with the role device\n"
         )
         assert forebay("--gateway", "gw,two", "cert", "ca", "{gateway}.crt").code == 0
         assert (tmp_path / "two.crt").read_text() == other.ca.read_text() != (tmp_path / "gw.crt").read_text()

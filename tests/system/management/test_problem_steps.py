@@ -65,7 +65,7 @@ def test_printed_steps_end_their_problems(gateway, forebay):
                 wire.ping()
             operator.follow("gap_undeclared", *chosen)
 
-        operator.run(f"user add {name} --password-file -", PASSWORD.encode())
+        operator.run(f"user add {name} --role application --password-file -", PASSWORD.encode())
         operator.leave_session(f"of-{name}", name)
         operator.run(f"user remove {name}")
         operator.follow("session_user_removed", 0)

@@ -94,6 +94,7 @@ WALK = [
     ("output remove db --discard", "0", "db: removed"),
     ("source set press --silence 1h", "0", "source press changed"),
     ("source show press", "0", "line/press/#"),
+    ("source allow plc", "2", "no message of this login is kept"),
     ("source ignore press", "2", "this source is expected"),
     ("source remove press", "0", "press: removed"),
     ("source add kiln --topic line/kiln/#", "0", "added"),

@@ -288,7 +288,7 @@ def test_brokers(plant, tmp_path, names):
     """Another gateway stands in for each service, behind a relay that has its certificate."""
     (tmp_path / "remote").mkdir()
     remote = plant.enter_context(ConfiguredGateway(tmp_path / "remote"))
-    remote.run("user add gw --password-file ../password")
+    remote.run("user add gw --role none --password-file ../password")
     remote.broker.start()
     relay = plant.enter_context(BrokerRelay(remote.broker.port))
     relay.authority.cert_pem.write_to_path(plant.folder / "ca.pem")
