@@ -247,7 +247,22 @@ def is_reactive_power(field: Field, fields: list[Field]) -> bool:
     return any(other.key in ("p", "P") and type(other.content) in (int, float) for other in fields)
 
 
-def is_lettered_tag(field: Field, fields: list[Field]) -> bool:
+def is_wrapper(field: Field, fields: list[Field]) -> bool:
+    """Tell whether a field only wraps its readings, and so adds no level to their names."""
+    if field.role.kind == VALUES:
+        return holds_objects(field.content) and not _is_lettered_tag(field, fields)
+    return _is_history(field)
+
+
+def _is_history(field: Field) -> bool:
+    """Tell whether a field holds dated readings that the device sends again, which belong to their live series."""
+    items = field.content
+    if field.key != "history" or not isinstance(items, list) or not items or not isinstance(items[0], tuple):
+        return False
+    return any(roles.usual_role(key).kind == TIME for key, _ in items[0])
+
+
+def _is_lettered_tag(field: Field, fields: list[Field]) -> bool:
     """Tell whether "d" is one tag among others, such as "c" and "e", rather than the wrapper of the data."""
     if field.key != "d" or not _is_nameless_tag(field.content):
         return False

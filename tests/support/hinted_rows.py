@@ -10,7 +10,7 @@ from gateway.values.plans.plan import Match
 from gateway.values.reader import read
 from gateway.values.watch.topics import Arrival, Watch
 
-START = 1_799_100_000_137
+START = 1_799_100_007_137
 
 
 class Row(NamedTuple):

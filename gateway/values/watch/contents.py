@@ -7,7 +7,7 @@ from gateway.common.base.hints import Hints
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.failures import DA_CODES, DA_GOOD, code_in
 from gateway.values.model import BAD, Value
-from gateway.values.quoted_numbers import QUANTITY, is_hex_code, kind_of_texts
+from gateway.values.quoted_numbers import IDENTIFIER, is_hex_code, kind_of_texts
 from gateway.values.scalars import is_marker, is_number, is_placeholder, quality_of
 from gateway.values.watch.labels import NO_LABEL
 from gateway.values.watch.memory import HEX_CODES, NUMBERS, TEXTS, Memory, Series
@@ -19,6 +19,8 @@ _CODE_CHARS_MAX: Final = 200
 _CODE_FIELDS_MAX: Final = 256
 _ADDED_MAX: Final = 256  # series by one message, so that a large one holds up no other client
 
+_ERROR_ENDING: Final = "_error"
+_FAILED_READING: Final = re.compile(r"range|time.?out|read|sensor|open|connect|collect|invalid", re.IGNORECASE)
 _PART_CODE: Final = re.compile(r"(?=(?:\D*\d){5})[\w./-]+")  # a scanner reads these between its plain numbers
 
 
@@ -40,6 +42,8 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             _see_number(memory, series, value, hints)
         elif isinstance(value.value, str):
             _see_text(memory, series, value, value.value, hints, arrived)
+            if value.name.endswith(_ERROR_ENDING):
+                _see_error(memory, view, value.name[: -len(_ERROR_ENDING)], value.value, hints)
     if view.is_whole and len(view.notable) == 1 and len(memory.series) > 1 and _is_failure_word(view.notable[0]):
         hints.ended = [name for name in _series_of_numbers(memory) if name != view.first_name]
 
@@ -99,12 +103,26 @@ def _see_number(memory: Memory, series: Series, value: Value, hints: Hints) -> N
         memory.words_since.pop(value.name, 0)
 
 
+def _is_word(name: str, text: str) -> bool:
+    """A series of codes has both numbers and texts, such as 0 and "E17"."""
+    is_code = name.lower().endswith("code") or _PART_CODE.fullmatch(text[:_CODE_CHARS_MAX]) is not None
+    return not is_code and not is_number(text)
+
+
+def _see_error(memory: Memory, view: View, name: str, text: str, hints: Hints) -> None:
+    """A field such as "temp_error" may come in place of "temp"."""
+    series = memory.series.get(name)
+    if series is not None and series.holds == NUMBERS and _FAILED_READING.search(text[:_CODE_CHARS_MAX]):
+        if len(hints.ended) < NAMES_MAX and all(value.name != name for value in view.values()):
+            hints.ended = [*hints.ended, name]
+
+
 def _see_text(memory: Memory, series: Series, value: Value, text: str, hints: Hints, arrived: int) -> None:
-    if series.holds == HEX_CODES or series.traits.label_kind != NO_LABEL or kind_of_texts(value.name) != QUANTITY:
+    if series.holds == HEX_CODES or series.traits.label_kind != NO_LABEL or kind_of_texts(value.name) == IDENTIFIER:
         return
     if is_hex_code(text):
         series.holds, memory.has_hex_codes, memory.is_unsaved = HEX_CODES, True, True
-    elif series.holds == NUMBERS and not is_number(text) and not _PART_CODE.fullmatch(text[:_CODE_CHARS_MAX]):
+    elif series.holds == NUMBERS and _is_word(value.name, text):
         since = memory.words_since.setdefault(value.name, arrived)
         if arrived - since > ACCEPTED_MS:
             del memory.words_since[value.name]

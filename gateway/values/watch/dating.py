@@ -48,9 +48,9 @@ class Dating:
             return
         ahead = time - arrived
         clock = _clock_of(memory, view, False)
-        if abs(ahead) <= TOLERANCE_MS:
-            clock.offset = 0
         clock.see(time, arrived)
+        if abs(ahead) <= TOLERANCE_MS and not clock.is_backlog():  # that of a clock which is ahead passes the present
+            clock.offset = 0
         if clock.is_steady and abs(ahead) <= _AGREES_MS:
             self._is_confirmed = True
         is_ahead = max(ahead, clock.offset or 0) > TOLERANCE_MS

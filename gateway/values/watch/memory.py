@@ -46,7 +46,8 @@ class Traits:
         self.may_hold_codes: bool = rating is not None and rating.may_hold_da_codes
         self.label_kind: int = kind_of(name)
         self.may_date: bool = not _DATING.isdisjoint(words) and _OTHER_TIMES.isdisjoint(words)
-        self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_reception(name)
+        is_about_message = "seq" in words or "sequence" in words or is_about_reception(name)
+        self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_message
         # Its numbers say something about the other values.
         self.is_notable: bool = self.may_hold_codes or self.may_date or self.label_kind != NO_LABEL
 
@@ -123,7 +124,7 @@ class Memory:
         size += _SERIES_BYTES * (len(self.codes) + len(self.words_since))
         size += 2 * len(self.packed)
         for label in self.labels.values():
-            size += _LABEL_BYTES + _SIGHTING_BYTES * label.contents()
+            size += _LABEL_BYTES + _SIGHTING_BYTES * label.contents() + _SERIES_BYTES * len(label.guests)
         if self.logins is not None:
             size += _LABEL_BYTES * self.logins.contents()
         return size

@@ -17,7 +17,7 @@ from gateway.values.watch.view import View
 
 _LABELS_MAX: Final = 16  # of one topic
 _SEEN_MAX: Final = 64  # labels of one message
-_READINGS_MAX: Final = 24  # that are compared for a vague label
+_READINGS_MAX: Final = 24  # that are compared between the contents of a label
 _CONTENT_CHARS_MAX: Final = 128
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
@@ -91,7 +91,10 @@ def _see_field(memory: Memory, view: View, field: Value, label: Label, hints: Hi
     beside = [value for value in values if value.name != field.name and field.item in (0, value.item)]
     if not beside:
         return
-    label.see(str(field.value), _readings_in(memory, beside) if label.kind == VAGUE else {}, arrived)
+    content, readings = str(field.value), _readings_in(beside)
+    if label.takes_as_guest(content, readings, any(name in memory.series for name in readings)):
+        return
+    label.see(content, readings, arrived)
     if memory.room == NO_ROOM:
         label.forget_oldest()
     if label.is_in_doubt and label.kind == EQUIPMENT:
@@ -117,15 +120,13 @@ def _address_of(field: Value, values: list[Value]) -> str:
     return key if found is not None and found.name == field.name else field.name
 
 
-def _readings_in(memory: Memory, values: list[Value]) -> dict[str, float]:
+def _readings_in(values: list[Value]) -> dict[str, float]:
     readings: dict[str, float] = {}
     for value in values:
-        series, given = memory.series.get(value.name), value.value
-        if series is None or series.traits.is_measurement:
-            if value.number:
-                readings[value.name] = float(value.number)
-            elif isinstance(given, (int, float)):
-                readings[value.name] = float(given)
+        number = value.charted()
+        if isinstance(number, (int, float)) and len(value.name) <= NAME_CHARS_MAX:
+            if traits_of(value.name).is_measurement:
+                readings[value.name] = float(number)
         if len(readings) == _READINGS_MAX:
             break
     return readings

@@ -67,12 +67,13 @@ def _memory_of(topic: str, record: Any) -> Memory:
 
 def _packed_label(label: Label) -> list[object]:
     label.is_unsaved = False
-    return [label.kind, label.owner, label.owner_pause, label.changes, label.doubts_left]
+    return [label.kind, label.owner, label.owner_pause, label.changes, label.doubts_left, label.guests]
 
 
 def _label_of(entry: Any) -> Label:
     label = Label(int(entry[0]), str(entry[1]))
     label.owner_pause, label.changes, label.doubts_left = int(entry[2]), int(entry[3]), int(entry[4])
+    label.guests = [str(guest) for guest in entry[5]]
     label.is_unsaved = False
     return label
 

@@ -36,7 +36,7 @@ def rows(result):
         ({"tag": "a", "value": 1, "quality": "fine"}, "unknown_quality", ("a", 1, NOW, GOOD)),
         ({"tag": "a", "value": 1, "sts": "bad"}, "status_field", ("a", 1, NOW, BAD)),
         ({"tag": "a", "value": 1, "invalid": True}, "status_field", ("a", 1, NOW, BAD)),
-        ({"temp": 0, "sensorStatus": "fault"}, "status_field", ("temp", 0, NOW, BAD)),
+        ({"temp": 0, "probeStatus": "fault"}, "status_field", ("temp", 0, NOW, BAD)),
         ({"tag": "a", "value": "1.5", "measureUnit": "K"}, "unit_field", ("a", 1.5, NOW, GOOD)),
         ({"obis": "1.8.0", "value": 7}, "tag_name", ("1.8.0", 7, NOW, GOOD)),
         ({"tagName": "a", "res": 7}, "tag_name", ("a", 7, NOW, GOOD)),

@@ -1,0 +1,109 @@
+"""A value that does not fit what its series has held is no good reading."""
+
+import pytest
+
+from gateway.values.watch.contents import ACCEPTED_MS
+from tests.support.hinted_rows import Plant
+
+
+def qualities(plant, name):
+    return [row.quality for row in plant.rows if row.name == name]
+
+
+@pytest.mark.parametrize(
+    ("key", "good", "failure"),
+    [
+        ("quality", 192, 0),
+        ("Quality", "192", "24"),
+        ("opc_quality", 216, 8),
+        ("q", 192, 0),
+        ("temp_quality", 192, 0),
+        ("temp_quality", "Good", "Bad"),
+        ("temp_status", 0, 0x80310000),
+        ("temp_valid", True, False),
+        ("status", "Good", "BadCommunicationError"),
+        ("status", "ok", "sensor_error"),
+    ],
+)
+def test_failure_code_rates_the_reading_beside_it_also_with_a_plan_and_after_a_restart(key, good, failure):
+    plant = Plant()
+    for n in range(120):
+        if n == 80:
+            plant.restart()
+        plant.send({"temp": n + 0.5, key: good if n < 40 else failure})
+    assert qualities(plant, "temp") == [192] * 40 + [0] * 80
+    assert qualities(plant, key) == [192] * 120
+
+
+@pytest.mark.parametrize("codes", [[0, 24, 0], [192, 97, 24], [100, 192, 0]])
+def test_numbers_that_are_not_shown_to_be_opc_codes_rate_nothing(codes):
+    plant = Plant()
+    for code in codes:
+        plant.send({"temp": 1, "quality": code})
+    assert plant.marked() == []
+
+
+@pytest.mark.parametrize("shape", [lambda given: {"temp": given}, lambda given: {"value": given}, str])
+@pytest.mark.parametrize("word", ["OVER", "E101", "Err 5", "offline", "#N/A"])
+def test_word_in_a_series_of_numbers_is_kept_as_text_and_is_not_good(shape, word):
+    plant = Plant()
+    for n in range(80):
+        if n == 60:
+            plant.restart()
+        (row,) = plant.send(shape(n + 0.5 if n < 30 else word))
+        assert (row.quality == 192, row.text) == ((True, None) if n < 30 else (False, word))
+    assert plant.send(shape(1.5))[0].quality == 192
+
+
+def test_series_that_has_had_no_number_for_a_week_is_one_of_texts():
+    plant = Plant()
+    for mode, after_s in [(1, 1), ("auto", 1), (2, 1), ("auto", ACCEPTED_MS / 1000), ("hand", ACCEPTED_MS / 999)]:
+        plant.send({"mode": mode}, after_s)
+    assert qualities(plant, "mode") == [192, 64, 192, 64, 192]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "payload", "is_retained", "ended"),
+    [
+        ({"value": 812}, "", True, ["data"]),
+        ("RUN", "", True, ["data"]),
+        ({"temp": 1, "state": "on"}, "", True, ["temp"]),
+        ({"a": 1, "b": 2}, "", False, ["a", "b"]),
+        ({"a": 1, "b": 2}, "", True, []),
+        ({"a": 1, "b": 2}, "offline", True, ["a", "b"]),
+        ({"a": 1, "b": 2}, "hello", False, []),
+    ],
+)
+def test_empty_payload_or_a_failure_in_place_of_the_numbers_ends_them(earlier, payload, is_retained, ended):
+    plant = Plant()
+    plant.send(earlier)
+    plant.restart()
+    rows = plant.send(payload, is_retained=is_retained)
+    assert [row.name for row in rows if (row.value, row.text, row.quality) == (None, None, 0)] == ended
+
+
+@pytest.mark.parametrize("shape", [lambda code: {"word": code}, str])
+def test_digits_in_a_series_of_hexadecimal_codes_are_no_number(shape):
+    plant = Plant()
+    rows = [plant.send(shape(code))[0] for code in ("11F8", "1204", "12E4")]
+    assert [row[2:] for row in rows] == [(None, code, 192) for code in ("11F8", "1204", "12E4")]
+
+
+@pytest.mark.parametrize("quote", [float, str])
+@pytest.mark.parametrize(
+    ("name", "number", "quality"),
+    [("flow", -9999, 64), ("flow", 32767, 64), ("temp", -127, 64), ("flow", -127, 192), ("serial", 65535, 192)],
+)
+def test_marker_is_uncertain_also_with_a_plan(quote, name, number, quality):
+    plant = Plant()
+    for n in range(40):
+        plant.send({name: quote(n)})
+    assert plant.had_plan or name == "serial"
+    assert plant.send({name: quote(number)})[0].quality == quality
+
+
+def test_subnormal_number_is_uncertain_also_with_a_plan():
+    plant = Plant()
+    for n in range(40):
+        plant.send({"flow": n + 0.5})
+    assert [plant.send({"flow": number})[0].quality for number in (2.4e-41, 1e-9, 3.4028235e38)] == [64, 192, 64]

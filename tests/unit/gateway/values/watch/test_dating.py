@@ -1,0 +1,117 @@
+"""A device's clock is compared with the arrivals, so that a buffer gets its true times."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from gateway.common.base.value_options import Options
+from tests.support.hinted_rows import Plant
+
+HOUR = 3_600_000
+
+
+def local(ms, hours=0):
+    return datetime.fromtimestamp(ms / 1000 + 3600 * hours, UTC).strftime("%Y-%m-%d %H:%M:%S")
+
+
+SHAPES = {
+    "no zone": lambda ms, n: {"time": local(ms, 5.5), "level": n},
+    "not set": lambda ms, n: {"time": local(ms, -200_000), "level": n},
+    "not set, with a zone": lambda ms, n: {"time": local(ms, -200_000) + "Z", "level": n},
+    "a date field": lambda ms, n: {"created_at": ms, "level": n},
+    "ahead": lambda ms, n: {"ts": ms + HOUR, "level": n},
+}
+
+
+def level_in(rows):
+    (row,) = [row for row in rows if row.name == "level"]
+    return row
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
+def test_backlog_is_dated_by_the_offset_of_the_live_messages(shape, restarts):
+    plant = Plant()
+    for n in range(40):
+        row = level_in(plant.send(lambda now: shape(now, n)))  # noqa: B023
+        assert (row.time, row.quality) == (plant.now, 192) or n < 3
+    if restarts:
+        plant.restart()
+    outage = plant.now
+    plant.now += 2 * HOUR
+    rows = [level_in(plant.send(shape(outage + 60_000 * n, n), 0.01)) for n in range(1, 120)]
+    assert all(abs(row.time - outage - 60_000 * row.value) <= 1000 for row in rows)
+    assert {row.quality for row in rows[2:]} == {192}
+    assert level_in(plant.send(lambda now: shape(now, 0), 60))[1:] == (plant.now, 0, None, 192)
+
+
+def test_backlog_that_takes_turns_with_live_messages_is_good():
+    plant, message = Plant(), SHAPES["no zone"]
+    for _ in range(5):
+        plant.send(lambda now: message(now, -1), 10)
+    began, rows = plant.now - HOUR, []
+    for n in range(20):
+        rows.append(level_in(plant.send(message(began + 10_000 * n, n), 1)))
+        assert level_in(plant.send(lambda now: message(now, -1), 9))[1:] == (plant.now, -1, None, 192)
+    assert all(row.quality == 192 and abs(row.time - began - 10_000 * row.value) <= 1000 for row in rows[1:])
+
+
+def test_backlog_without_a_known_offset_is_uncertain_and_keeps_the_devices_time():
+    plant = Plant()
+    taken = plant.now - 3 * HOUR - 420_000
+    rows = plant.send({"time": local(taken), "level": 1})
+    assert [(row.name, row.text, row.quality) for row in rows] == [
+        ("level", None, 64),
+        ("device_time", local(taken), 64),
+    ]
+
+
+@pytest.mark.parametrize(("hours", "quality"), [(0, 192), (2, 192), (1, 64)])
+def test_first_time_is_good_if_it_fits_utc_or_the_sites_zone(hours, quality):
+    plant = Plant()
+    plant.watch.dating.site_offset = 2 * HOUR
+    assert level_in(plant.send(lambda now: {"time": local(now, hours), "level": 1})).quality == quality
+
+
+def test_clock_that_is_ahead_keeps_its_plan_and_the_distances_of_its_tags():
+    plant = Plant()
+    for n in range(60):
+        rows = plant.send(lambda now: [{"id": "ab"[at], "v": n, "t": now + HOUR - 500 * at} for at in (0, 1)])  # noqa: B023
+    assert plant.had_plan and [row.time for row in rows] == [plant.now, plant.now - 500]
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_time_ahead_counts_only_if_the_gateways_clock_is_confirmed(is_confirmed):
+    plant = Plant(is_synchronised=False)
+    for _ in range(3 * is_confirmed):
+        plant.send(lambda now: {"ts": now, "level": 1})
+    row = level_in(plant.send(lambda now: {"ts": now + 2 * HOUR, "level": 2}))
+    assert (row.time, row.quality) == ((plant.now, 64) if is_confirmed else (plant.now + 2 * HOUR, 192))
+
+
+def test_forecast_keeps_its_times_with_the_option():
+    plant = Plant(Options(time_field="ts"))
+    assert level_in(plant.send(lambda now: {"ts": now + HOUR, "level": 1}))[1:] == (plant.now + HOUR, 1, None, 192)
+
+
+def test_will_is_dated_by_its_publication_whatever_the_options():
+    plant = Plant(Options(time_field="ts"))
+    assert level_in(plant.send({"ts": plant.now - HOUR, "level": 0}, is_will=True)).time == plant.now
+
+
+def test_uptime_that_counts_on_into_the_dates_stays_an_uptime():
+    plant = Plant(is_synchronised=False)
+    for n in range(8):
+        if n == 5:
+            plant.restart()
+        row = level_in(plant.send({"ts": 1_660_000_000 + 4_000_000 * n, "level": n}, 4000))
+        assert (row.time, row.quality) == (plant.now, 192)
+
+
+def test_setting_the_gateways_clock_adds_no_mark():
+    plant = Plant()
+    for _ in range(5):
+        plant.send(lambda now: {"time": local(now, 3), "level": 1})
+    plant.now += HOUR
+    plant.watch.follow_step(HOUR)
+    assert level_in(plant.send(lambda now: {"time": local(now, 2), "level": 1}))[1:] == (plant.now, 1, None, 192)

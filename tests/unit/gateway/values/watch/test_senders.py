@@ -1,0 +1,125 @@
+"""Devices that take turns on one topic get series of their own, and a single device keeps its names."""
+
+import pytest
+
+from gateway.common.base.value_options import Options
+from tests.support.hinted_rows import Plant
+
+COLD, HOT = 20.5, 80.5
+
+
+def assert_apart(plant):
+    found = [set(readings) for readings in plant.good().values() if COLD in readings or HOT in readings]
+    assert {COLD} in found and {HOT} in found and {COLD, HOT} not in found
+
+
+@pytest.mark.parametrize("time", [lambda now: {}, lambda now: {"ts": now}])
+@pytest.mark.parametrize(
+    "payload",
+    [
+        lambda one, reading: {"sensor_id": f"s{one}", "name": "temp", "value": reading},
+        lambda one, reading: {"meter_id": f"M-{one}", "kwh": reading, "volts": 230},
+        lambda one, reading: {"meterNo": one + 1, "kwh": reading},
+        lambda one, reading: {"machineCode": f"M{one}", "force": str(reading)},
+        lambda one, reading: {"meter": ("main", "kitchen")[one], "kwh": reading},
+        lambda one, reading: {"id": one + 1, "temp": reading},
+        lambda one, reading: {"name": ("inlet", "outlet")[one], "temp": reading, "hum": 40},
+        lambda one, reading: {"serial": ("A7731", "B2209")[one], "temp": reading},
+        lambda one, reading: {"mac": f"00:11:22:33:44:5{one}", "temp": reading},
+        lambda one, reading: {"sensor": {"id": f"s{one}"}, "id": 7, "temp": reading},
+        lambda one, reading: {"rows": [{"meter_no": one + 1, "kwh": reading}]},
+    ],
+)
+def test_devices_that_take_turns_get_prefixes_also_after_a_restart(payload, time):
+    plant = Plant()
+    for n in range(60):
+        if n == 12:
+            plant.restart()
+        rows = plant.send(lambda now: payload(n % 2, (COLD, HOT)[n % 2]) | time(now))  # noqa: B023
+        assert n < 8 or {row.quality for row in rows} == {192}
+    assert_apart(plant)
+    assert plant.had_plan or '"sensor_id"' in plant.hints.decode()
+
+
+def test_split_ends_the_plain_series():
+    plant = Plant()
+    for n in range(6):
+        plant.send({"meter_id": f"m{n % 2}", "kwh": n})
+    assert [(row.value, row.quality) for row in plant.rows if row.name == "kwh"] == [(0, 192), (2, 192), (None, 0)]
+    assert plant.good("/kwh") == {"m1/kwh": [1, 3, 5], "m0/kwh": [4]}
+
+
+def test_devices_that_send_in_bursts_are_found_although_each_looks_like_a_replacement():
+    plant = Plant()
+    for n in range(40):
+        rows = plant.send({"meter_id": f"m{n // 5 % 2}", "kwh": n})
+    assert [row.name for row in rows] == ["m1/meter_id", "m1/kwh"]
+
+
+def test_two_logins_that_take_turns_get_prefixes_and_a_will_gets_that_of_its_login():
+    plant = Plant()
+    for n in range(50):
+        plant.send({"temp": (COLD, HOT)[n % 2]}, login=f"oven{n % 2}")
+    assert_apart(plant)
+    assert plant.had_plan
+    assert [row.name for row in plant.send({"temp": None}, login="oven1", is_will=True)] == ["oven1/temp"]
+
+
+def test_a_field_is_preferred_to_the_login():
+    plant = Plant()
+    for n in range(8):
+        rows = plant.send({"meter_id": f"m{n % 2}", "kwh": n}, login=f"hub{n % 2}")
+    assert rows[-1].name == "m1/kwh"
+
+
+@pytest.mark.parametrize(
+    "send",
+    [
+        lambda plant, one: plant.send({("speed", "level")[one]: 1.5}, login=f"plc{one}"),
+        lambda plant, one: plant.send({"CollectionId": one, "seq": 1, ("speed", "level")[one]: 1.5}),
+    ],
+)
+def test_senders_of_different_series_keep_their_names(send):
+    plant = Plant()
+    for n in range(21):
+        if n == 11:
+            plant.restart()
+        send(plant, n % 2)
+    assert plant.marked() == [] and not any("/" in row.name for row in plant.rows)
+
+
+@pytest.mark.parametrize("by_login", [False, True])
+def test_replacement_continues_the_series_and_its_passing_names_end(by_login):
+    plant = Plant()
+    for n in range(20):
+        device = "new" if n >= 10 else "old"
+        plant.send({"temp": n} if by_login else {"mac": device, "temp": n}, login=device if by_login else "")
+    assert plant.good("temp") == {"temp": [*range(10), *range(12, 20)], "new/temp": [10, 11]}
+    assert [row.quality for row in plant.rows if row.name == "new/temp"] == [192, 192, 0]
+
+
+@pytest.mark.parametrize("key", ["id", "uid", "tag_id", "name", "carrier_id", "pallet_id", "tool_id"])
+@pytest.mark.parametrize(
+    "readings",
+    [lambda n: {}, lambda n: {"antenna": 1, "rssi": -40 - 5 * (n % 5)}, lambda n: {"weight": 10 + n * 7 % 11}],
+)
+def test_things_that_circulate_past_one_reader_keep_the_names(key, readings):
+    plant = Plant()
+    for n in range(24):
+        rows = plant.send({key: f"E200000{n % 5}"} | readings(n))
+    assert not any("/" in row.name for row in plant.rows) and {row.quality for row in rows} == {192}
+
+
+def test_a_tag_is_no_label():
+    plant = Plant()
+    for n in range(10):
+        plant.send({"values": [{"name": "tank_id", "value": n % 2}, {"name": "level", "value": 50 * (n % 2)}]})
+    assert set(plant.good()) == {"tank_id", "level"} and plant.marked() == []
+
+
+@pytest.mark.parametrize(("field", "name"), [("none", "d/kwh"), ("site", "s/kwh")])
+def test_the_option_wins(field, name):
+    plant = Plant(Options(device_field=field))
+    for n in range(8):
+        plant.send({"device": "d", "site": "s", "meter_id": f"m{n % 2}", "kwh": n}, login=f"hub{n % 2}")
+    assert plant.good("kwh") == {name: list(range(8))}
