@@ -18,6 +18,7 @@ from tests.support.peers.required import require
 from tests.support.peers.senders import MqttJs, Paho, PahoJava
 from tests.support.process.configured_gateway import ConfiguredGateway
 from tests.support.process.harness import Mosquitto
+from tests.support.process.waiting import wait_for
 from tests.system.relay import Relay
 
 ROUNDS = int(os.environ.get("FOREBAY_RESTARTS", "2"))
@@ -95,7 +96,7 @@ class Plant(ConfiguredGateway):
         return collections.Counter((source, int(n)) for source, n in self.database.query(query) if n is not None)
 
     def assert_once(self, place, received, sent):
-        self.until(lambda: received().keys() >= sent.keys(), f"{place} has every event")
+        wait_for(lambda: not sent - received(), lambda: f"{place} lacks {sorted(sent - received())}")
         assert sorted(received() - sent) == [], f"{place} has these events twice"
 
 
