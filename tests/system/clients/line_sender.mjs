@@ -1,5 +1,5 @@
 // MQTT.js publishes each line of its standard input: PORT CLIENT_ID TOPIC QOS KEEP_ALIVE clean|persistent
-// It prints "connected" and "closed" for each connection.
+// It prints "connected" and "closed" for each connection; "connected" only when it has repeated its earlier messages.
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 

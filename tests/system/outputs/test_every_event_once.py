@@ -63,7 +63,7 @@ class Plant(ConfiguredGateway):
             name = f"{library.__name__}{qos}"
             self.devices.append(library(port, name, f"plant/{name}", qos, is_persistent=True))
             self.callback(self.devices[-1].stop)
-        self.until(lambda: all(device.is_connected() for device in self.devices), "the devices are connected")
+        self.await_devices()
         self._sending.start()
         self.callback(self._must_stop.set)
 
@@ -74,8 +74,15 @@ class Plant(ConfiguredGateway):
             self.sent += 1
 
     def await_traffic(self):
-        """Wait until each device's new events are in the database."""
+        """Wait until each device has caught up, and its new events are in the database.
+
+        MQTT.js itself discards new messages if its connection ends while it still repeats old ones.
+        """
         self.await_rows(self.sent + EVENTS_PER_ROUND)
+        self.await_devices()
+
+    def await_devices(self):
+        self.until(lambda: all(device.is_connected() for device in self.devices), "the devices are connected")
 
     def await_rows(self, number):
         query = f"SELECT count(DISTINCT source) FROM forebay_values WHERE coalesce(value, value_integer) >= {number}"
