@@ -9,8 +9,6 @@ import functools
 import heapq
 import itertools
 import os
-import shutil
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Final, NamedTuple, final
@@ -99,6 +97,8 @@ class Spool:
     def _write(self, writes: list[tuple[int, bytes]]) -> bool:
         """Write adjacent slots with one call, since the thread waits for the GIL after each call."""
         if self._file is None:
+            import tempfile  # few gateways need it
+
             self._file = tempfile.TemporaryFile(dir=self._folder, buffering=0)
         descriptor = self._file.fileno()
         if not self._may_grow_to((writes[-1][0] + 1) * BLOCK_BYTES, os.fstat(descriptor).st_size):
@@ -112,5 +112,6 @@ class Spool:
     def _may_grow_to(self, wanted_bytes: int, size: int) -> bool:
         if wanted_bytes <= size:
             return True
-        available = shutil.disk_usage(self._folder).free + size - self._min_free_bytes
+        disk = os.statvfs(self._folder)
+        available = disk.f_bavail * disk.f_frsize + size - self._min_free_bytes
         return wanted_bytes <= available // FREE_SPACE_PARTS
