@@ -179,10 +179,14 @@ def test_a_node_that_is_offline_is_open_and_machines_on_one_login_are_not_separa
     assert not refusals(plant)
 
 
-def test_a_replacement_with_a_new_login_continues_the_series(plant):
+@pytest.mark.parametrize("level", ["oven", "sn2"])
+def test_a_replacement_with_a_new_login_continues_the_series(plant, level):
     send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
     plant.run("user add oven2 --generate")
-    plant.run("source replace oven --topic plant/hall/sn2/#")
-    send(plant.gateway.wire("oven2"), "plant/hall/sn2/t", temp=181)
+    if level != "oven":
+        plant.run(f"source replace oven --topic plant/hall/{level}/#")
+    successor = plant.gateway.wire("oven2")
+    send(successor, f"plant/hall/{level}/t", temp=181)
     plant.run("source allow oven2")
-    assert plant.tables["db"].values("temp") == [("plant/hall/oven/t", "temp", value) for value in (180, 181)]
+    send(successor, f"plant/hall/{level}/t", temp=182)
+    assert plant.tables["db"].values("temp") == [("plant/hall/oven/t", "temp", value) for value in (180, 181, 182)]

@@ -41,6 +41,15 @@ def _login_of(connection: BaseConnection | None) -> str:
     return session.user if session.user and session.auth_method != UNVERIFIED else ANONYMOUS
 
 
+def acting_login(core: Core, session: Session, topic: str) -> str:
+    """Return the login for whose machine a client publishes. An allowed sender continues the series of the owner."""
+    permissions = session.permissions
+    if permissions is None or permissions.beyond_role is None or len(permissions.beyond_role.writable) == 0:
+        return session.user
+    claim = core.limits.owners.claim_against(permissions.login, topic)
+    return session.user if claim is None else claim.login
+
+
 def has_device_rights(session: Session) -> bool:
     """Tell whether a client has the rights of a device, with or without a login."""
     permissions = session.permissions

@@ -183,7 +183,9 @@ class Site:
         if any(rule.get("keep_queue") for rule in self.settings.get("collector", ())):
             self.settings["allow_anonymous"] = True
             self.write_settings()
-            self.historian.password = users.add.function(self.manage, "historian", generate=True)["password"]
+            self.historian.password = users.add.function(self.manage, "historian", role="none", generate=True)[
+                "password"
+            ]
         self.start_receivers_first()
 
     def start_receivers_first(self) -> None:

@@ -92,7 +92,7 @@ class Works(contextlib.ExitStack):
         self.robot.install_certificate(self.authority)
         self.oven = self.add(Cell, "oven")
         self.press, self.cell = self.add(Press, "press00"), self.add(Cell, "cell00")  # these are replaced
-        self.staff_password = json.loads(self.type("user add staff --generate --json").out)["password"]
+        self.staff_password = json.loads(self.type("user add staff --role none --generate --json").out)["password"]
 
     def _write_settings(self) -> None:
         self.board.data.mkdir(0o700)
