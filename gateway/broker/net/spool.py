@@ -63,8 +63,11 @@ class Spool:
         """Run a job on the thread."""
 
         def finished(task: asyncio.Task[Result]) -> None:
-            if not task.cancelled():  # by the end of the event loop
-                on_done(Result(False, [None] * len(job.reads)) if task.exception() else task.result())
+            if task.cancelled():  # by the end of the event loop
+                return
+            result = Result(False, [None] * len(job.reads)) if task.exception() else task.result()
+            on_done(result)
+            result.blocks.clear()  # a thread's future is part of a cycle, and the broker collects those rarely
 
         self._task = asyncio.get_running_loop().create_task(in_thread(self.prepare(job)))
         self._task.add_done_callback(finished)

@@ -1,5 +1,6 @@
 """A flood is read ahead within shared limits, loses nothing, and gets one PINGRESP for each PINGREQ."""
 
+import asyncio
 import errno
 import functools
 import os
@@ -10,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.core.session.takeover import WAIT_MS
-from gateway.broker.net.spool import BLOCK_BYTES, Spool
+from gateway.broker.net.spool import BLOCK_BYTES, Job, Spool
 from gateway.broker.services.replay.link import Link
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.broker.net.slow_loop import SlowLoop, buffer_of
@@ -226,6 +227,22 @@ def test_an_unreadable_spool_closes_the_connection_and_passes_on_nothing_behind_
     assert numbers == list(range(len(numbers))) and len(numbers) < 5000
     assert (transport.closed or transport.ended) and loop.is_empty() and not loop.faults
     assert "the disk has lost input" in " ".join(loop.router.take_log())
+
+
+async def test_the_thread_of_the_spool_returns_the_blocks_and_keeps_none(tmp_path):
+    spool, block, results = Spool(tmp_path, 0), os.urandom(BLOCK_BYTES), []
+
+    async def run(job):
+        done = asyncio.get_running_loop().create_future()
+        spool.start(job, lambda result: (results.append(result), done.set_result(list(result.blocks))))
+        return await done
+
+    slot = spool.take_slot()
+    await run(Job([(slot, block)], []))
+    assert await run(Job([], [slot])) == [block]
+    spool.release_slot(slot)
+    await run(Job([], []))
+    assert results == [(True, [])] * 3 and not spool.needs_clearing()
 
 
 def test_a_client_is_not_read_ahead_before_it_has_logged_in(tmp_path):
