@@ -229,8 +229,12 @@ def identifies(field: Field) -> bool:
     """Tell whether a field can tell two tags of one name apart."""
     if field.role.kind == DATA:
         return field.key.endswith(("Name", "_name")) and is_label(field.content)
-    is_numbered_quantity = field.role.kind == TYPE and type(field.content) is int
-    return is_numbered_quantity or field.role.kind in (NAME, ID, DEVICE)
+    return field.role.kind in (NAME, ID, DEVICE)
+
+
+def numbered_types(fields: list[Field]) -> list[Field]:
+    """Return a field such as "type": 2 of an item without a tag's value, where it says what is measured."""
+    return [field for field in fields if field.role.kind == TYPE and type(field.content) is int]
 
 
 def is_voltage(value: Field, fields: list[Field]) -> bool:

@@ -76,6 +76,9 @@ def stored(influx, postgres):
             rows.append({"measurement": series["name"], "tags": tags, **point})
     for row, time_ms in postgres.query("SELECT to_json(v), extract(epoch FROM time) * 1000 FROM forebay_values v"):
         rows.append({"source": row["source"], "name": row["name"], **row, "time": int(time_ms)})
+    for row in rows:
+        if (row.get("source") or row["tags"]["topic"], row.get("quality")) == ("plant/null", 0):
+            row["quality"] = 192  # a null is now bad, but must keep its key
     return sorted(({name: value for name, value in row.items() if value is not None} for row in rows), key=repr)
 
 

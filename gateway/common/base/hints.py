@@ -5,6 +5,7 @@ form is a stored format: a JSON object with the keys of ``Hints._as_record``. Un
 """
 
 import json
+from json.encoder import encode_basestring_ascii
 from typing import Final, final
 
 from mypy_extensions import mypyc_attr
@@ -38,8 +39,13 @@ class Hints:
 
     def pack(self) -> bytes:
         """Return b"" if there is no hint."""
-        record = self._as_record()
-        return json.dumps(record, separators=(",", ":")).encode() if record else b""
+        has_doubts = self.unsure_label != "" or self.is_time_unsure
+        has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) + len(self.ended) > 0
+        if has_doubts or has_lists or self.late is not None or self.is_will:
+            return json.dumps(self._as_record(), separators=(",", ":")).encode()
+        if self.login and not self.apart_by:  # logins take turns at each message, and ``json`` is slow
+            return f'{{"login":{encode_basestring_ascii(self.login)}}}'.encode()
+        return json.dumps(self._as_record(), separators=(",", ":")).encode() if self.apart_by else b""
 
     def _as_record(self) -> dict[str, object]:
         record: dict[str, object] = {

@@ -10,7 +10,7 @@ from gateway.values.model import BAD, Value
 from gateway.values.quoted_numbers import IDENTIFIER, is_hex_code, kind_of_texts
 from gateway.values.scalars import is_marker, is_number, is_placeholder, quality_of
 from gateway.values.watch.labels import NO_LABEL
-from gateway.values.watch.memory import HEX_CODES, NUMBERS, TEXTS, Memory, Series
+from gateway.values.watch.memory import ERROR_ENDING, HEX_CODES, NUMBERS, TEXTS, Memory, Series
 from gateway.values.watch.view import View
 
 NAMES_MAX: Final = 200  # in one hint
@@ -19,7 +19,6 @@ _CODE_CHARS_MAX: Final = 200
 _CODE_FIELDS_MAX: Final = 256
 _ADDED_MAX: Final = 256  # series by one message, so that a large one holds up no other client
 
-_ERROR_ENDING: Final = "_error"
 _FAILED_READING: Final = re.compile(r"range|time.?out|read|sensor|open|connect|collect|invalid", re.IGNORECASE)
 _PART_CODE: Final = re.compile(r"(?=(?:\D*\d){5})[\w./-]+")  # a scanner reads these between its plain numbers
 
@@ -42,8 +41,8 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             _see_number(memory, series, value, hints)
         elif isinstance(value.value, str):
             _see_text(memory, series, value, value.value, hints, arrived)
-            if value.name.endswith(_ERROR_ENDING):
-                _see_error(memory, view, value.name[: -len(_ERROR_ENDING)], value.value, hints)
+            if value.name.endswith(ERROR_ENDING):
+                _see_error(memory, view, value.name[: -len(ERROR_ENDING)], value.value, hints)
     if view.is_whole and len(view.notable) == 1 and len(memory.series) > 1 and _is_failure_word(view.notable[0]):
         hints.ended = [name for name in _series_of_numbers(memory) if name != view.first_name]
 
@@ -98,7 +97,7 @@ def _see_number(memory: Memory, series: Series, value: Value, hints: Hints) -> N
         if value.name not in hints.hex_codes and len(hints.hex_codes) < NAMES_MAX:
             hints.hex_codes = [*hints.hex_codes, value.name]
     elif series.holds != NUMBERS and _has_number(value):
-        series.holds, memory.is_unsaved = NUMBERS, True
+        series.holds, memory.is_unsaved, memory.edition = NUMBERS, True, object()
     if len(memory.words_since) > 0:
         memory.words_since.pop(value.name, 0)
 

@@ -13,6 +13,7 @@ from gateway.values.watch.labels import NO_LABEL, Label, is_about_reception, kin
 
 SERIES_MAX: Final = 4096  # of one topic
 NAME_CHARS_MAX: Final = 256  # a longer name is not followed
+ERROR_ENDING: Final = "_error"  # of a field that may come in place of its reading
 
 # Estimates of RAM
 _TOPIC_BYTES: Final = 700
@@ -90,6 +91,7 @@ class Memory:
         self.codes: dict[str, bool] = {}  # by a rating's key: it has shown a good OPC DA code, and no other number
         self.words_since: dict[str, int] = {}  # the series of numbers whose last value was a word
         self.has_hex_codes: bool = False
+        self.edition: object = object()  # is replaced when a series turns to numbers, so that plans are seen anew
         # senders.py
         self.apart_by: str = ""  # the field that is proven to tell the devices apart
         self.is_apart_by_login: bool = False

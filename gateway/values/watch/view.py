@@ -4,7 +4,7 @@ from typing import Final, final
 
 from gateway.values.model import STEP_WORK, SteppedReading, Value
 from gateway.values.plans.plan import Match, Slot
-from gateway.values.watch.memory import Memory
+from gateway.values.watch.memory import ERROR_ENDING, NUMBERS, Memory
 
 WORK_MAX: Final = 20 * STEP_WORK  # a larger message would hold up the other clients at its arrival
 
@@ -39,8 +39,8 @@ class View:
         """Call this once the memory has the message's series."""
         reading = self.reading
         is_known = self.is_whole and not self.has_new_series
-        if is_known and isinstance(reading, Match) and reading.plan.watched_by is not memory:
-            reading.plan.watched_by = memory
+        if is_known and isinstance(reading, Match) and reading.plan.watched_by is not memory.edition:
+            reading.plan.watched_by = memory.edition
             reading.plan.watched_slots = [slot for slot in reading.plan.slots if _is_notable(slot, memory)]
 
     def _take_match(self, match: Match, memory: Memory) -> None:
@@ -48,7 +48,7 @@ class View:
         self.newest_time = match.newest_time
         self.first_name = plan.slots[0].name
         needs_numbers = memory.has_hex_codes or len(memory.words_since) > 0
-        if plan.watched_by is memory and not needs_numbers:
+        if plan.watched_by is memory.edition and not needs_numbers:
             self.is_whole = False
             for slot in plan.watched_slots:
                 self.notable.append(match.value_of(slot))
@@ -70,6 +70,9 @@ class View:
 
 
 def _is_notable(slot: Slot, memory: Memory) -> bool:
-    """The fixed text of a plan can still be a word in place of a number."""
+    """The fixed text of a plan can still be a word or an error in place of a number."""
     series = memory.series.get(slot.name)
-    return series is not None and (series.traits.is_notable or slot.is_fixed_text())
+    if series is None:
+        return False
+    may_replace_number = series.holds == NUMBERS or slot.name.endswith(ERROR_ENDING)
+    return series.traits.is_notable or (slot.is_fixed_text() and may_replace_number)

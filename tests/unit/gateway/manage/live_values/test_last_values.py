@@ -140,3 +140,12 @@ def test_commands_and_deleted_retained_messages_are_no_values():
     values.take("spBv1.0/g/NCMD/n", BIRTH, NOW, False)
     values.take("a", b"", NOW, False)
     assert shown(values) == []
+
+
+def test_a_value_says_why_it_is_not_good_or_has_a_prefix():
+    values = LastValues()
+    values.take("a", b'{"meter_id":"m1","kwh":-9999}', 1_799_100_000_000, False, b'{"by":"meter_id"}')
+    assert [(value["name"], value["remark"]) for value in values.changes()] == [
+        ("m1/meter_id", "several devices send on this topic, so the name begins with their meter_id"),
+        ("m1/kwh", 'this number usually means "no value"'),
+    ]

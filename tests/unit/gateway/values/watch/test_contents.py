@@ -55,6 +55,13 @@ def test_word_in_a_series_of_numbers_is_kept_as_text_and_is_not_good(shape, word
     assert plant.send(shape(1.5))[0].quality == 192
 
 
+def test_word_is_not_good_if_its_plan_is_older_than_the_first_number():
+    plant = Plant()
+    for reading in ["OFF"] * 40 + [21.5, "OFF"]:
+        (row,) = plant.send({"temp": reading})
+    assert plant.had_plan and row.quality == 64
+
+
 def test_series_that_has_had_no_number_for_a_week_is_one_of_texts():
     plant = Plant()
     for mode, after_s in [(1, 1), ("auto", 1), (2, 1), ("auto", ACCEPTED_MS / 1000), ("hand", ACCEPTED_MS / 999)]:
