@@ -12,6 +12,7 @@ from gateway.broker.store.db.migrations import create
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, sources_from, work_in
 from gateway.common.installation.facts import volatile_reason
 from gateway.common.settings.table import SettingsError, load
+from gateway.common.system.private_folder import UMASK
 from gateway.common.system.sd_daemon import is_supervised
 
 # glibc's own limits grow with the largest block that was freed: after a burst of large messages their memory would stay
@@ -34,6 +35,7 @@ def run(
 
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
+    os.umask(UMASK)
     sources = sources_from(config, data_dir, listen, sets, running=False)
     if sources.folder is not None:
         work_in(sources.folder)

@@ -1,5 +1,6 @@
 # Forebay with PostgreSQL and a Grafana dashboard of the values. docs/install/container.md has the steps.
-# It expects the files .env, admin-password, database-password and reader-password beside it.
+# It expects the files .env, admin-password, superuser-password, database-password, grafana-password
+# and reader-password beside it.
 x-logging: &logging
   driver: json-file
   options: {max-size: 10m, max-file: "3"}
@@ -28,19 +29,21 @@ services:
     logging: *logging
     environment:
       POSTGRES_DB: plant
-      POSTGRES_USER: plant
-      POSTGRES_PASSWORD_FILE: /run/secrets/database-password
+      POSTGRES_PASSWORD_FILE: /run/secrets/superuser-password
     entrypoint: [/bin/sh, -c]
     command:
       - |
-        cat >/docker-entrypoint-initdb.d/grafana.sql <<'END'
+        cat >/docker-entrypoint-initdb.d/logins.sql <<'END'
+        \set password `cat /run/secrets/database-password`
+        CREATE USER plant PASSWORD :'password';
+        GRANT CREATE ON SCHEMA public TO plant;
         \set password `cat /run/secrets/reader-password`
         CREATE USER grafana PASSWORD :'password';
         GRANT SELECT ON ALL TABLES IN SCHEMA public TO grafana;
         ALTER DEFAULT PRIVILEGES FOR ROLE plant IN SCHEMA public GRANT SELECT ON TABLES TO grafana;
         END
         exec docker-entrypoint.sh postgres
-    secrets: [database-password, reader-password]
+    secrets: [superuser-password, database-password, reader-password]
     volumes: ["database:/var/lib/postgresql/data"]
 
   grafana:
@@ -49,7 +52,7 @@ services:
     logging: *logging
     depends_on: [database]
     environment:
-      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/admin-password
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana-password
       GF_PATHS_PROVISIONING: /tmp/provisioning
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /tmp/dashboards/values.json
     entrypoint: [/bin/sh, -c]
@@ -97,12 +100,14 @@ services:
         }
         END
         exec /run.sh
-    secrets: [admin-password, reader-password]
+    secrets: [grafana-password, reader-password]
     ports: ["127.0.0.1:3000:3000"]
     volumes: ["grafana:/var/lib/grafana"]
 
 secrets:
   admin-password: {file: ./admin-password}
+  superuser-password: {file: ./superuser-password}
+  grafana-password: {file: ./grafana-password}
   database-password: {file: ./database-password}
   reader-password: {file: ./reader-password}
 

@@ -10,6 +10,7 @@ import tomlkit
 import tomlkit.exceptions
 
 from gateway.appliance.provisioning import serial_console, setup_code
+from gateway.appliance.provisioning.card_secrets import erased
 from gateway.appliance.provisioning.network import (
     CardError,
     Network,
@@ -293,20 +294,17 @@ def _collector(where: str, row: object) -> Preset:
     return Preset(product.lower(), name, password, tuple(topics), client_id, options)
 
 
-def is_secret(key: str) -> bool:
-    return key.lower() == "token" or (SECRET in key.lower() and not key.endswith("_file"))
-
-
 def with_lock_as_comment(data: bytes) -> bytes:
     """Turn the line that lifts the lock into a comment. Raises TextError."""
     parsed = typed_toml.parse(data)
     return parsed.source.encode(_LOCK_LINE.sub("# ", parsed.toml))
 
 
-def wiped(data: bytes, keep: Callable[[str, Mapping[str, Any]], bool]) -> bytes:
-    """Blank the secrets, except in the tables that ``keep`` selects. Raises ValueError if the file is not TOML.
+def wiped(data: bytes, is_stored: Callable[[str, str], bool]) -> bytes:
+    """Erase the secrets of the items that are stored. Raises ValueError if the file is not TOML.
 
-    Comments, encoding and line ends are preserved.
+    ``is_stored`` takes a section, and the name of its row or the key of its setting. Comments, encoding and line ends
+    are preserved.
     """
     parsed = typed_toml.parse(data)
     try:
@@ -314,19 +312,35 @@ def wiped(data: bytes, keep: Callable[[str, Mapping[str, Any]], bool]) -> bytes:
     except (tomlkit.exceptions.TOMLKitError, RecursionError):
         raise ValueError("the file cannot be edited") from None
     count = 0
-    for key, value in document.items():
+    for section, value in document.items():
         for table in value if isinstance(value, list) else [value]:
-            if isinstance(table, dict) and not keep(key, table):
-                count += _wipe(table)
+            if not isinstance(table, dict):
+                continue
+            if section == "settings":
+                count += _wipe_settings(table, "", is_stored)
+            elif is_stored(section, str(table.get("name", ""))):
+                count += sum(_wipe(table, key, key) for key in list(table))
     return parsed.source.encode(document.as_string()) if count else data
 
 
-def _wipe(table: Any) -> int:
+def _wipe_settings(table: Any, above: str, is_stored: Callable[[str, str], bool]) -> int:
     count = 0
     for key, value in list(table.items()):
         if isinstance(value, dict):
-            count += _wipe(value)
-        elif isinstance(value, str) and value and is_secret(key):
-            table[key] = ""
-            count += 1
+            count += _wipe_settings(value, f"{above}{key}.", is_stored)
+        elif is_stored("settings", above + key):
+            count += _wipe(table, key, above + key)
     return count
+
+
+def _wipe(container: Any, place: str | int, key: str) -> int:
+    """Erase the secrets at one place of a table or a list, and count them. ``key`` is the name of that value."""
+    value = container[place]
+    if isinstance(value, dict):
+        return sum(_wipe(value, inner, inner) for inner in list(value))
+    if isinstance(value, list):
+        return sum(_wipe(value, index, key) for index in range(len(value)))
+    if not isinstance(value, str) or erased(key, str(value)) == value:
+        return 0
+    container[place] = erased(key, str(value))
+    return 1

@@ -13,8 +13,9 @@ from functools import partial
 from typing import Any, Final, final
 
 from gateway.appliance.provisioning import card_files, card_users, effects, pair_section
-from gateway.appliance.provisioning.card import SECRET, Card, Preset, User, is_secret
+from gateway.appliance.provisioning.card import SECRET, Card, Preset, User
 from gateway.appliance.provisioning.card_files import CardFile
+from gateway.appliance.provisioning.card_secrets import erased, is_secret, restored
 from gateway.appliance.provisioning.effects import Places
 from gateway.appliance.provisioning.network import NO_PASSWORD, CardError
 from gateway.appliance.provisioning.topology import as_tables
@@ -42,7 +43,7 @@ def label(section: str, name: object = "") -> str:
 
 
 def record_of(card: Card) -> Record:
-    return {item: _digests(values) for item, values in _items(card)}
+    return {item: _digests_without_secrets(values) for item, values in _items(card)}
 
 
 def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -68,6 +69,18 @@ def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
 def _digests(values: Mapping[str, Any]) -> dict[str, str]:
     texts = {key: json.dumps(value, sort_keys=True, default=str) for key, value in values.items() if not is_secret(key)}
     return {key: hashlib.sha256(text.encode()).hexdigest()[:16] for key, text in texts.items()}
+
+
+def _digests_without_secrets(values: Mapping[str, Any]) -> dict[str, str]:
+    """They stay the same when the card is wiped."""
+    return _digests({key: erased(key, value) for key, value in values.items()})
+
+
+def _with_secrets(values: Mapping[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+    try:
+        return {key: restored(key, value, stored.get(key)) for key, value in values.items()}
+    except LookupError as error:
+        raise CardError(f"the secret of {error} is erased and this gateway has none stored: type it again") from None
 
 
 @final
@@ -141,9 +154,11 @@ class Changes:
     def _changed_keys(self, item: str) -> set[str]:
         """Return the keys that were added, removed or edited, and those with a password or a new file."""
         values, before = self._values[item], self.record.get(item, {})
-        now = _digests(values)
+        now = _digests_without_secrets(values)
         changed = {key for key in now.keys() | before.keys() if now.get(key) != before.get(key)}
-        changed |= {key for key, value in values.items() if is_secret(key) and value}
+        changed |= {key for key, value in values.items() if erased(key, value) != value}
+        # An old record has the digest of a list or an address with its secrets.
+        changed -= {key for key, digest in _digests(values).items() if digest == before.get(key) != now[key]}
         return changed | {key for key, name in card_files.named_in(values).items() if self._is_new_file(name)}
 
     def _is_new_file(self, name: str) -> bool:
@@ -160,7 +175,7 @@ class Changes:
         names = card_files.named_in(self._values[item])
         if succeeded:
             self.applied.add(item)
-            self.record[item] = _digests(self._values[item])
+            self.record[item] = _digests_without_secrets(self._values[item])
             self.secret_files |= {name for key, name in names.items() if self._files[name].is_secret(key)}
         else:
             self._needed_files |= set(names.values())
@@ -189,12 +204,14 @@ class Changes:
         return True
 
     def _set(self, values: Mapping[str, object]) -> None:
+        values = _with_secrets(values, effects.stored_settings(self._places))
         effects.set_keys(self._places, card_files.store(values, self._files, self._places.data), self._stamp)
 
     def _merged(self, item: str, row: Mapping[str, Any], stored: dict[str, Any] | None) -> dict[str, Any]:
         """Return a stored row with the keys that were edited on the card."""
         changed = self._changed_keys(item)
-        wanted = card_files.store(row, self._files, self._places.data)
+        addresses = _with_secrets({key: row[key] for key in ("addresses", "proxy") if key in row}, stored or {})
+        wanted = card_files.store({**row, **addresses}, self._files, self._places.data)
         if stored is None or item not in self.record:
             return wanted
         unedited = {key: value for key, value in stored.items() if key not in changed}

@@ -23,12 +23,15 @@ _LABEL_OFFSETS: Final = (43, 71)  # in the boot sector of FAT16 and of FAT32
 _GPT_ENTRIES_MAX: Final = 128
 _HOSTNAME_EXAMPLE: Final = re.compile(r"^# hostname = .*\n", re.MULTILINE)
 _LOCK_ON: Final = b"\nlock_publishers = true\n"  # as in the card that an image comes with
-_LOCK_OFF: Final = b"\n# lock_publishers=true\n"  # of the same length
+_LOCK_OFF: Final = b"\nlock_publishers= false\n"  # of the same length
 _SEARCH_BYTES: Final = 1 << 20
 
 
-def prepare(card: Path | None, hostname: str, lock: bool = False) -> dict[str, bytes]:
-    """Validate the card file and return it, and the files that it names, by name. Raises CardError and OSError."""
+def prepare(card: Path | None, hostname: str, lock: bool | None = None) -> dict[str, bytes]:
+    """Validate the card file and return it, and the files that it names, by name. Raises CardError and OSError.
+
+    ``lock`` overrules the file's choice about the signers of updates.
+    """
     if shutil.which("mcopy") is None:
         raise CardError("--card and --hostname need mcopy: install the package mtools")
     if hostname:
@@ -39,7 +42,7 @@ def prepare(card: Path | None, hostname: str, lock: bool = False) -> dict[str, b
         raise CardError(f"{card}: {'; '.join(errors)}")
     files = {name: (card.parent / name).read_bytes() for name in companions(card)}
     data = _named(read_card(card), hostname)
-    return {**files, cards.FILE: _locked(data) if lock else data}
+    return {**files, cards.FILE: data if lock is None else _with_lock(data, lock)}
 
 
 def write(target: Path, files: Mapping[str, bytes], hostname: str) -> None:
@@ -59,13 +62,8 @@ def write(target: Path, files: Mapping[str, bytes], hostname: str) -> None:
             raise CardError(f"{target}: {name} was read back differently: the disk may be failing")
 
 
-def has_template_lock(target: Path) -> bool:
-    """Tell whether the image's own card locks the publishers of updates. Raises OSError."""
-    return _find_template_lock(target) is not None
-
-
-def remove_template_lock(target: Path) -> bool:
-    """Turn the lock on the image's own card into a comment, and tell whether there was one. Raises OSError.
+def lift_template_lock(target: Path) -> bool:
+    """Lift the lock on the image's own card, and tell whether there was one. Raises OSError.
 
     The line is overwritten in place, since flashing without a card must work without mtools.
     """
@@ -94,9 +92,9 @@ def _find_template_lock(target: Path) -> int | None:
     return None
 
 
-def _locked(data: bytes) -> bytes:
+def _with_lock(data: bytes, lock: bool) -> bytes:
     document = typed_toml.parse(data)
-    return document.source.encode(edited(document.toml, {publisher_lock.CARD_KEY: True}))
+    return document.source.encode(edited(document.toml, {publisher_lock.CARD_KEY: lock}))
 
 
 def _named(data: bytes, hostname: str) -> bytes:

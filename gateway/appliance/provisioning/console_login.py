@@ -1,4 +1,4 @@
-"""Who uses the console: an admin who logs in, if ``console.login`` requires that, or else anybody at the keyboard."""
+"""Who uses the console: an admin who logs in, or anybody at the keyboard while there is no admin."""
 
 import contextlib
 import re
@@ -9,11 +9,12 @@ from typing import Final, final
 from gateway.appliance.provisioning import setup_code
 from gateway.appliance.provisioning.effects import Places
 from gateway.broker.net.login_lockout import FAILURES_S, LoginLockout
-from gateway.common.auth.passwords import Passwords
-from gateway.common.auth.policy import ADMIN, Access
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import ADMIN, Access, AccessError
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log
 from gateway.common.installation.audit_log import AuditEntry
+from gateway.common.settings.groups.bridge import AUTO
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.system.impersonate import as_owner_of
 from gateway.common.util.times import utc_ms
@@ -34,18 +35,27 @@ class ConsoleLogin:
         self._lockout = LoginLockout(clock)
 
     def is_required(self) -> bool:
-        """Read the setting. In an invalid file, any line that may have meant it counts."""
         with as_owner_of(self._places.data):
+            choice = self._choice()
+            if isinstance(choice, bool):
+                return choice
             try:
-                return load(SettingsOrigins(self._places.settings), {}).console_login
-            except SettingsError:
-                pass
-            try:
-                return _CONSOLE_KEY.search(self._places.settings.read_bytes()) is not None
-            except FileNotFoundError:
-                return False
-            except OSError:
+                return not setup_code.is_needed(Passwords(self._places.users), Access(self._places.access))
+            except (AuthError, AccessError):  # there may be an admin
                 return True
+
+    def _choice(self) -> bool | str:
+        """Read the setting. In an invalid file, any line that may have meant it requires a login."""
+        try:
+            return load(SettingsOrigins(self._places.settings), {}).console_login
+        except SettingsError:
+            pass
+        try:
+            return True if _CONSOLE_KEY.search(self._places.settings.read_bytes()) else AUTO
+        except FileNotFoundError:
+            return AUTO
+        except OSError:
+            return True
 
     def author(self, ask: Ask) -> str:
         """Ask for a login if one is required, and return the author for the audit log.

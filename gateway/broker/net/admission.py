@@ -99,7 +99,7 @@ class Admission:
         connect = client.connect
         assert connect is not None
         client.auth_method = UNVERIFIED
-        client.realm = link.realm
+        client.realm, client.is_encrypted = link.realm, link.is_encrypted
         logins = self.logins(client)
         connect.username = connect.username or None  # some clients cannot omit it
         certificate = link.certificate() if logins.certificate_user != "off" else None

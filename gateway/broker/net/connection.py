@@ -233,6 +233,7 @@ class MqttProtocol:
         self.peer = peer
         self.anonymous = anonymous
         self.realm: int = 0  # of its listener
+        self.is_encrypted: bool = False
         self.anonymous_realm: int = 0  # takes its place for a client without a login
         self.descriptor: int = -1  # of an open socket without WebSocket, which can be read directly
         self._tls: TlsSocket | None = None

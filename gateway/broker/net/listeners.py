@@ -185,7 +185,7 @@ class Listener:
             return
         sock.setblocking(False)
         mqtt = MqttProtocol(self._turn, peer, self.anonymous)
-        mqtt.realm = self.realm
+        mqtt.realm, mqtt.is_encrypted = self.realm, self.secure
         is_on_network = self.realm == DEFAULT_REALM and not self.local
         mqtt.anonymous_realm = NETWORK_REALM if is_on_network else self.realm
         self.pending.add(host, sock, mqtt)

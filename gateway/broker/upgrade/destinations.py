@@ -30,7 +30,7 @@ _KEY_SHAPES: Final = "shapes.kept"
 _KEY_STAMP: Final = "shapes.wall_ms"  # a copy of each clock stamp, which the earlier releases do not update
 
 _STATE_TOPICS: Final = ("spBv1.0/STATE/", "STATE/")
-_TLS_KEY: Final = "libpq_url"
+_LINK_KEYS: Final = ("libpq_url", "strict_link")
 
 
 def stamp_rows(settings: Settings, stored: str, wall_ms: int) -> dict[str, int | str]:
@@ -69,7 +69,7 @@ def keep_shapes(settings: Settings, snapshot: Snapshot) -> None:
     shapes = {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in found.items()}
     settings.keep_shapes(shapes)
     if shapes != recorded_shapes(settings.data_dir):
-        replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o644)
+        replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o600)
 
 
 def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
@@ -90,11 +90,11 @@ def _shapes_to_keep(settings: Settings, snapshot: Snapshot) -> Shapes:
 
 
 def _leave_out_unused_outputs(shapes: dict[str, dict[str, object]], settings: Settings, snapshot: Snapshot) -> None:
-    """An output without a queue has stored nothing yet. Its TLS check stays all the same."""
+    """An output without a queue has stored nothing yet. Its kind of link stays all the same."""
     client_ids = {row[1] for row in snapshot.sessions}
     for output in settings.output:
         if output.client_id not in client_ids:
-            shapes[output.name] = {key: value for key, value in shapes[output.name].items() if key == _TLS_KEY}
+            shapes[output.name] = {key: value for key, value in shapes[output.name].items() if key in _LINK_KEYS}
 
 
 def _is_sparkplug_host(name: str, settings: Settings) -> bool:

@@ -169,7 +169,7 @@ def show(
             raise UsageError(f"{'--move-sql' if move_sql else '--sql'}: {name} is no PostgreSQL database")
         typer.echo(script, nl=False)
         return
-    rows: list[tuple[str, object]] = [("state", _state(found))]
+    rows: list[tuple[str, object]] = [("state", _state(found)), ("link", found.get("link", ""))]
     if status := found["status"]:
         if status["state"] == FAILING and status["error"]:
             rows.append(("next step", remedy_for(status.get("error_code"))))
@@ -210,6 +210,8 @@ def try_output(
 
 def _print_success(name: str, test: outputs.OutputTest) -> None:
     typer.echo(f"{shown(name)}: the database accepts writes")
+    if link := test.get("link"):
+        typer.echo(f"{shown(name)}: the link is {link}")
     if warning := test.get("warning"):
         print_error(f"{name}: {warning}")
 

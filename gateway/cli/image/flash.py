@@ -54,8 +54,13 @@ def flash_command(
     ] = "",
     as_json: JsonOption = False,
     lock_publishers: Annotated[
-        bool, typer.Option("--lock-publishers", help="Let only the setup file or root add a signer of updates.")
-    ] = False,
+        bool | None,
+        typer.Option(
+            "--lock-publishers/--no-lock-publishers",
+            help="Let only the setup file or root add a signer of updates. That is the default.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Write an image to a disk and verify it.
 
@@ -71,8 +76,8 @@ def flash_command(
         print_error(f"{card}: warning: {line}")
     try:
         disk, done = _flash(image, target, force, bmap)
-        if card is None:
-            _choose_lock(target, lock_publishers)
+        if card is None and lock_publishers is False and not card_writing.lift_template_lock(target):
+            raise CardError(f"{target}: written, but this image has no lock on the signers to lift")
         if card or hostname:
             card_writing.write(target, files, hostname)
     except BmapError as error:
@@ -95,15 +100,6 @@ def flash_command(
         if hostname:
             typer.echo(f"Boot it, then run: forebay login {hostname.partition('.')[0]}.local")
             typer.echo("Unless the setup file has an admin, that needs the setup code from the gateway's console.")
-
-
-def _choose_lock(target: Path, is_wanted: bool) -> None:
-    """Keep the lock of the image's card only on request, since scripts flash and then run ``update trust``."""
-    if is_wanted:
-        if not card_writing.has_template_lock(target):
-            raise CardError(f"{target}: written, but not locked: this image does not support --lock-publishers")
-    elif card_writing.remove_template_lock(target):
-        print_error("the signers of updates are not locked: use --lock-publishers, or later forebay update lock")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:

@@ -18,7 +18,8 @@ REMEDIES: Final = {
     failures.PROXY_REFUSES: "check the login at the proxy, and that the proxy allows the server's address",
     failures.TOO_MANY_CONNECTIONS: f"{_ASK} close unused connections, or to raise the limit of connections",
     failures.OTHER_VERSION: f"choose the broker's MQTT version, usually 3.1.1, {_IN_FORM}",
-    failures.NO_TLS: f"{_ASK} turn TLS on; or, on a trusted network, remove this destination's TLS settings",
+    failures.NO_TLS: f"{_ASK} turn TLS on; or, on a trusted network, remove this destination's TLS settings, "
+    "and end a PostgreSQL address with ?sslmode=disable",
     failures.UNTRUSTED: f"add the certificate of the server's CA {_IN_FORM}",
     failures.CERTIFICATE_EXPIRED: f"{_ASK} renew the expired certificate of the server or its CA; if neither has "
     "expired, correct the gateway's clock",
@@ -27,6 +28,8 @@ REMEDIES: Final = {
     "the server a certificate for the present address",
     failures.WRONG_LOGIN: f"enter the right user and password, or token, {_IN_FORM}; an expired password must "
     "first be renewed on the server",
+    failures.WEAK_LOGIN: f"{_ASK} use scram-sha-256, or verify the server with its CA; or, on a trusted network, "
+    "add require_auth=password to the options of this destination's address",
     failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
     failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
     failures.LACKS_RIGHT: f"{_ASK} let this login connect and write; PostgreSQL needs SELECT, INSERT and UPDATE on "

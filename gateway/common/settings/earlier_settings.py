@@ -1,8 +1,8 @@
 """Read the settings that 0.9.0 or an earlier release has used. The file stays as it is, since it may be read-only.
 
-Some keys of a destination are its *shape*: they decide its stored series, the input of its program, or a TLS check. In
-those releases, an absent key meant another shape than today. A destination that ran with them keeps its shape, which
-``gateway.broker.upgrade.destinations`` records in the data folder.
+Some keys of a destination are its *shape*: they decide its stored series, the input of its program, or the safety of
+its link. In those releases, an absent key meant another shape than today. A destination that ran with them keeps its
+shape, which ``gateway.broker.upgrade.destinations`` records in the data folder.
 """
 
 import json
@@ -15,6 +15,7 @@ from gateway.common.base.limits import UNSET, ClientRule
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.output import SHAPE_KEYS as OUTPUT_SHAPE_KEYS
 from gateway.common.settings.groups.output import offered
+from gateway.common.settings.groups.replay import lacks_commands_key, with_commands_key
 from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.uplink_presets import NO_PRESET, PRESETS
 
@@ -22,11 +23,12 @@ Row = Mapping[str, Any]
 Shapes = dict[str, dict[str, dict[str, object]]]
 """The keys that destinations keep, by table and by name. A key in the row itself takes precedence."""
 
+_COMMANDS: Final = "sparkplug.commands"
 SHAPES_FILE: Final = "kept_shapes.json"  # in the data folder
 SHAPE_KEYS: Final = {
     "collector": ("values", "exact_times", "sparkplug_values"),
-    "output": OUTPUT_SHAPE_KEYS,
-    "uplink": ("status_topics",),
+    "output": (*OUTPUT_SHAPE_KEYS, "strict_link"),
+    "uplink": ("status_topics", _COMMANDS),
 }
 RETIRED_SETTINGS: Final = ("store.format",)
 
@@ -72,6 +74,8 @@ def brought_forward(table: str, row: Row, shapes: Shapes) -> dict[str, Any]:
     present = {key: value for key, value in kept.items() if key in former or key not in SHAPE_KEYS[table]} | dict(row)
     if table == "collector" and _MARK_OF_ADD in row:  # also on another gateway, which has no record of it
         present = former | present
+    if table == "uplink" and present.pop(_COMMANDS, False):
+        present = with_commands_key(present, True)
     return {key: value for key, value in present.items() if not is_retired(table, key, value)}
 
 
@@ -98,7 +102,10 @@ def _former_shape(table: str, row: Row) -> dict[str, object]:
         elif takes_points:
             former = {"values": False}
     elif table == "output":
-        former = dict.fromkeys(offered(row.get("type"), OUTPUT_SHAPE_KEYS), False)
-    elif table == "uplink" and "status_topics" not in PRESETS.get(str(row.get("preset")), NO_PRESET).defaults():
-        former = {"status_topics": "both"}
+        former = dict.fromkeys(offered(row.get("type"), SHAPE_KEYS["output"]), False)
+    elif table == "uplink":
+        if "status_topics" not in PRESETS.get(str(row.get("preset")), NO_PRESET).defaults():
+            former["status_topics"] = "both"
+        if lacks_commands_key(row):
+            former[_COMMANDS] = True
     return {key: value for key, value in former.items() if key not in row}

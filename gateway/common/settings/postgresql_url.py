@@ -4,10 +4,13 @@ import re
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
+from gateway.common.settings.known_links import METHODS
+
 VERIFYING_MODES: Final = ("require", "verify-ca", "verify-full")  # without ``libpq_url``, each of them verifies fully
 _URL: Final = re.compile(r"(?i:postgres(?:ql)?)://(?:([^:/?#]*)@)?([^/?#@]+)(?:/([^?#]*))?(?:\?([^#]*))?#?")
 _OPTIONS: Final = {
     "sslmode": ("disable", "allow", "prefer", *VERIFYING_MODES),
+    "require_auth": METHODS,
     "target_session_attrs": ("read-write", "primary"),  # an output chooses such a server anyway
 }
 

@@ -53,6 +53,7 @@ class SessionRow(SessionFields):
     client_id: str
     kind: Literal["session", "group"]
     user_unverified: NotRequired[bool]
+    encrypted: NotRequired[bool]  # its connection
     connected: bool
     peer: str | None
 

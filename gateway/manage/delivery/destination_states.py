@@ -34,6 +34,7 @@ from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.sparkplug import ReplayRow
 from gateway.common.status.uplinks import UPLINK_UP, uplink_state
 from gateway.manage.delivery import queued
+from gateway.manage.delivery.link_security import link_of_clients, link_of_output, link_of_uplink
 
 CONNECTED: Final = "connected"
 NOT_RUNNING: Final = "not running"
@@ -45,6 +46,7 @@ class DestinationState(TypedDict):
     name: str
     kind: str
     product: str  # as people call it: "PostgreSQL", "Telegraf" or "MQTT broker"
+    link: str  # whether it is encrypted and verified
     state: str
     level: str  # ok, attention or failing
     cause: str | None
@@ -60,6 +62,7 @@ class Destination(NamedTuple):
     activity: str  # its state if it has no problem
     sessions: Sequence[SessionRow] = ()
     host: ReplayRow | None = None  # its Sparkplug queue
+    link: str = ""  # that the gateway opens; "" if the destination is a client
 
     def includes(self, other: DestinationId) -> bool:
         """Tell whether that is this destination, its Sparkplug host, or a client of it."""
@@ -80,6 +83,7 @@ def state_of(destination: Destination, reasons: Iterable[Reason]) -> Destination
         "name": destination.name,
         "kind": destination.kind,
         "product": destination.product,
+        "link": destination.link or link_of_clients(destination.sessions),
         "state": _word(own[0], destination.activity) if own else destination.activity,
         "level": min((reason["level"] for reason in own), key=VERDICTS.index, default=OK),
         "cause": own[0]["text"] if own else None,
@@ -175,15 +179,17 @@ def _outputs(settings: Settings, status: Status | None, by_id: dict[str, Session
     running = {} if status is None else {row["name"]: row["state"] for row in status.get("outputs", [])}
     for row in settings.output:
         own = [by_id[row.client_id]] if row.client_id in by_id else []
-        yield Destination(row.name, OUTPUT, TYPES[row.type].title, running.get(row.name, NOT_RUNNING), own)
+        activity, link = running.get(row.name, NOT_RUNNING), link_of_output(row, settings.data_dir)
+        yield Destination(row.name, OUTPUT, TYPES[row.type].title, activity, own, link=link)
 
 
 def _uplinks(settings: Settings, status: Status | None, by_id: dict[str, SessionRow]) -> Iterator[Destination]:
     running = {} if status is None else {row["name"]: uplink_state(row) for row in status.get("uplinks", [])}
     hosts = {} if status is None else {host["uplink"]: host for host in status.get("replays", [])}
-    for name in dict.fromkeys([*running, *(row.name for row in settings.uplink)]):
+    links = {row.name: link_of_uplink(row) for row in settings.uplink}
+    for name in dict.fromkeys([*running, *links]):
         activity, host = running.get(name, NOT_RUNNING), hosts.get(name)
         if activity in WORKING and host is not None and host["state"] not in WORKING:
             activity = _activity([], host)
         own = [by_id[uplink_id(name)]] if uplink_id(name) in by_id else []
-        yield Destination(name, UPLINK, "MQTT broker", activity, own, host)
+        yield Destination(name, UPLINK, "MQTT broker", activity, own, host, links.get(name, ""))

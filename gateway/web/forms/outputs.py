@@ -85,6 +85,8 @@ def _result_of(test: OutputTest) -> list[Note]:
     if error := test["error"]:
         return [Note(error, bad=True), Note(f"Next: {remedy_for(test.get('error_code'))}.")]
     notes = [Note("The database accepts writes.")]
+    if link := test.get("link"):
+        notes.append(Note(f"The link is {link}."))
     if warning := test.get("warning"):
         notes.append(Note(warning[:1].upper() + warning[1:], bad=True))
     return notes

@@ -19,6 +19,7 @@ from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields
 from gateway.web.forms.storage import DISCARD
 from gateway.web.render import Values
 
+_WRITES: Final = "Otherwise only its rebirth requests pass."
 _DEFAULTS: Final[Values] = {
     "queue_qos0": True,
     "catch_up": PACED,
@@ -54,6 +55,7 @@ _FIELDS: Final = key_fields(
         "Sparkplug",
         Field("sparkplug", "Forward edge nodes as Sparkplug, with outage data as history", SWITCH),
         Field("sparkplug.primary_host", "Remote primary host id", hint="History waits until this host is online."),
+        Field("sparkplug.commands", "Let the remote host write to the machines", SWITCH, _WRITES),
     ),
     Field(IN, "Topics to receive", LINES, section=QUEUE_SECTION),
     "client_id",
@@ -99,7 +101,8 @@ def _keys(job: Job, edited: Values) -> Values:
     if "sparkplug" in groups:
         table = {key: value for key, value in (old.get("sparkplug") or {}).items() if key != "primary_host"}
         host = {"primary_host": host} if (host := job.given["sparkplug.primary_host"]) else {}
-        keys["sparkplug"] = (table | host or True) if job.given["sparkplug"] else None
+        writes = {"commands": bool(job.given["sparkplug.commands"])}
+        keys["sparkplug"] = table | host | writes if job.given["sparkplug"] else None
     return {
         key: None if value == _DEFAULTS.get(key) else value for key, value in defaults_as_none(FIELDS, keys).items()
     }

@@ -47,6 +47,7 @@ def page(shown: Shown, status: Status, reasons: list[Reason], is_admin: bool, no
         ("room for an outage of", room_for_outage(status) or ""),
         *row.facts,
         ("address" if state["kind"] == UPLINK else "topics", row.detail),
+        ("link", state["link"]),
     ]
     if state["kind"] == UPLINK:
         facts += [fact for uplink in status["uplinks"] if uplink["name"] == row.name for fact in _uplink_facts(uplink)]

@@ -264,7 +264,7 @@ def test_a_stand_in_for_timescaledb_is_asked_for_the_hypertable_and_the_retentio
 def test_the_compose_dashboard_works_with_its_read_only_login(postgresql, connect):
     compose = (Path(__file__).parents[3] / "images/container/compose.yaml").read_text().replace("$$", "$")
     rights = re.findall(r"^ +((?:GRANT|ALTER DEFAULT) .*;)$", compose, re.MULTILINE)
-    postgresql.query("CREATE ROLE grafana; " + "".join(rights).replace("ROLE plant", f"ROLE {USER}"))
+    postgresql.query("CREATE ROLE grafana; " + "".join(rights).replace(" plant", f" {USER}"))
     steady = point(NOW - 30 * DAY, name="setpoint")
     connect().write([steady, point(), point(NOW + 10**9, "quality=0i"), point(NOW, FIELDS[4], "on")])
     connect("south").write([point()])

@@ -242,6 +242,7 @@ def session_row(core: Core, session: Session, now: i64, brief: bool = False) -> 
         "user_unverified": _has_unverified_user(core, session),
         "connected": connection is not None,
         "peer": connection.peer if connection is not None else None,
+        "encrypted": connection is not None and connection.is_encrypted,
         "version": {3: "3.1", 4: "3.1.1", 5: "5.0"}.get(session.version, "?"),
         "persistent": session.durable,
         "expiry_s": "never" if session.expiry_s == NEVER else session.expiry_s,

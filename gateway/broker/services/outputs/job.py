@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.output import TYPES, OutputRow
+from gateway.common.settings.known_links import link_file
 from gateway.common.util.extras import install_command
 
 _SAFE_PATH: Final = ["-P"] if sys.flags.safe_path else []
@@ -24,7 +25,8 @@ class Job(NamedTuple):
 
     def pickled(self) -> bytes:
         """The broker reads the payloads, so the reading options stay behind. A time zone could not be pickled."""
-        return pickle.dumps(self._replace(row=dataclasses.replace(self.row, values=DEFAULTS)))
+        row = dataclasses.replace(self.row, values=DEFAULTS, link_file=link_file(self.data_dir, self.row.name))
+        return pickle.dumps(self._replace(row=row))
 
 
 def missing_library(row: OutputRow) -> str:

@@ -207,7 +207,7 @@ class Upstream:
             if rest is None and not node.notices.next_server:
                 return
             if not self.sparkplug.commands:
-                raise PayloadError("commands = false")
+                raise PayloadError("the host may not write; sparkplug.commands = true allows that")
             if age_ms > (self.command_expiry_ms or 1000 * self.row.keep_alive_s):
                 raise PayloadError(f"the link was stalled, so it may be {age_ms // 1000} s old")
             if rest is not None and not turn.router.port(BridgePort).command(str(node.id), topic, rest, turn.now()):

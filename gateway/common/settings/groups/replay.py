@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+from collections.abc import Mapping
 from typing import Final, final
 
 from gateway.common.settings.entry import RowError, group, setting
@@ -40,7 +41,7 @@ class SparkplugRow:
     legacy_state: bool = row_key(Boolean(), False)
     history: str = row_key(_HISTORY, LIVE_FIRST)
     replay_window_ms: int = row_key(_WINDOW, "2m", name="replay_window")
-    commands: bool = row_key(Boolean(), True)
+    commands: bool = row_key(Boolean(), False)
     stand_in: bool = row_key(Boolean(), False)
     nodes: tuple[str, ...] = row_key(NODE_NAMES, [])  # empty = all
     keep_timestamps: bool = row_key(Boolean(), False)
@@ -48,6 +49,20 @@ class SparkplugRow:
 
 
 KEYS: Final = keys_of(SparkplugRow)
+
+
+def lacks_commands_key(uplink: Mapping[str, object]) -> bool:
+    """Tell whether an uplink's row forwards Sparkplug, and does not say whether the host may write."""
+    table = uplink.get("sparkplug")
+    return table is True or (isinstance(table, dict) and "commands" not in table)
+
+
+def with_commands_key(uplink: Mapping[str, object], commands: bool) -> dict[str, object]:
+    """Write the choice out, unless the row has made it."""
+    if not lacks_commands_key(uplink):
+        return dict(uplink)
+    table = uplink["sparkplug"]
+    return {**uplink, "sparkplug": (table if isinstance(table, dict) else {}) | {"commands": commands}}
 
 
 @final

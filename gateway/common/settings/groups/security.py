@@ -9,6 +9,7 @@ from pathlib import Path
 from gateway.common.base.acl import Rule
 from gateway.common.settings.effects import Effect
 from gateway.common.settings.entry import core_setting, group, setting
+from gateway.common.settings.groups.bridge import AUTO, AutoBoolean
 from gateway.common.settings.kinds import Boolean, Choice, Duration, FilePath, Integer
 from gateway.common.settings.realm_kinds import RealmRow, Realms
 from gateway.common.settings.rule_kinds import ORIGINS, AclRules, Rates
@@ -29,11 +30,11 @@ class SecuritySettings:
     password_file: Path | None = setting(
         "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir.", restart=True
     )
-    console_login: bool = setting(
+    console_login: bool | str = setting(
         "console.login",
-        Boolean(),
-        False,
-        "Require an admin's password for each action on the console of an appliance.",
+        AutoBoolean(),
+        AUTO,
+        "Require an admin's password for each action on the console of an appliance; auto = once an admin exists.",
     )
     websocket_origins: list[str] = setting(
         "websocket.origins",

@@ -27,10 +27,12 @@ _BY_SQLSTATE: Final = {
     "57P02": failures.UNREACHABLE,  # crash_shutdown
     "57P03": failures.UNREACHABLE,  # cannot_connect_now
 }
+OLD_LIBPQ: Final = "the client library is older than libpq 16, and cannot refuse to send a plain password"
 _OF_POOLER: Final = "08P01"  # PgBouncer's SQLSTATE for all its errors
 # For a failed connection, libpq gives only its own words and the server's. The first match counts.
 _BY_WORDS: Final = (
     (failures.WRONG_HOST_NAME, r"does not match host name"),
+    (failures.WEAK_LOGIN, r"authentication method requirement|older than libpq 16"),
     (failures.NO_TLS, r"server does not support ssl"),
     (failures.UNTRUSTED, r"certificate verify failed|root certificate"),
     (failures.TOO_MANY_CONNECTIONS, r"too many (clients|connections)|connection slots|no more connections"),

@@ -11,14 +11,17 @@ from typing import Any, Final, final
 import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.settings.known_links import PLAIN, KnownLink, key_of, note_link
 from gateway.common.settings.postgresql_url import parse_postgresql_url
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
 from gateway.common.util.connection_errors import cause_of_error
 from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
-from gateway.connectors.outputs.postgresql.causes import cause_of, certificate_error
+from gateway.connectors.outputs.postgresql.causes import OLD_LIBPQ, cause_of, certificate_error
+from gateway.connectors.outputs.postgresql.protection import AT_LEAST, protection_for
 
 CONNECT_S_MAX: Final = 10
+_LIBPQ_WITH_REQUIRE_AUTH: Final = 160_000
 GRACE_S: Final = 2.0  # for the server to report its own timeout, which names the cause
 LOCK_WAIT_SHARE: Final = 0.8  # of the timeout, so that a lock has another SQLSTATE than a slow statement
 # TimescaleDB's limit would refuse the correction of compressed rows. The size of a batch is limit enough.
@@ -64,7 +67,7 @@ class Session:
         unanswered: list[Failure] = []
         for host, port in parse_postgresql_url(self._row.url).servers:
             try:
-                return psycopg.connect(host=host, port=port, **options)
+                return self._connect_to(host, port, options)
             except psycopg.Error as error:
                 failure = self._failure_to_connect(error, host, port, options["connect_timeout"])
                 (refused if _is_from_server(error) else unanswered).append(failure)
@@ -73,6 +76,26 @@ class Session:
         # Among several servers, a standby is no fault.
         cause = next((failure.cause for failure in found if failure.cause != failures.READ_ONLY), failures.READ_ONLY)
         raise UnavailableError(reason, cause) if refused else UnreachableError(reason, cause)
+
+    def _connect_to(self, host: str, port: int, options: dict[str, Any]) -> Connection:
+        """Offer the strongest method of login first, and note what the server has taken."""
+        sslmode, methods = protection_for(self._row, host, port)
+        if psycopg.pq.version() < _LIBPQ_WITH_REQUIRE_AUTH:
+            if PLAIN not in methods and self._row.password:
+                raise psycopg.OperationalError(OLD_LIBPQ)
+            methods = (PLAIN,)
+        for method in methods:
+            chosen = {"host": host, "port": port, "sslmode": sslmode, "require_auth": AT_LEAST[method]}
+            try:
+                connection = psycopg.connect(**options | chosen)
+                break
+            except psycopg.Error as error:
+                if method == methods[-1] or cause_of(error) != failures.WEAK_LOGIN:
+                    raise
+        if (file := self._row.link_file) is not None:
+            link = KnownLink(connection.pgconn.ssl_in_use, method if connection.pgconn.used_password else "")
+            note_link(file, key_of(self._row.url, host, port), link)
+        return connection
 
     def _failure_to_connect(self, error: psycopg.Error, host: str, port: int, timeout_s: float) -> Failure:
         reason, cause = self.reason_of(error), cause_of(error)
@@ -122,7 +145,6 @@ def connection_options(row: OutputRow) -> dict[str, Any]:
         "dbname": row.database_name,
         "user": row.login,
         "password": row.password,
-        "sslmode": mode,
         "sslrootcert": str(row.ca or system_cas) if row.ca or mode.startswith("verify") else None,
         "gssencmode": "disable",
         "connect_timeout": min(CONNECT_S_MAX, row.timeout // 1000),

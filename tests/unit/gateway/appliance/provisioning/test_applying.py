@@ -309,3 +309,41 @@ def test_the_settings_of_raspberry_pi_imager_are_reported_until_they_are_deleted
     for name in ("user-data", "network-config"):
         (places.fat / name).unlink()
     assert start(places).errors == [] and not (places.fat / "forebay-errors.txt").exists()
+
+
+SECRETS_IN_LISTS_AND_ADDRESSES = f"""[settings]
+alarms.webhook = "https://hooks.example/services/hook-secret"
+alarms.smtp_password = 5
+
+[[settings.input]]
+name = "mixer"
+address = "opc.tcp://plc.example"
+user = "gateway"
+password = "plc-secret"
+trust = "{"ab" * 32}"
+tags = "name,address\\nSpeed,ns=2;s=Speed"
+
+[[uplink]]
+name = "cloud"
+addresses = ["wss://cloud.example/mqtt?token=cloud-secret"]
+rules = [{{ direction = "out", filter = "plant/#" }}]
+"""
+
+
+def test_each_stored_secret_is_erased_and_outlasts_later_edits(places: Places) -> None:
+    def stored():
+        settings = load(SettingsOrigins(places.settings), {})
+        return settings.alarms_webhook, settings.input[0].password, str(settings.uplink[0].addresses[0])
+
+    [error] = start(places, SECRETS_IN_LISTS_AND_ADDRESSES).errors
+    secrets = stored()
+    assert "smtp_password" in error and all("-secret" in secret for secret in secrets)
+    assert "-secret" not in card(places)
+
+    edited = card(places).replace("alarms.smtp_password = 5", "").replace("Speed,", "Rate,")
+    edited = edited.replace('?***"]', '?***", "mqtts://spare.example"]')
+    assert start(places, edited).errors == []
+    assert stored() == secrets and "Rate," in places.settings.read_text() and "spare" in places.settings.read_text()
+
+    [error] = start(places, edited.replace("hooks.example", "other.example")).errors
+    assert "type it again" in error and stored() == secrets

@@ -145,7 +145,7 @@ def test_two_rows_with_the_same_name_are_both_rejected() -> None:
 
 
 def test_wiping_the_provisioning_file_removes_only_passwords() -> None:
-    left = wiped(FULL, lambda key, table: False)
+    left = wiped(FULL, lambda section, name: True)
     assert b"secret" not in left
     assert left.count(b'password = ""') == 4
     assert [line for line in left.splitlines() if b"password" not in line] == [
@@ -154,13 +154,13 @@ def test_wiping_the_provisioning_file_removes_only_passwords() -> None:
 
 
 def test_entry_that_failed_to_apply_keeps_its_password_in_the_file() -> None:
-    left = wiped(FULL, lambda key, table: key == "uplink" and table["name"] == "cloud")
+    left = wiped(FULL, lambda section, name: (section, name) != ("uplink", "cloud"))
     assert b"uplink-secret" in left
     assert left.count(b"secret") == 1
 
 
 def test_wiping_clears_password_settings_but_keeps_password_file_paths() -> None:
-    left = wiped(b'[settings.http]\nproxy_password = "abc"\npassword_file = "/x"\n', lambda key, table: False)
+    left = wiped(b'[settings.http]\nproxy_password = "abc"\npassword_file = "/x"\n', lambda section, name: True)
     assert left == b'[settings.http]\nproxy_password = ""\npassword_file = "/x"\n'
 
 

@@ -57,7 +57,7 @@ def test_open_console_records_its_actions(places: Places) -> None:
 
 
 def test_each_action_of_a_locked_console_needs_an_admin(places: Places) -> None:
-    assert boot(places, ADMIN.format("secret of boss") + OPERATOR + LOCKED) == []
+    assert boot(places, ADMIN.format("secret of boss") + OPERATOR) == []
     console = Console(places)
     assert console.type("r", "boss", "secret of boss", "y") == "rebooting"
     for key, user, password in (("a", "boss", "x"), ("u", "ann", "secret of ann"), ("f", "secret of boss", "")):
@@ -72,6 +72,11 @@ def test_each_action_of_a_locked_console_needs_an_admin(places: Places) -> None:
         ("the user boss", "system.reboot", "ok"),
     ]
     assert "secret" not in "".join(path.read_text() for path in places.data.glob("audit*"))
+
+
+def test_the_owner_can_leave_the_console_open(places: Places) -> None:
+    assert boot(places, ADMIN.format("secret of boss") + "[settings]\nconsole.login = false\n") == []
+    assert Console(places).type("r", "y") == "rebooting"
 
 
 def test_failures_lock_the_console_for_a_while(places: Places) -> None:

@@ -36,8 +36,16 @@ def boot(root, card=None, encoding="utf-8"):
     return apply(places, contextlib.nullcontext, utc_ms(), "stamp").errors
 
 
+@pytest.mark.parametrize(
+    ("card", "locked"), [(None, True), ('hostname = "a"', True), ("lock_publishers = false", False)]
+)
+def test_the_first_boot_locks_unless_the_card_says_otherwise_and_a_later_boot_does_not(root, card, locked):
+    assert boot(root, card) == [] and is_locked(root) == locked
+    Updater(root).unlock_publishers()
+    assert boot(root) == [] and not is_locked(root)
+
+
 def test_only_a_plain_false_on_the_card_lifts_the_lock(root):
-    assert boot(root, 'hostname = "line-4"') == [] and not is_locked(root)
     assert boot(root, "lock_publishers = true") == [] and is_locked(root)
     assert boot(root, "") == [] and is_locked(root)
     for wrong in ('lock_publishers = "false"', "lock_publishers = no", "[settings]\nlock_publishers = false"):

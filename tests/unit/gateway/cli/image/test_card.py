@@ -99,7 +99,6 @@ def test_flash_writes_the_card_file_and_its_companion_files(
     assert read(disk, "tls/plant.crt") == (tmp_path / "tls/plant.crt").read_bytes()
     assert forebay("image", "flash", source, str(disk), "--force", "disk", "--hostname", "line-5").code == 0
     without_example_name = SHIPPED.read_text().replace('# hostname = "line-4"\n', "")
-    without_example_name = without_example_name.replace("lock_publishers = true", "# lock_publishers=true")
     assert read(disk, "forebay.toml").decode() == f'hostname = "line-5"\n{without_example_name}'
 
 
@@ -117,20 +116,19 @@ def test_nothing_is_flashed_with_an_invalid_card_file(forebay: Forebay, tmp_path
 
 @needs_tools
 @pytest.mark.parametrize("options", ["", "--hostname line-4", "--card card.toml"])
-@pytest.mark.parametrize("lock", [None, True])
-def test_flash_locks_the_publishers_only_on_request(forebay, tmp_path, card, monkeypatch, options, lock):
+@pytest.mark.parametrize(("flag", "lock"), [("", None), ("--lock-publishers", True), ("--no-lock-publishers", False)])
+def test_flash_lifts_the_lock_only_on_request(forebay, tmp_path, card, monkeypatch, options, flag, lock):
     source = image(tmp_path / "image", "dos")
     with monkeypatch.context() as patch:
         if not options:
             patch.setenv("PATH", "")  # without mtools
-        result = forebay(
-            "image", "flash", str(source), "disk", *options.split(), *(["--lock-publishers"] if lock else [])
-        )
+        result = forebay("image", "flash", str(source), "disk", *options.split(), *flag.split())
     written = parse(read(tmp_path / "disk", "forebay.toml"))
-    assert (result.code, written.errors, written.lock_publishers) == (0, [], lock)
+    assert (result.code, written.errors) == (0, [])
+    assert (written.lock_publishers is False) == (lock is False)
 
 
 def test_flash_says_if_the_image_has_no_lock(forebay, tmp_path):
     (tmp_path / "image").write_bytes(bytes(4096))
-    result = forebay("image", "flash", "image", "disk", "--lock-publishers")
-    assert result.code == 1 and "written, but not locked" in result.err
+    result = forebay("image", "flash", "image", "disk", "--no-lock-publishers")
+    assert result.code == 1 and "has no lock" in result.err
