@@ -35,7 +35,6 @@ def run(
 
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
-    os.umask(UMASK)
     sources = sources_from(config, data_dir, listen, sets, running=False)
     if sources.folder is not None:
         work_in(sources.folder)
@@ -43,6 +42,7 @@ def run(
         from gateway.cli.local_run import prepare  # a service does not need it
 
         sources = prepare(sources)
+    own_umask = os.umask(UMASK)
     try:
         settings = load(sources)
         if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
@@ -50,6 +50,8 @@ def run(
     except (SettingsError, StoreError, OSError):
         if not is_supervised(os.environ):  # otherwise the broker meets the same error, and keeps management running
             raise
+    finally:
+        os.umask(own_umask)  # the broker sets it again
     # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it
     line = [sys.executable, *path, "-m", "gateway.broker.server.broker", sources.encoded()]

@@ -169,7 +169,9 @@ def show(
             raise UsageError(f"{'--move-sql' if move_sql else '--sql'}: {name} is no PostgreSQL database")
         typer.echo(script, nl=False)
         return
-    rows: list[tuple[str, object]] = [("state", _state(found)), ("link", found.get("link", ""))]
+    rows: list[tuple[str, object]] = [("state", _state(found))]
+    if link := found.get("link"):
+        rows.append(("link", link))
     if status := found["status"]:
         if status["state"] == FAILING and status["error"]:
             rows.append(("next step", remedy_for(status.get("error_code"))))

@@ -332,7 +332,7 @@ class PgBouncer(Database):
         (self.folder / "users").write_text(f'"{USER}" "{PASSWORD}"\n')
         (self.folder / "ini").write_text(
             f"[databases]\nplant = host=127.0.0.1 port={target_port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
-            f"listen_port = {self.port}\nunix_socket_dir =\nauth_type = plain\nauth_file = users\n"
+            f"listen_port = {self.port}\nunix_socket_dir =\nauth_type = md5\nauth_file = users\n"
             "pool_mode = transaction\nserver_login_retry = 0.2\nserver_round_robin = 1\n"
         )
 

@@ -13,7 +13,7 @@ from gateway.common.status import failures
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.manage.delivery import link_security
-from tests.support.peers.databases import PASSWORD, USER
+from tests.support.peers.databases import PASSWORD, USER, PgBouncer
 
 pytestmark = pytest.mark.needs("postgres")
 ELSEWHERE = "127.1"  # an address of this computer that the gateway takes for another
@@ -39,9 +39,9 @@ class Server:
         database.settings |= {"hba_file": rules, "ssl": tls, "ssl_cert_file": self.key, "ssl_key_file": self.key}
         database.start()
 
-    def result(self, query="", host="127.0.0.1", **keys):
+    def result(self, query="", host="127.0.0.1", port=None, **keys):
         """Return the cause of a refusal, or what the pages say of the link."""
-        url = f"postgresql://{host}:{self.database.port}/plant{query}"
+        url = f"postgresql://{host}:{port or self.database.port}/plant{query}"
         given = {"name": "db", "type": "postgresql", "url": url, "topics": ["#"], "user": USER, "password": PASSWORD}
         row = dataclasses.replace(Outputs().row(given | keys, "output"), link_file=link_file(self.folder, "db"))
         with contextlib.closing(open_connections(row, "north")[0]) as client:
@@ -70,6 +70,12 @@ def test_another_computer_needs_tls_or_the_owners_choice(server):
     assert server.result("?sslmode=disable", ELSEWHERE) == server.result() == link_security.PLAIN
     server.offer("md5", tls=True)
     assert server.result(host=ELSEWHERE) == link_security.UNVERIFIED
+
+
+@pytest.mark.needs("pgbouncer")
+def test_pgbouncer_works(server):
+    with PgBouncer(server.database.port) as pooler:
+        assert server.result(port=pooler.port) == link_security.PLAIN
 
 
 @pytest.mark.parametrize("keys", [{}, {"strict_link": False}], ids=["new", "of an earlier release"])

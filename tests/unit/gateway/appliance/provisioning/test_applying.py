@@ -313,7 +313,7 @@ def test_the_settings_of_raspberry_pi_imager_are_reported_until_they_are_deleted
 
 SECRETS_IN_LISTS_AND_ADDRESSES = f"""[settings]
 alarms.webhook = "https://hooks.example/services/hook-secret"
-alarms.smtp_password = 5
+log.level = 5
 
 [[settings.input]]
 name = "mixer"
@@ -321,7 +321,8 @@ address = "opc.tcp://plc.example"
 user = "gateway"
 password = "plc-secret"
 trust = "{"ab" * 32}"
-tags = "name,address\\nSpeed,ns=2;s=Speed"
+tags = '''name,address
+Speed,ns=2;s=Speed'''
 
 [[uplink]]
 name = "cloud"
@@ -336,11 +337,12 @@ def test_each_stored_secret_is_erased_and_outlasts_later_edits(places: Places) -
         return settings.alarms_webhook, settings.input[0].password, str(settings.uplink[0].addresses[0])
 
     [error] = start(places, SECRETS_IN_LISTS_AND_ADDRESSES).errors
+    assert "log.level" in error
     secrets = stored()
-    assert "smtp_password" in error and all("-secret" in secret for secret in secrets)
+    assert all("-secret" in secret for secret in secrets)
     assert "-secret" not in card(places)
 
-    edited = card(places).replace("alarms.smtp_password = 5", "").replace("Speed,", "Rate,")
+    edited = card(places).replace("log.level = 5", "").replace("Speed,", "Rate,")
     edited = edited.replace('?***"]', '?***", "mqtts://spare.example"]')
     assert start(places, edited).errors == []
     assert stored() == secrets and "Rate," in places.settings.read_text() and "spare" in places.settings.read_text()

@@ -10,7 +10,7 @@ import pytest
 from gateway.common.settings.groups.output import Outputs
 from gateway.connectors.outputs.database import RefusedValuesError, TooLargeError, UnavailableError, UnreachableError
 from gateway.connectors.outputs.postgresql.client import PostgreSql
-from gateway.connectors.outputs.postgresql.connection import connection_options
+from gateway.connectors.outputs.postgresql.protection import protection_for
 
 POINT = b",topic=line/1,metric=speed value=1.5,quality=192i 1\n"
 
@@ -106,4 +106,4 @@ def test_a_timeout_asks_for_a_smaller_batch(outcome_of):
 def test_only_libpq_url_verifies_as_little_as_libpq(query, ca, earlier, new):
     keys = {"name": "db", "type": "postgresql", "url": f"postgresql://ann@[::1]/a{query}", "topics": ["#"], "ca": ca}
     rows = [Outputs().row(keys | more, "output") for more in ({"libpq_url": False}, {})]
-    assert [connection_options(row)["sslmode"] for row in rows] == [earlier, new]
+    assert [protection_for(row, "::1", 5432).sslmode for row in rows] == [earlier, new]
