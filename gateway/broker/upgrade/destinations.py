@@ -67,6 +67,7 @@ def keep_shapes(settings: Settings, snapshot: Snapshot) -> None:
     """
     found = _shapes_to_keep(settings, snapshot)
     shapes = {table: {name: keys for name, keys in by_name.items() if keys} for table, by_name in found.items()}
+    shapes = {table: by_name for table, by_name in shapes.items() if by_name}
     settings.keep_shapes(shapes)
     if shapes != recorded_shapes(settings.data_dir):
         replace_durably(settings.data_dir / SHAPES_FILE, json.dumps(shapes, indent=1).encode(), 0o600)
