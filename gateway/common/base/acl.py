@@ -47,6 +47,7 @@ OPERATOR: Final = "operator"
 ANONYMOUS: Final = "$anonymous"
 SPARKPLUG_HOST: Final = "sparkplug-host"
 VIEW_ONLY: Final = "gateway-viewer"  # the role viewer, as it is stored
+_ALL_FOR_ANONYMOUS: Final = Rule(True, READ | WRITE, "#", ANONYMOUS)
 
 
 ROLES: Final[dict[str, list[Rule]]] = {
@@ -174,14 +175,16 @@ def _any_covers(filters: list[str], inner: str) -> bool:
 
 @final
 class Acl:
-    """All ACL rules. Any ``general`` rule (from the settings) makes deny the default for every client.
+    """All ACL rules. Any ``general`` rule (from the settings) makes deny the default for every client,
+    unless it is for the user ANONYMOUS.
 
     The per-user rules in ``own`` and the ``roles`` (by user name) restrict only the users that they name.
     """
 
     def __init__(self, general: list[Rule], own: list[Rule], roles: dict[str, str]) -> None:
         self.roles = roles
-        self.closed: bool = len(general) > 0  # a client without rules may do nothing
+        # If closed, a client without rules may do nothing.
+        self.closed: bool = any(rule.username != ANONYMOUS for rule in general)
         self._by_user: dict[str, list[Rule]] = {}
         self._others: list[Rule] = []
         for rule in general + own:
@@ -226,15 +229,18 @@ class Acl:
         return Permissions(username, client_id, self.rules_of_unverified(username, client_id))
 
     def of_network_client(self, username: str, client_id: str) -> Permissions | None:
-        """Like ``of_unverified``, on a network. Unless rules restrict anonymous clients, the client is a device."""
-        if self.of("", client_id) is not None:
-            return self.of_unverified(username, client_id)
-        denials = [rule for rule in self.rules_of(username, client_id) if not rule.allow]
+        """Like ``of_unverified``, on a network. The client is a device, unless rules restrict anonymous clients, or
+        allow them everything.
+        """
         of_login = [
             rule
             for rule in self._by_user.get(ANONYMOUS, [])
             if rule.role in ("", DEVICE) and (not rule.client_id or matches(client_id, rule.client_id))
         ]
+        has_all_rights = _ALL_FOR_ANONYMOUS in of_login and all(rule.allow for rule in of_login)
+        if has_all_rights or self.of("", client_id) is not None:
+            return self.of_unverified(username, client_id)
+        denials = [rule for rule in self.rules_of(username, client_id) if not rule.allow]
         return _of_device("", client_id, of_login + denials)
 
     def rules_of_unverified(self, username: str, client_id: str) -> list[Rule]:

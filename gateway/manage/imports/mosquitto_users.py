@@ -14,6 +14,7 @@ from gateway.manage.imports.mosquitto_access import Listener, Setter, refuse
 from gateway.manage.imports.mosquitto_file import AclLine, Line, located, read_acl, text_of
 
 STAYS_IN_USE: Final = "stays in use: the gateway must be able to read it"
+_ALL_FOR_ANONYMOUS: Final = [{"allow": "readwrite", "topic": "#", "username": ANONYMOUS}]
 _NO_RULES: Final = [{"deny": "readwrite", "topic": "#"}]
 _TRUSTED: Final = (
     "as in mosquitto, a client can state any user name and gets that user's rules, because there is no password file"
@@ -52,6 +53,8 @@ class UserConversion:
             self._set("password_file", str(self._password_file(main)), main.given["password_file"])
         if rules := self._rules(main):
             self._set("acl", rules, main.given["acl_file"])
+        elif open_listener := next(filter(_is_open_to_network, self._listeners), None):
+            self._set("acl", _ALL_FOR_ANONYMOUS, open_listener.given["allow_anonymous"])
         realms: list[tuple[_Realm, list[Listener]]] = []
         for listener in self._listeners:
             if "acl_file" in listener.given:
@@ -80,7 +83,7 @@ class UserConversion:
         if listener.needs_certificate and listener.names_by_certificate != first_mutual.names_by_certificate:
             options["certificate_user"] = "cn" if listener.names_by_certificate else "off"
         if rules != self._rules(main):
-            options["acl"] = rules
+            options["acl"] = _ALL_FOR_ANONYMOUS if _is_open_to_network(listener) else rules
         return options
 
     def _password_file(self, listener: Listener) -> Path | None:
@@ -170,6 +173,12 @@ def _widest(rule: AclLine) -> str:
     levels = rule.topic.split("/")
     named = [at for at, level in enumerate(levels) if rule.pattern and ("%u" in level or "%c" in level)]
     return "/".join([*levels[: named[0]], "#"]) if named else rule.topic
+
+
+def _is_open_to_network(listener: Listener) -> bool:
+    """Tell whether anybody on the network may do everything there. Without a rule, they would be devices here."""
+    is_local = listener.port == "0" or listener.host in ("localhost", "127.0.0.1", "::1")
+    return listener.admits_anonymous and "acl_file" not in listener.given and not is_local
 
 
 def _row(options: _Realm, members: list[Listener]) -> _Realm:

@@ -13,7 +13,6 @@ from gateway.broker.imports.table import ImportFileError
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN
-from gateway.common.base.acl import ANONYMOUS, READ, WRITE, Rule
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.wording import first_few
 from gateway.common.control import commands
@@ -78,24 +77,11 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
             # would get the new rules, and an uplink would queue messages before its own are imported.
             passwords = Passwords(old.passwords)
             gateway.draft.lasting.append("Imported users, files, sessions and messages stay.")
-
-            def add_logins() -> None:
-                passwords.put(hashes)
-                _keep_anonymous_rights(new)
-
             with warning_of_lockout(gateway, hashes):
-                result = save(gateway, text, dry_run, also=add_logins, reload=False)
+                result = save(gateway, text, dry_run, also=lambda: passwords.put(hashes), reload=False)
     if not dry_run:
         _restart(gateway)
     return {**result, "users": sorted(hashes), "database": content}
-
-
-def _keep_anonymous_rights(new: Settings) -> None:
-    """Let mosquitto's anonymous clients go on subscribing and publishing, which a device's rights would limit."""
-    if not new.acl and (new.allow_anonymous == "true" or new.listeners_anonymous):
-        access = Access(new.access_file)
-        with access.change():
-            access.add_rules([Rule(True, READ | WRITE, "#", ANONYMOUS)])
 
 
 def _restart(gateway: Gateway) -> None:
@@ -228,7 +214,7 @@ def _check_database(gateway: Gateway, new: Settings, data: bytes, spare: int) ->
 
 def _warn_of_lost_access(gateway: Gateway, old: Settings, new: Settings, imported: Mapping[str, str]) -> None:
     acl = Access(old.access_file).acl(new.acl)
-    if acl is not None and new.acl and not old.acl:
+    if acl is not None and acl.closed and not old.acl:
         users = [name for name in Passwords(old.passwords).names() if name not in imported and not acl.names(name)]
         if users:
             gateway.warn(f"mosquitto's ACL now also restricts these users, which have no role: {', '.join(users)}")

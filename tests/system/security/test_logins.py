@@ -227,6 +227,8 @@ def test_a_client_without_a_login_is_a_device_on_a_network(tmp_path, kind, right
         assert plant.effective("") == rights
         plant.run("acl allow read # --user $anonymous")
         assert plant.effective("") == rights | expected("application")
+        plant.run("acl allow readwrite # --user $anonymous")
+        assert plant.effective("") == set(ALLOWED)
 
 
 def test_the_first_admin_ends_the_free_web_access(tmp_path):
