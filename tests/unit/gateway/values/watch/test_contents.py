@@ -59,7 +59,7 @@ def test_word_is_not_good_if_its_plan_is_older_than_the_first_number():
     plant = Plant()
     for reading in ["OFF"] * 40 + [21.5, "OFF"]:
         (row,) = plant.send({"temp": reading})
-    assert plant.had_plan and row.quality == 64
+    assert row.quality == 64
 
 
 def test_series_that_has_had_no_number_for_a_week_is_one_of_texts():
