@@ -118,3 +118,28 @@ def test_an_upgrade_leaves_a_view_with_a_users_own_rule_alone(postgresql):
     postgresql.query("CREATE RULE mine AS ON INSERT TO forebay_values DO INSTEAD NOTHING")
     store(postgresql)
     assert postgresql.query("SELECT tgname FROM pg_trigger WHERE tgrelid = 'forebay_values'::regclass") == []
+
+
+QUOTED = 'value_string="215",value=21.5,quality=192i'
+OLD_COLUMNS = """\
+data.time, tag.gateway, tag.source, tag.name, data.value,
+    CASE WHEN data.value IS NOT NULL THEN data.value_text::numeric END AS value_integer, data.value_bool,
+    CASE WHEN data.value IS NULL THEN data.value_text END AS value_text, data.quality,
+    CASE WHEN data.quality IS NOT NULL THEN nullif(coalesce(data.note, tag.unit), '') END AS unit,
+    CASE WHEN data.quality IS NULL THEN data.note END AS error, data.tie, tag.part"""
+
+
+@pytest.mark.parametrize("layout", ["single", "moved", "partitioned", "old views"])
+def test_a_number_in_quotes_has_its_text_and_its_number(postgresql, monkeypatch, layout):
+    with monkeypatch.context() as earlier:
+        if layout == "old views":
+            earlier.setattr(schema, "_VIEW_COLUMNS", OLD_COLUMNS)
+        store(postgresql, [point(NOW, QUOTED)], partitioned=layout not in ("single", "moved"))
+    if layout == "moved":
+        postgresql.query(schema.move_to_partitions(row_of(postgresql)))
+    if layout == "old views":
+        assert postgresql.query("SELECT value FROM forebay_values") == [(21.5,)]
+        postgresql.query(schema.upgrade_view(schema.Names("forebay_values")))
+    postgresql.query("UPDATE forebay_values SET quality = 64")
+    for table in ["forebay_values"] + ["forebay_values_last"] * (layout != "single"):
+        assert postgresql.query(f"SELECT value, value_integer, value_text FROM {table}") == [(21.5, None, "215")]

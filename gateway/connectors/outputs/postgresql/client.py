@@ -187,7 +187,7 @@ class PostgreSql:
             ) from None
 
     def maintain(self) -> str:
-        """Create next month's partition in good time, drop the old ones, and make a read-only view writable."""
+        """Create next month's partition in good time, drop the old ones, and bring an old view up to date."""
         names, keep = self._names, self._row.retention
         if not self._statements.is_partitioned:
             move = f"forebay output show {self._row.name} --move-sql"

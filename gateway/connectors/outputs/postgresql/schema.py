@@ -18,8 +18,10 @@ PARTITIONS_MAX: Final = 300  # from then on, only recent months get one
 _STEM_CHARS_MAX: Final = 48  # PostgreSQL cuts a name off after 63
 _VIEW_COLUMNS: Final = """\
 data.time, tag.gateway, tag.source, tag.name, data.value,
-    CASE WHEN data.value IS NOT NULL THEN data.value_text::numeric END AS value_integer, data.value_bool,
-    CASE WHEN data.value IS NULL THEN data.value_text END AS value_text, data.quality,
+    CASE WHEN data.value IS NOT NULL AND left(data.value_text, 1) <> ' ' THEN data.value_text::numeric END
+        AS value_integer, data.value_bool,
+    CASE WHEN data.value IS NULL THEN data.value_text
+        WHEN left(data.value_text, 1) = ' ' THEN substr(data.value_text, 2) END AS value_text, data.quality,
     CASE WHEN data.quality IS NOT NULL THEN nullif(coalesce(data.note, tag.unit), '') END AS unit,
     CASE WHEN data.quality IS NULL THEN data.note END AS error, data.tie, tag.part"""
 _VIEW_COLUMN_COUNT: Final = 13
@@ -93,7 +95,7 @@ def create_partitioned(names: Names) -> str:
             tie        integer NOT NULL,
             quality    integer,
             value_bool boolean,
-            value_text text, -- beside a value: the digits of an integer beyond 2^53
+            value_text text, -- beside a value: the digits of an integer beyond 2^53, or a space and its text
             note       text  -- the unit if it is not the tag's; without a quality: the error
         )"""
     return f"""\
@@ -208,13 +210,14 @@ DECLARE
     new_tag_id bigint := {_tag_id_of("new")};
     old_tag_id bigint;
     tag record;
-    new_text text := coalesce(new.value_integer::text, new.value_text);
+    new_text text := {text_of("new")};
     new_note text;
 BEGIN
     IF num_nulls(new.time, new.gateway, new.source, new.name, new.tie, new.part) > 0 THEN
         RAISE not_null_violation USING MESSAGE = 'a row needs time, gateway, source, name, tie and part';
-    ELSIF new.value IS NOT NULL AND new.value_text IS NOT NULL THEN
-        RAISE check_violation USING MESSAGE = 'a row cannot have both value and value_text';
+    ELSIF new.value IS NOT NULL AND new.value_text IS NOT NULL
+        AND (new.value_integer IS NOT NULL OR new.value_text !~ '^-?[0-9]+([.][0-9]+)?$') THEN
+        RAISE check_violation USING MESSAGE = 'a row can have both value and value_text only for a number in quotes';
     ELSIF new.value IS NULL AND new.value_integer IS NOT NULL THEN
         RAISE check_violation USING MESSAGE = 'a row with value_integer also needs value';
     ELSIF new.quality IS NULL AND new.unit IS NOT NULL THEN
@@ -243,17 +246,24 @@ END """
 
 
 def upgrade_view(names: Names) -> str:
-    """Return one statement that makes a view without triggers writable, if the login owns it.
+    """Return one statement that makes an old view writable, and lets it show the text of a number in quotes.
 
-    A view to which somebody has added a trigger, a rule or a column is left as it is.
+    The login must own the views. Those to which somebody has added a trigger, a rule or a column are left as they are.
     """
+    is_unchanged = f"""relkind = 'v' AND relnatts = {_VIEW_COLUMN_COUNT}
+        AND pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'CREATE')
+        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = named.oid AND tgname <> 'write_row')
+        AND NOT EXISTS (SELECT FROM pg_rewrite
+            WHERE ev_class = named.oid AND rulename NOT IN ('_RETURN', 'delete_rows'))"""
+    hides_texts = """reloptions IS NULL AND strpos(pg_get_viewdef(named.oid), 'value_text)::numeric') > 0
+        AND strpos(pg_get_viewdef(named.oid), 'substr(') = 0"""
     return f"""\
 DO $upgrade$ BEGIN
-IF (SELECT relkind = 'v' AND relnatts = {_VIEW_COLUMN_COUNT}
-        AND pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'CREATE')
-        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = named.oid)
-        AND NOT EXISTS (SELECT FROM pg_rewrite
-            WHERE ev_class = named.oid AND rulename NOT IN ('_RETURN', 'delete_rows'))
+IF (SELECT count(*) = 2 FROM pg_class AS named
+    WHERE oid IN (to_regclass('{names.values}'), to_regclass('{names.last}')) AND {is_unchanged} AND {hides_texts})
+THEN
+{_views(names)}{_make_view_writable(names)}\
+ELSIF (SELECT {is_unchanged} AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = named.oid)
     FROM pg_class AS named WHERE oid = to_regclass('{names.values}'))
 THEN
 {_make_view_writable(names)}END IF;
@@ -390,7 +400,7 @@ INSERT INTO {names.tags}
 SELECT {_tag_id_of("old")}, gateway, source, name, part, max(unit)
 FROM {names.old} AS old GROUP BY gateway, source, name, part;
 INSERT INTO {names.data}
-SELECT time, tag.id, value, tie, quality, value_bool, coalesce(value_integer::text, value_text), {note_of("old")}
+SELECT time, tag.id, value, tie, quality, value_bool, {text_of("old")}, {note_of("old")}
 FROM {names.old} AS old JOIN {names.tags} AS tag USING (gateway, source, name, part);
 COMMIT;
 ANALYZE {names.tags}, {names.data};
@@ -403,6 +413,12 @@ def _tag_id_of(given: str) -> str:
         f"convert_to({given}.{column}::text, 'UTF8')" for column in ("gateway", "source", "name", "part")
     )
     return f"('x' || left(encode(sha256({key}), 'hex'), 16))::bit(64)::bigint"
+
+
+def text_of(given: str) -> str:
+    """Return the expression for a narrow row's ``value_text``. A space tells a number's text from its exact digits."""
+    text = f"CASE WHEN {given}.value IS NULL THEN {given}.value_text ELSE ' ' || {given}.value_text END"
+    return f"coalesce({given}.value_integer::text, {text})"
 
 
 def note_of(given: str) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.connectors.outputs.postgresql.schema import KEY, Names, note_of
+from gateway.connectors.outputs.postgresql.schema import KEY, Names, note_of, text_of
 
 LOCK_NOT_AVAILABLE: Final = "55P03"  # this SQLSTATE stands in place of the reason of a row that has met a lock
 TYPES: Final = {
@@ -59,7 +59,7 @@ class Statements:
             return f"SELECT {_TIME}, {gateway} AS gateway, source, name, part, {self._reading}{more} FROM {given}"
         return f"""\
 SELECT {_TIME}, tag_id, value, quality, value_bool,
-    coalesce(value_integer::text, value_text) AS value_text, {note_of("given")} AS note{more}
+    {text_of("given")} AS value_text, {note_of("given")} AS note{more}
 FROM {given} JOIN {self._names.tags} AS tag ON tag.id = tag_id"""
 
     def _insert(self, rows: str, may_exist: bool = True) -> str:
