@@ -24,6 +24,7 @@ from tests.system.relay import Relay
 ROUNDS = int(os.environ.get("FOREBAY_RESTARTS", "2"))
 EVENTS_PER_S = 200  # of all devices
 EVENTS_PER_ROUND = 30  # of each device, that arrive before the next disturbance
+EVENTS_AHEAD_MAX = 120  # of each device, after a disturbance; on a busy machine, a longer backlog would never end
 
 pytestmark = pytest.mark.timeout(300 + 60 * ROUNDS)
 
@@ -54,6 +55,7 @@ class Plant(ConfiguredGateway):
     def __init__(self, folder, database):
         super().__init__(folder)
         self.database, self.devices, self.sent = database, [], 0
+        self._sent_max = 0
         self._must_stop, self._sending = threading.Event(), threading.Thread(target=self._send, daemon=True)
         (folder / "password").write_text(PASSWORD)
         self.run(f"output add postgresql history {database.url()} --database plant {database.login} -t 'plant/#'")
@@ -69,6 +71,8 @@ class Plant(ConfiguredGateway):
 
     def _send(self):
         while not self._must_stop.wait(len(self.devices) / EVENTS_PER_S):
+            if self.sent >= self._sent_max:
+                continue
             for device in self.devices:
                 device.send([b'{"n":%d}' % self.sent])
             self.sent += 1
@@ -78,8 +82,12 @@ class Plant(ConfiguredGateway):
 
         MQTT.js itself discards new messages if its connection ends while it still repeats old ones.
         """
-        self.await_rows(self.sent + EVENTS_PER_ROUND)
+        number = self.sent + EVENTS_PER_ROUND
+        self._sent_max = number + 1
+        self.await_rows(number)
         self.await_devices()
+        self._sent_max += EVENTS_AHEAD_MAX
+        self.await_rows(number + 1)  # so the disturbance comes while all devices send
 
     def await_devices(self):
         self.until(lambda: all(device.is_connected() for device in self.devices), "the devices are connected")
