@@ -11,6 +11,7 @@ from mypy_extensions import i64
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.core.model.session import Connection, Route
+from gateway.broker.core.outbound.ownership import acting_login
 from gateway.broker.features.conversion.plain_values import is_decoded_topic, plain_reading, put_rows
 from gateway.broker.features.conversion.state import ConversionState, conversion_of
 from gateway.common.base.carried_decisions import encode_hints, ends_in
@@ -51,7 +52,8 @@ def decide_hints(core: Core, connection: Connection | None, route: Route, messag
         decide_for_login(core, "", route, message, False, now)
     elif not connection.stamping.takes_decisions:  # otherwise its first gateway has decided
         session = connection.session
-        decide_for_login(core, "" if session is None else session.user or "", route, message, False, now)
+        login = "" if session is None else acting_login(core, session, route.name)
+        decide_for_login(core, login, route, message, False, now)
 
 
 def decide_for_login(core: Core, login: str, route: Route, message: Message, is_will: bool, now: i64) -> None:
