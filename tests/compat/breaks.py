@@ -42,6 +42,7 @@ OF_INTERFACE: dict[str, str] = {
     r"cli forebay source replace --finish ": "`source replace --finish`",
     r"operation POST /sources/replace \(finish\)": "API's `finish`",
     r"(doctor-code|problem) former_device_sends\b": "`former_device_sends`",
+    r"(doctor-code|problem) values_misread\b": "`values_misread`",
     r"problem collector_window_full ": "A collector behind a fixed window",
 }
 
