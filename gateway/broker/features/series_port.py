@@ -16,6 +16,7 @@ from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.conversion.receivers import receiver_of_values
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.tied_series import tie_source
+from gateway.common.base.carried_decisions import encode_hints
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.values.model import Value
 
@@ -37,7 +38,9 @@ class SeriesPort:
         for topic, first in conversion_of(core).value_samples.by_topic.items():
             if is_wanted(topic):
                 sample = first if first.latest is None else first.latest
-                found.append(_kept(topic, sample.payload, sample.offset, sample.arrived, sample.synchronised))
+                message = _kept(topic, sample.payload, sample.offset, sample.arrived, sample.synchronised)
+                message.add_property(encode_hints(sample.hints))
+                found.append(message)
         for source in core.nodes.sources.values():
             if source.births and is_wanted(source.topic):
                 birth = source.births[-1]

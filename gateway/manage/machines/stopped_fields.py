@@ -195,7 +195,10 @@ def _read(stored: StoredMessage, values: StoredValues, rules_of: RulesOf, today:
     is_replaced = has_left and any(own.for_series(stored_topic) for own in today.tag_sets)
     if not place.ends and not is_replaced:
         rules = rules_of(topic, place._replace(for_options=0, for_tags=0, arrived=0))
-    addresses = {tagged.name: read.name for read, tagged in values.pairs(stored, topic, rules)}
+    addresses = {  # a device's prefix is no change of its fields
+        tagged.name.removeprefix(f"{read.prefix}/" if read.prefix else ""): read.address()
+        for read, tagged in values.pairs(stored, topic, rules)
+    }
     sample = _Sample(stored.message.offset, stored.arrived, data_topic(topic), addresses, bool(place.ends))
     return data_topic(rules.stored_topic(topic)), sample
 

@@ -7,23 +7,18 @@ import random
 import re
 import shutil
 import time
-from datetime import datetime
 
 import pytest
 
-from gateway.common.auth.passwords import Passwords
 from tests.property.rows.expected import faults_of
 from tests.property.rows.machines import plant_of
 from tests.support.aged import life
+from tests.support.aged.two_gateways import TOPICS, line_settings, make_central, milliseconds
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.process.harness import free_port
 
 SEEDS = int(os.environ.get("FOREBAY_SEEDS", "20"))
 PLANTS_PER_GATEWAY = 100
-TOPICS = ("plant/#", "spBv1.0/g/#")
-DATABASE = life.collector_settings("db", *TOPICS).replace(
-    "topics =", 'product = "telegraf"\nvalues = true\nexact_times = true\ntopics ='
-)
 POINT = re.compile(r"topic=(?:plant|uns/g)/(\w+)\S*,metric=(\w+) value=(\d+)\S* (\d+)")
 
 
@@ -42,10 +37,6 @@ def exported_rows(text):
     }
 
 
-def milliseconds(text):
-    return round(1000 * datetime.fromisoformat(text).timestamp())
-
-
 def check_machines(rows, machines, possible_doubles):
     """Each message is found whole and none is lost, unless the crash has met a clock that was set back."""
     doubled = 0
@@ -56,28 +47,6 @@ def check_machines(rows, machines, possible_doubles):
         assert faults.doubled == 0 or machine.clock != "none", (machine.name, faults)
         doubled += faults.doubled
     assert doubled <= possible_doubles
-
-
-def line_settings(port):
-    rules = ", ".join(f'{{ direction = "out", filter = "{topic}", qos = 1 }}' for topic in TOPICS)
-    return f"""{DATABASE}
-[[uplink]]
-name = "central"
-addresses = ["mqtt://127.0.0.1:{port}"]
-user = "line"
-password = "secret"
-queue_qos0 = true
-rules = [{rules}]
-"""
-
-
-def make_central(folder):
-    (folder / "data").mkdir(0o700, parents=True)
-    (folder / "forebay.toml").write_text(f"""data_dir = "{folder}/data"
-timestamp.trusted_users = ["line"]
-{DATABASE}""")
-    for user in ("line", "db"):
-        Passwords(folder / "data/passwd").add(user, b"secret")
 
 
 def produce(line, machines, rng):

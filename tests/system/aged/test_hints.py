@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 
 from gateway.common.base.carried_decisions import HINTS_KEY, WANTS_HINTS
 from gateway.common.base.stamp import REQUEST
-from tests.property.rows.test_rows import TOPICS, line_settings, make_central, milliseconds
 from tests.support.aged import life
+from tests.support.aged.two_gateways import TOPICS, line_settings, make_central, milliseconds
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.aged.virtual_outputs import virtual_outputs
 from tests.support.peers.memory_output import Database

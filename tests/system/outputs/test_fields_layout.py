@@ -44,7 +44,8 @@ def test_a_message_becomes_one_point_also_after_a_resend(site, database):
     assert points(database, "plant/steady") == [
         {"speed": sent["speed"], "count": sent["count"], "time": sent["timestamp"]} for sent in steady
     ]
-    states = [{"state": 1}, {"state:text": "off"}, {"state:bool": True}, {"state": 2.5}, {"state:quality": 192}]
+    word = {"state:text": "off", "state:quality": 64}
+    states = [{"state": 1}, word, {"state:bool": True}, {"state": 2.5}, {"state:quality": 0}]
     assert points(database, "plant/changing") == [fields | {"time": T + at} for at, fields in enumerate(states)]
     assert points(database, "plant/oven") == [{"time": T, "heat": 0, "heat:quality": 0, "heat:unit": "°C"}]
     assert points(database, "plant/broken")[0]["payload"] == '{"speed":'

@@ -913,3 +913,19 @@ def test_metric_stored_without_an_arrival_is_as_old_as_its_value():
     rig.stored[key] = json.dumps(state).encode()
     rig.restart()
     assert [rig.mapper.forget_stale("m", before) for before in (T, T + 1)] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("payload", "hints", "metrics"),
+    [
+        (b'{"meter_id":"m1","kwh":5}', b'{"by":"meter_id"}', {"m1/meter_id": GOOD, "m1/kwh": GOOD}),
+        (b"5", b'{"login":"left"}', {"left/data": GOOD}),
+        (b"OVER", b'{"words":["data"]}', {"data": 64}),
+        (b"", b'{"ended":["data"]}', {"data": BAD}),
+    ],
+)
+def test_mapping_of_values_follows_the_hints(payload, hints, metrics):
+    mapper = MapperRig(values=True).mapper
+    record = Record(1, "line/a/data", payload, arrived=T, clock="synchronised", hints=hints)
+    (samples,) = finish(mapper._read(mapper.targets.of(record.topic), record, T)).rounds
+    assert {name: sample.quality for name, sample in samples.items()} == metrics
