@@ -139,7 +139,7 @@ def test_denied_topic_is_reported_as_a_finding_and_not_as_a_flow(forebay: Foreba
 
 def test_collector_has_its_name_in_the_text_and_its_client_id_in_json(forebay: Forebay, tmp_path: Path) -> None:
     config = tmp_path / "named.toml"
-    config.write_text('[[collector]]\nname = "historian"\nclient_id = "3f2a"\ntopics = ["line/#", "oven/#"]\n')
+    config.write_text('[[collector]]\nname = "historian"\nclient_id = "3f2a"\ntopics = ["line/#"]\nkeep_queue = false')
     with (
         Broker(tmp_path / "var", arguments=["--config", str(config)]) as broker,
         Wire.connect(broker.port, "3f2a") as historian,
