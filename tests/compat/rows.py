@@ -79,7 +79,14 @@ def stored(influx, postgres):
     for row in rows:
         if (row.get("source") or row["tags"]["topic"], row.get("quality")) == ("plant/null", 0):
             row["quality"] = 192  # a null is now bad, but must keep its key
-    return sorted(({name: value for name, value in row.items() if value is not None} for row in rows), key=repr)
+    filled = ({name: value for name, value in row.items() if value is not None} for row in rows)
+    return sorted((row for row in filled if not _is_end_of_series(row)), key=repr)
+
+
+def _is_end_of_series(row):
+    """The node's death now adds a null row to each series, after its last dated message."""
+    is_null = row.get("quality") == 0 and not any(name.startswith("value") for name in row)
+    return is_null and (row.get("source") or row["tags"]["topic"]).startswith("uns/") and row["time"] > DEVICE_MS + 104
 
 
 def as_lines(rows):
