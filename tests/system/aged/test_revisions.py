@@ -70,27 +70,27 @@ def test_edit_of_a_stopped_gateway_begins_a_revision(plant):
 
 @only_new
 def test_resend_corrects_its_period_and_a_repair_keeps_that(plant):
-    send(plant, "1")
+    send(plant, "1kWh")
     since = plant.gateway.moment()
-    send(plant, "2")
+    send(plant, "2kWh")
     until = plant.gateway.moment()
-    send(plant, "3")
+    send(plant, "3kWh")
     plant.run("source set meter --quoted-numbers")
 
     assert plant.run("resend db --since 1h", None).err == ""
-    assert energy(plant) == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
+    assert energy(plant) == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh")]
     said = plant.run(f"resend db --since {since} --until {until} --reread meter").err
     assert "overwrites the rows of kwh" in said
-    assert energy(plant) == [("kwh", "1"), ("kwh", 2), ("kwh", "3")]
+    assert energy(plant) == [("kwh", "1kWh"), ("kwh", 2), ("kwh", "3kWh")]
     plant.restart()
     for database in ("db", "spare"):
         before, after = plant.repair(database)
         assert after == before
-    assert energy(plant, "spare") == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
+    assert energy(plant, "spare") == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh")]
 
     plant.run("undo")
     plant.run("resend db --since 1h --reread meter", None)
-    assert energy(plant) == [("kwh", "1"), ("kwh", "2"), ("kwh", "3")]
+    assert energy(plant) == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh")]
 
 
 @only_new

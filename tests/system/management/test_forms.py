@@ -413,12 +413,12 @@ def test_previews_show_a_live_message_as_text_and_save_nothing(site):
 
 
 def test_preview_applies_the_option_that_settles_a_doubt(site):
-    own = {"sample.topic": "q/t", "sample.payload": '{"level": "19.5"}'}
+    own = {"sample.topic": "q/t", "sample.payload": '{"level": "19.5 m"}'}
     for path in ("/collectors/add", "/sources/add"):
         page = done(site.admin.submit(path, own | {"preview": "1"}))
-        assert "A number is in quotes" in page.text and 'value="apply?quoted_numbers=on"' in page.html
+        assert "A number in quotes has a unit" in page.text and 'value="apply?quoted_numbers=on"' in page.html
         page = done(site.admin.submit(path, own | {"preview": "apply?quoted_numbers=on"}))
-        assert re.search(r"level\s+19.5", page.text) and "A number is in quotes" not in page.text
+        assert re.search(r"level\s+19.5", page.text) and "A number in quotes has a unit" not in page.text
         assert re.search(r'name="values.quoted_numbers"[^>]* checked', page.html)
 
 

@@ -7,7 +7,7 @@ from tests.system.outputs.stored_values import wait_for_mark
 from tests.system.outputs.traffic import Traffic, kill_and_start, lose_and_repair, write_history
 
 CHANGES = (  # each with the name and the value that the field "kwh" then gives
-    ("source set meter --device-field box", ("A7/kwh", "21.5")),
+    ("source set meter --device-field box", ("A7/kwh", "21.5 kWh")),
     ("source set meter --quoted-numbers", ("A7/kwh", 21.5)),
     ("output set history --no-value 21.5", ("A7/kwh", None)),
     ("source set meter --device-field hall", ("H1/kwh", None)),
@@ -15,14 +15,14 @@ CHANGES = (  # each with the name and the value that the field "kwh" then gives
 
 
 def reading(utc_ms):
-    return [("plant/meter", json.dumps({"box": "A7", "hall": "H1", "kwh": "21.5", "timestamp": utc_ms}).encode())]
+    return [("plant/meter", json.dumps({"box": "A7", "hall": "H1", "kwh": "21.5 kWh", "timestamp": utc_ms}).encode())]
 
 
 def test_dropped_database_gets_the_rows_that_it_had(site, database):
     site.add_output(database, "--json")
     site.run("source add meter --topic plant/meter --silence never")
     traffic = Traffic(site, reading)
-    expected = dict.fromkeys(traffic.goes_on(), ("kwh", "21.5"))
+    expected = dict.fromkeys(traffic.goes_on(), ("kwh", "21.5 kWh"))
     for command, row in CHANGES:
         site.until(lambda: {row.time_ms for row in database.rows()} >= expected.keys(), "the values are stored")
         write_history(site)

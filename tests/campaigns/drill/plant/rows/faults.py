@@ -92,7 +92,7 @@ def one_payload_unreadable(plant: Plant) -> Iterator[Effect]:
 def numbers_quoted(plant: Plant) -> Iterator[Effect]:
     machine = plant.chance.choice([plant.oven, plant.meter])
     right = machine.format
-    machine.format = lambda value, utc: json.dumps(json.loads(right(value, utc)) | {"count": str(value)})
+    machine.format = lambda value, utc: json.dumps(json.loads(right(value, utc)) | {"count": f"{value}pcs"})
     yield Effect(("number_became_text",), machine.topic)
     machine.format = right
 
