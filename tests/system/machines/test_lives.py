@@ -189,6 +189,15 @@ def test_a_message_that_is_dated_before_the_end_leaves_no_bad_last_value(plant, 
     assert values(plant, "setpoint") == rows
 
 
+def test_a_machine_that_returns_with_one_heartbeat_ends_again(plant):
+    expect_oven(plant)
+    heartbeat = {"timestamp": now(plant), "setpoint": 180}
+    for _ in range(2):
+        plant.send("plant/oven/setpoint", heartbeat)
+        time.sleep(100)
+    assert values(plant, "setpoint") == [180, None, 180, None]
+
+
 def test_a_changed_tag_begins_with_the_newest_reading_and_not_with_a_late_buffer(plant):
     expect_oven(plant)
     plant.run("user add oven --generate")

@@ -42,7 +42,7 @@ STARVED_MS: Final = 3000  # a connection with pending acknowledgements is starve
 
 def on_publish(core: Core, connection: Connection, session: Session, packet: Publish, now: i64) -> None:
     """Process a PUBLISH, or buffer it under backpressure. Raises PacketError."""
-    if core.is_winding_down and packet.qos > 0 and not connection.is_input:
+    if core.is_winding_down and _is_left_to_publisher(connection, session, packet):
         _leave_to_publisher(core, connection, packet)
         return
     paused = connection.paused
@@ -66,9 +66,16 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     _update_reading(core, connection, session, paused, now)
 
 
+def _is_left_to_publisher(connection: Connection, session: Session, packet: Publish) -> bool:
+    """A copy of a message that was taken must be acknowledged too, or it would pass as new after the restart."""
+    if packet.qos == 0 or connection.is_input:
+        return False
+    return connection.has_ignored_publish or not session.policy.awaits_copy(packet.topic)
+
+
 def _leave_to_publisher(core: Core, connection: Connection, packet: Publish) -> None:
     """Ignore a PUBLISH that arrives during a stop. It gets no acknowledgement, so its publisher sends it again."""
-    connection.must_linger = True
+    connection.must_linger = connection.has_ignored_publish = True
     if packet.alias:
         publish.resolve_alias(core, connection, packet)  # a later QoS 0 message may use the alias
 

@@ -251,6 +251,7 @@ class Connection(BaseConnection):
         self.client_record: ClientHistory | None = None  # set at admission
         self.routes: dict[bytes, Route] = {}
         self.publishing: Publishing | None = None  # from its first message of QoS 1 or 2
+        self.has_ignored_publish: bool = False  # during a stop; later ones must not overtake it
         self.is_encrypted: bool = False
         self.peer_is_broker: bool = False  # it is a bridge, or the uplink of another gateway
         self.retained_replay: RetainedReplay | None = None  # while another broker may send its retained messages again

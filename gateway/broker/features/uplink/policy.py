@@ -103,6 +103,9 @@ class UplinkPolicy(Policy):
         connection = self._connection()
         return incoming.consumes(self._core, connection, self._session, _remote(connection), topic, packet, now)
 
+    def awaits_copy(self, topic: bytes) -> bool:
+        return self._uplinks.progress_of(self._session).copies.awaits_copy(topic)
+
     def local_topic(self, name: str) -> str:
         remote = _remote(self._connection())
         local = remote.local_topic(name)

@@ -12,6 +12,7 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.series.stored_values import StoredValues
+from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.values.model import BAD, Scalar, Value
 
@@ -112,7 +113,7 @@ class LastRows:
     def _take(self, stored: StoredMessage) -> None:
         topic, count = stored.message.topic.decode(errors="replace"), len(self.found)
         place = place_of(stored.message, stored.arrived)
-        rules = self.rules_of(topic, place)
+        rules, is_own = self.rules_of(topic, place), bool(ends_in(stored.message.props))
         own_topic, stored_topic = data_topic(topic), data_topic(rules.stored_topic(topic))
         if topic.startswith(SPARKPLUG) and (born := data_topic(topic.replace("DEATH/", "BIRTH/", 1))) != topic:
             self.born_at[born] = max(self.born_at.get(born, 0), stored.message.offset)
@@ -123,6 +124,8 @@ class LastRows:
             if tagged is None:
                 continue
             series, time = Series(stored_topic, tagged.name), tagged.time or stored.arrived
+            if series in self.found or len(self.found) < SERIES_MAX:
+                self.heard_at[series] = max(self.heard_at.get(series, 0), 0 if is_own else stored.arrived)
             known = self.found.get(series)
             if (known is None and len(self.found) < SERIES_MAX) or (known is not None and time >= known.time):
                 has_ended = tagged.value is None and tagged.quality == BAD
@@ -147,8 +150,6 @@ class LastRows:
         if known is None and self._sent_count >= SERIES_MAX:
             return
         self._sent_count += known is None
-        if last.series is not None:
-            self.heard_at[last.series] = max(self.heard_at.get(last.series, 0), last.arrived)
         if known is not None and _recency(topic, last) <= _recency(topic, known):
             return
         self.sent.setdefault(topic, {})[last.read.name] = last
