@@ -82,8 +82,8 @@ class QueueEditor:
         self._core = core
         self.edit: Edit | None = None  # the latest edit
 
-    def drop(self, client_id: str, positions: list[int], now: int) -> str:
-        """Drop the messages at these log offsets. A client that has one of them inflight is disconnected."""
+    def drop(self, client_id: str, positions: list[int] | None, now: int) -> str:
+        """Drop the messages at these log offsets, or all. A client that has one of them inflight is disconnected."""
         return self.move(client_id, positions, None, now)
 
     def move(self, client_id: str, positions: list[int] | None, destination: Session | None, now: i64) -> str:
@@ -174,6 +174,7 @@ def apply(core: Core, edit: Edit, backlog: Backlog, message: Message, now: i64) 
         return
     if destination is None:
         drop_entry(core, backlog, message, DISCARDED, now)
+        edit.session.policy.on_discarded(message)
         edit.count += 1
         return
     original = edit.session.policy.original(message)

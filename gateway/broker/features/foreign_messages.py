@@ -2,7 +2,7 @@
 
 Each sender has a queue of refused messages. A copy in it has two further user properties: the reason, and the claim
 that has refused it. The store's metadata lists these claims too, so the health can name the machines without reading
-the queue. Until a message is delivered, the report has it as a gap.
+the queue. Until a message is delivered, or an operator drops it, the report has it as a gap.
 
 A kept message is old when it is delivered. So no device gets it, since it may be a command, and a Sparkplug message
 changes nothing about its node. Such a message carries the part of its sender's birth that names its metrics.
@@ -103,11 +103,18 @@ class ForeignPolicy(Policy):
             outcomes.add_loss(0, cause, kind, message.topic, utc_ms, utc_ms, 1)
             outcomes.urgent = True
 
+    def on_discarded(self, message: Message) -> None:
+        """A message that its operator calls unwanted is no data of the machine whose topic it has."""
+        self._note_in_report(message, "", REQUEUED)
+
     # Delivery
 
     def is_allowed(self, filter: str) -> bool:
+        return self._is_lifted(filter, filter)
+
+    def _is_lifted(self, claimed: str, topics: str) -> bool:
         acl = self._core.limits.acl
-        return acl is not None and acl.has_own_write_rule(self.login, filter)
+        return acl is not None and acl.lifts(self.login, claimed, topics)
 
     def is_delivering(self) -> bool:
         has_allowed = self.session.backlog_length() > 0 and any(self.is_allowed(filter) for filter in self.claims)
@@ -138,11 +145,14 @@ class ForeignPolicy(Policy):
     def original(self, message: Message) -> Message | None:
         """Return a message without its marks, or None if its sender is still not allowed."""
         marks_at = message.props.rfind(encode_pair(WHY, b"")[:-2])  # the property, without the length of its value
-        if self.is_allowed(message.topic.decode()):
-            return Message(message.topic, message.payload, message.qos, message.retain, message.props[:marks_at])
-        marks = message.props[marks_at:]
+        marks, topic = message.props[marks_at:], message.topic.decode()
         start, end = find_value(marks, _CLAIM_KEY)
         filter, machine = json.loads(marks[start:end])
+        claim = self._core.limits.owners.claim_against(self.login, topic)
+        if claim is not None:  # the topic may have got another owner since
+            filter, machine = claim.filter, claim.machine
+        if self._is_lifted(filter, topic):
+            return Message(message.topic, message.payload, message.qos, message.retain, message.props[:marks_at])
         self._note(filter, machine)
         return None
 

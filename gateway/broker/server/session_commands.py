@@ -10,6 +10,7 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.common.base.commands import is_from_host
+from gateway.common.base.destinations import sender_of_queue
 from gateway.common.base.name_patterns import matches
 from gateway.common.control import commands
 from gateway.common.control.results import SessionsByRole
@@ -126,7 +127,8 @@ def start_edit(context: Context, request: Request) -> EditProgress:
     valid = isinstance(positions, list) and all(
         type(position) is int and 0 < position < 2**62 for position in positions
     )
-    if not valid and (positions is not None or name == commands.queue_drop):
+    needs_positions = name == commands.queue_drop and not sender_of_queue(client_id)
+    if not valid and (positions is not None or needs_positions):
         raise CommandError(f"{name} needs positions: a list of positive whole numbers")
     if refusal := start(client_id, positions, turn.now()):
         raise CommandError(refusal)

@@ -15,8 +15,8 @@ from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.sources import node_of
 from gateway.broker.upgrade.destinations import follows_earlier_release
 from gateway.common.auth.passwords import Passwords
-from gateway.common.auth.policy import Access, sender_rule
-from gateway.common.base.acl import ANONYMOUS, DEVICE, READ, Rule, covers
+from gateway.common.auth.policy import Access
+from gateway.common.base.acl import ANONYMOUS, DEVICE, READ, Rule, covers, sender_rule
 from gateway.common.base.commands import COMMANDS, STATES
 from gateway.common.base.identity import UNVERIFIED
 from gateway.common.base.name_patterns import is_plain
@@ -100,8 +100,11 @@ def _foreign_filters(owners: Owners, login: str, sent: str) -> Iterator[str]:
     """Yield the other machines' filters that have a topic, or any topic of a filter."""
     if claim := owners.claim_against(login, _example_of(sent)):
         yield claim.filter
-    if sent.endswith("#") and not node_of(sent):
-        yield from (claim.filter for claim in owners.claims if claim.login != login and overlap(claim.filter, sent))
+    of_others = (claim.filter for claim in owners.claims if claim.login != login)
+    if node_of(sent):  # a node publishes for its devices
+        yield from (filter for filter in of_others if covers(sent, filter))
+    elif sent.endswith("#"):
+        yield from (filter for filter in of_others if overlap(filter, sent))
 
 
 def _example_of(sent: str) -> str:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.common.base.acl import ANONYMOUS, DEVICE, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
+from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
 from gateway.common.base.name_patterns import matches
 from gateway.common.settings.kinds import quoted
 from gateway.common.settings.rule_kinds import AclRules
@@ -189,11 +189,6 @@ class Access:
 def stored_role(role: str, custom: Container[str]) -> str:
     """Return the name under which a role is stored. ``custom`` has the roles that the owner's ACL rules define."""
     return STORED_VIEWER if role == VIEWER and VIEWER not in custom else role
-
-
-def sender_rule(login: str, filter: str) -> Rule:
-    """Return the rule that lets a device publish on another machine's filter. It has no effect under another role."""
-    return Rule(True, WRITE, filter, login, role=DEVICE)
 
 
 def _is_for_strangers(rule: Rule) -> bool:

@@ -71,6 +71,18 @@ ROLES: Final[dict[str, list[Rule]]] = {
 """The built-in roles. Rules in the settings can extend them or define others."""
 
 
+def sender_rule(login: str, filter: str) -> Rule:
+    """Return the rule that lifts another machine's claim to exactly this filter, and no narrower claim within it.
+
+    The rule has no effect under another role than device.
+    """
+    return Rule(True, WRITE, filter, login, role=DEVICE)
+
+
+def is_sender_rule(rule: Rule) -> bool:
+    return rule.username != "" and rule == sender_rule(rule.username, rule.topic)
+
+
 @final
 class Permissions:
     """One client's permissions; immutable."""
@@ -82,8 +94,9 @@ class Permissions:
         self.unreadable: list[str] = []
         self.only_views: bool = any(rule.role == VIEW_ONLY and not rule.allow for rule in rules)
         self.login: str = username or ANONYMOUS
-        # Only for a device: what rules allow it beside its role. Only there may it act for another machine.
-        self.beyond_role: Permissions | None = None
+        # Only for a device, which may act for another machine only as far as one of these two allows:
+        self.beyond_role: Permissions | None = None  # what other rules than sender rules allow it beside its role
+        self.lifted_claims: set[str] = set()  # the filters of its sender rules
         self.revoked: bool = False  # the user was removed
         self.wide: bool = False  # the client may subscribe to more than it may read
         # To read below this prefix, a client must also be allowed to read the Sparkplug source.
@@ -103,6 +116,10 @@ class Permissions:
             levels = topic.split("/", 2)
             topic = levels[2] if len(levels) == 3 else topic
         return not _any_matches(self.unwritable, topic) and _any_matches(self.writable, topic)
+
+    def lifts(self, claimed: str, topic: str) -> bool:
+        """Tell whether a device may publish on a topic that another machine claims by the filter ``claimed``."""
+        return claimed in self.lifted_claims or (self.beyond_role is not None and self.beyond_role.may_write(topic))
 
     def may_read(self, topic: str) -> bool:
         """Check whether a delivery is allowed. A ``$sparkplug/certificates`` topic is checked as the topic of its
@@ -257,10 +274,13 @@ class Acl:
         """Tell whether this user has a role or is named by a rule."""
         return username in self.roles or any(rule.username != "" for rule in self.rules_of(username, ""))
 
-    def has_own_write_rule(self, username: str, filter: str) -> bool:
-        """Tell whether a rule names exactly this user, and lets it publish on all topics of the filter."""
-        own = self._by_user.get(username, [])
-        return any(rule.allow and rule.access & WRITE and covers(rule.topic, filter) for rule in own)
+    def lifts(self, username: str, claimed: str, topics: str) -> bool:
+        """Tell whether a rule that names exactly this user lifts the claim to ``claimed``, for a topic or filter."""
+        for rule in self._by_user.get(username, []):
+            applies = rule.topic == claimed if is_sender_rule(rule) else covers(rule.topic, topics)
+            if applies and rule.allow and rule.access & WRITE:
+                return True
+        return False
 
     def anyone_may_write(self, client_id: str, topic: str) -> bool:
         """Tell whether some user with this client id could publish on the topic."""
@@ -278,7 +298,8 @@ class Acl:
 
 def _of_device(username: str, client_id: str, added: list[Rule]) -> Permissions:
     permissions = Permissions(username, client_id, added + ROLES[DEVICE])
-    permissions.beyond_role = Permissions(username, client_id, added)
+    permissions.beyond_role = Permissions(username, client_id, [rule for rule in added if not is_sender_rule(rule)])
+    permissions.lifted_claims = {rule.topic for rule in added if is_sender_rule(rule)}
     return permissions
 
 

@@ -41,7 +41,7 @@ class Owners:
         if permissions is None or permissions.beyond_role is None:
             return None
         claim = self.claim_against(permissions.login, topic)
-        return None if claim is None or permissions.beyond_role.may_write(topic) else claim
+        return None if claim is None or permissions.lifts(claim.filter, topic) else claim
 
     def claim_against(self, login: str, topic: str) -> Claim | None:
         """Return another machine's claim to a topic, or None if the topic is open or the login's own."""
@@ -54,7 +54,8 @@ class Owners:
         levels = topic.split("/", _NAMING_LEVELS)[:_NAMING_LEVELS]
         if login in levels or topic.startswith((SPARKPLUG, "$")):
             return None
-        for depth, level in enumerate(levels, 1):
+        for depth in range(len(levels), 0, -1):  # the narrower claim first
+            level = levels[depth - 1]
             if level in self._devices:
                 return Claim("/".join(levels[:depth]) + "/#", level, self._devices[level])
         return None

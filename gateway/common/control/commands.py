@@ -167,8 +167,8 @@ def discard(*, client_id: str) -> int:
 
 
 @command
-def queue_drop(*, client_id: str, positions: list[int]) -> EditProgress:
-    """Begin to delete the messages at these log offsets."""
+def queue_drop(*, client_id: str, positions: list[int] | None) -> EditProgress:
+    """Begin to delete the messages at these log offsets. Only for a foreign sender's queue, None means all."""
 
 
 @command

@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from gateway.common.auth.policy import Access, sender_rule
+from gateway.common.auth.policy import Access
+from gateway.common.base.acl import is_sender_rule
 from gateway.common.base.wording import first_few
 from gateway.common.problems.findings import GATEWAY, HERE, NOTE
 from gateway.manage.doctor.finding import Finding
@@ -14,7 +15,7 @@ _NAMED_MAX: Final = 10
 def filters_by_login(access: Access) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for rule in access.rules:
-        if rule.username and rule == sender_rule(rule.username, rule.topic):
+        if is_sender_rule(rule):
             found.setdefault(rule.username, []).append(rule.topic)
     return found
 

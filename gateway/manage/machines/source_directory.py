@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.machines.identity import Machine, machines_in
 from gateway.broker.machines.known_sources import KnownClient, KnownSource, is_not_added, machine_in, stored_sources
+from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of, of_node
 from gateway.broker.machines.subjects import client_names, subjects_of
@@ -184,6 +185,7 @@ class _Directory:
             source = self._add_login(row.user_name, row.name, INPUT)
             source["input"] = row.name
             self._claim(source, row.topic)
+        self._claims = owners_of(settings, (), dict.fromkeys(accounts.devices, acl.DEVICE))
         self._declared = settings.machines
         self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
         self._by_declaration: dict[str, SourceSummary] = {}
@@ -346,11 +348,15 @@ class _Directory:
             is_recent = now - traffic.last < LISTED_MS and traffic.last > max(retired.overlapping(topic), default=0)
             # Each node of a login that several machines share is a source too.
             is_a_part = topic in nodes and all(map(_has_several_nodes, owners))
-            if topic_group(topic) and (is_a_part or (is_recent and not owners)):
+            if topic_group(topic) and (is_a_part or (is_recent and not owners and not self._is_claimed(topic))):
                 owners.append(self._other(topic_group(topic)))
             for source in owners:
                 source["messages"] += traffic.messages
                 source["last_seen"] = max(source["last_seen"] or 0, traffic.last) or None
+
+    def _is_claimed(self, topic: str) -> bool:
+        """Tell whether a topic is below a PLC's, or a device's command topic. It is then no sign of another machine."""
+        return self._claims.claim_against(acl.ANONYMOUS, topic) is not None
 
     def add_links_by_name(self) -> None:
         """Give machines that were not added their rows. Such a machine stays listed, however long it is off."""

@@ -6,8 +6,10 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Annotated, Final
 
+from gateway.broker.net import history_flush
 from gateway.broker.store.admin.queue_reader import Waiting, waiting
 from gateway.common.auth.tokens import ADMIN, OPERATOR
+from gateway.common.base.destinations import sender_of_queue
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
@@ -58,10 +60,16 @@ def export(
     return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream
 
 
-@operation("DELETE", "/queue", OPERATOR, control="discard")
+@operation("DELETE", "/queue", OPERATOR, control="discard", slow=True)
 def drop(gateway: Gateway, client_id: str) -> int:
     """Delete an offline session's queued messages, and return their number."""
-    return gateway.ask(commands.discard, client_id=session_named(gateway, client_id))
+    client_id = session_named(gateway, client_id)
+    if not sender_of_queue(client_id):
+        return gateway.ask(commands.discard, client_id=client_id)
+    # The report has a gap for each of these messages. Only an edit closes it, and an edit reads what is on disk.
+    if warning := history_flush.flush(gateway.ask):
+        gateway.warn(warning)
+    return finish_edit(gateway, client_id, gateway.ask(commands.queue_drop, client_id=client_id, positions=None))
 
 
 @operation("POST", "/queue/drop", OPERATOR, slow=True)

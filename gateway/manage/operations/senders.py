@@ -3,8 +3,9 @@
 import time
 from typing import Final, TypedDict
 
-from gateway.common.auth.policy import Access, sender_rule
+from gateway.common.auth.policy import Access
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.base.acl import sender_rule
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.status.sources import ForeignSender

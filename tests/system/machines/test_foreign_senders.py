@@ -116,6 +116,7 @@ def test_kept_messages_stay_within_the_disk_limit_and_displace_no_value(plant):
     send(plant.gateway.wire("oven"), "plant/hall/oven/t", temp=180)
     [kept] = plant.gateway.ask("foreign_senders")
     assert 0 < kept["messages"] < 45 and values(plant, "temp") == [180]
+    assert "gap" in [one["code"] for one in plant.gateway.json("status")["health"]["reasons"]]
 
 
 def test_a_retransmission_is_kept_once(plant):
@@ -190,3 +191,48 @@ def test_a_replacement_with_a_new_login_continues_the_series(plant, level):
     plant.run("source allow oven2")
     send(successor, f"plant/hall/{level}/t", temp=182)
     assert plant.tables["db"].values("temp") == [("plant/hall/oven/t", "temp", value) for value in (180, 181, 182)]
+
+
+def test_an_allowance_leaves_the_narrower_claims_within_it(plant):
+    plant.run("user add plant --generate")
+    press = plant.gateway.wire("press")
+    send(press, "plant/x/y", temp=1)
+    send(press, "plant/hall/oven/t", temp=2)
+    assert plant.gateway.json("source allow press --topic plant/#")["delivered"] == 1
+    send(press, "plant/hall/oven/t", temp=3)
+    send(press, "plant/saw/start", temp=4)
+    send(press, "plant/x/z", temp=5)
+    assert values(plant, "temp") == [1, 5]
+    assert list(plant.gateway.ask("foreign_senders")[0]["claims"]) == ["plant/hall/oven/#", "plant/saw/#"]
+
+
+def test_a_rule_by_hand_opens_all_of_its_topics(plant):
+    plant.run("acl allow write plant/# --user press")
+    send(plant.gateway.wire("press"), "plant/hall/oven/t", temp=1)
+    assert values(plant, "temp") == [1]
+
+
+def test_delivered_messages_make_no_machines(plant):
+    before = plant.run("source list").out.count("\n")
+    press = plant.gateway.wire("press")
+    send(press, "command/oven/start", temp=1)
+    send(press, "oven/plc/stop", temp=2)
+    assert plant.gateway.json("source allow press")["delivered"] == 2
+    time.sleep(120)
+    assert plant.run("source list").out.count("\n") == before
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_dropped_messages_are_no_loss(plant, qos):
+    announce(plant.gateway.wire("oven"), "Level", 10)
+    press = plant.gateway.wire("press")
+    announce(press, "Force", 50)
+    send(press, "plant/hall/oven/t", qos, temp=20)
+    press.publish("plant/hall/saw/t", b"1")
+    press.ping()
+    assert plant.gateway.json("queue drop --refused press --yes")["dropped"] == 4
+    for _ in range(2):
+        time.sleep(6)
+        assert not plant.gateway.json("report")["gaps"]
+        assert plant.gateway.json("status")["health"]["reasons"] == []
+        time.sleep(60)

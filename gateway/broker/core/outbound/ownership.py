@@ -2,7 +2,7 @@
 
 The settings and the logins say who owns a topic (``core.limits.owners``), so routes can cache that decision. A
 Sparkplug node that nobody owns in that way belongs to the login under which it is online, which can change with any
-message. An ACL rule that allows a device a topic lifts both limits there.
+message. An ACL rule can lift both limits (``Permissions.lifts``).
 """
 
 from gateway.broker.core.model.broker_state import Core
@@ -22,9 +22,14 @@ def claim_to_node(core: Core, permissions: Permissions | None, node: Node, topic
     holder = _holder_of(node)
     if holder in ("", permissions.login):
         return None
-    if permissions.beyond_role.may_write(topic) or core.limits.owners.declared(topic):
+    filter = _filter_of_node(node.group, node.edge)
+    if permissions.lifts(filter, topic) or core.limits.owners.declared(topic):
         return None
-    return Claim(f"spBv1.0/{node.group}/+/{node.edge}/#", holder, f"{node.key} (login {holder})")
+    return Claim(filter, holder, f"{node.key} (login {holder})")
+
+
+def _filter_of_node(group: str, edge: str) -> str:
+    return f"spBv1.0/{group}/+/{edge}/#"
 
 
 def _holder_of(node: Node) -> str:
@@ -44,7 +49,9 @@ def _login_of(connection: BaseConnection | None) -> str:
 def acting_login(core: Core, session: Session, topic: str) -> str:
     """Return the login for whose machine a client publishes. An allowed sender continues the series of the owner."""
     permissions = session.permissions
-    if permissions is None or permissions.beyond_role is None or len(permissions.beyond_role.writable) == 0:
+    if permissions is None or permissions.beyond_role is None:
+        return session.user
+    if len(permissions.lifted_claims) == 0 and len(permissions.beyond_role.writable) == 0:
         return session.user
     claim = core.limits.owners.claim_against(permissions.login, topic)
     return session.user if claim is None else claim.login
@@ -69,10 +76,10 @@ def withholds_command(core: Core, session: Session, topic: str) -> bool:
 
 def _has_node(core: Core, session: Session, permissions: Permissions, group: str, edge: str) -> bool:
     data_topic = f"spBv1.0/{group}/NDATA/{edge}"
-    if permissions.beyond_role is not None and permissions.beyond_role.may_write(data_topic):
+    if core.limits.owners.declared(data_topic):
+        return core.limits.owners.refusing(permissions, data_topic) is None
+    if permissions.lifts(_filter_of_node(group, edge), data_topic):
         return True
-    if declared := core.limits.owners.declared(data_topic):
-        return any(claim.login == permissions.login for claim in declared)
     node = core.nodes.by_key.get(f"{group}/{edge}")
     if node is not None:
         if holder := _holder_of(node):
