@@ -64,6 +64,27 @@ def test_a_plain_password_needs_a_verified_server_or_the_owners_choice(server):
     assert server.result("?require_auth=password") == link_security.UNVERIFIED
 
 
+@pytest.mark.parametrize(("verified", "later"), [("scram-sha-256", "md5"), ("password", "password")])
+def test_a_verified_link_allows_nothing_weaker_without_verification(server, verified, later):
+    server.offer(verified, tls=True)
+    assert server.result(ca=str(server.folder / "ca.pem")) == link_security.VERIFIED
+    server.offer(later, tls=True)
+    assert server.result() == failures.WEAK_LOGIN
+
+
+def test_the_method_in_the_address_binds_a_verified_server(server):
+    server.offer("password", tls=True)
+    assert server.result("?require_auth=scram-sha-256", ca=str(server.folder / "ca.pem")) == failures.WEAK_LOGIN
+
+
+def test_a_login_without_a_password_keeps_the_known_method(server):
+    for method in ("scram-sha-256", "trust"):
+        server.offer(method)
+        assert server.result() == link_security.PLAIN
+    server.offer("md5")
+    assert server.result() == failures.WEAK_LOGIN
+
+
 def test_another_computer_needs_tls_or_the_owners_choice(server):
     server.offer("scram-sha-256")
     assert server.result(host=ELSEWHERE) == failures.NO_TLS

@@ -11,14 +11,14 @@ from typing import Any, Final, final
 import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
-from gateway.common.settings.known_links import PLAIN, KnownLink, key_of, note_link
+from gateway.common.settings.known_links import PLAIN, KnownLink
 from gateway.common.settings.postgresql_url import parse_postgresql_url
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
 from gateway.common.util.connection_errors import cause_of_error
 from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
 from gateway.connectors.outputs.postgresql.causes import OLD_LIBPQ, cause_of, certificate_error
-from gateway.connectors.outputs.postgresql.protection import AT_LEAST, protection_for
+from gateway.connectors.outputs.postgresql.protection import AT_LEAST, note_login, protection_for
 
 CONNECT_S_MAX: Final = 10
 _LIBPQ_WITH_REQUIRE_AUTH: Final = 160_000
@@ -94,7 +94,7 @@ class Session:
                     raise
         if (file := self._row.link_file) is not None:
             link = KnownLink(connection.pgconn.ssl_in_use, method if connection.pgconn.used_password else "")
-            note_link(file, key_of(self._row.url, host, port), link)
+            note_login(self._row, file, host, port, link)
         return connection
 
     def _failure_to_connect(self, error: psycopg.Error, host: str, port: int, timeout_s: float) -> Failure:

@@ -5,10 +5,11 @@ or has used SCRAM stays so. The address overrules this with ``sslmode`` and ``re
 """
 
 import ipaddress
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.common.settings.groups.output import OutputRow
-from gateway.common.settings.known_links import MD5, METHODS, PLAIN, SCRAM, key_of, known_links
+from gateway.common.settings.known_links import MD5, METHODS, PLAIN, SCRAM, KnownLink, key_of, known_links, note_link
 from gateway.common.settings.postgresql_url import parse_postgresql_url
 
 # libpq's ``require_auth`` for each method. It admits the stronger ones too, and a login without a password.
@@ -31,15 +32,25 @@ def protection_for(row: OutputRow, host: str, port: int) -> Protection:
     if sslmode in _OPTIONAL_TLS and (needs_choice or (known is not None and known.is_encrypted)):
         sslmode = "require"
 
-    if sslmode.startswith("verify"):
-        return Protection(sslmode, (PLAIN,))
     if "require_auth" in options:
         return Protection(sslmode, (options["require_auth"],))
+    if sslmode.startswith("verify"):
+        return Protection(sslmode, METHODS)
     if known is not None and known.method:
         weakest = known.method
     else:
         weakest = PLAIN if is_inherited and known is None else MD5
     return Protection(sslmode, METHODS[: METHODS.index(weakest) + 1])
+
+
+def note_login(row: OutputRow, file: Path, host: str, port: int, login: KnownLink) -> None:
+    """Record a login that has succeeded. Its method is the weakest that a later link without verification may use."""
+    key = key_of(row.url, host, port)
+    known = (known_links(file) or {}).get(key)
+    is_plain_by_verification = login.method == PLAIN and row.sslmode.startswith("verify")
+    if not login.method or is_plain_by_verification:
+        login = KnownLink(login.is_encrypted, "" if known is None else known.method)
+    note_link(file, key, login)
 
 
 def _is_this_computer(host: str) -> bool:
