@@ -24,6 +24,13 @@ def test_a_start_closes_the_folder_and_its_files_and_follows_no_link(tmp_path):
     assert modes == [0o700, 0o700, 0o600, 0o600, 0o644]
 
 
+def test_the_users_own_files_in_the_folder_keep_their_modes(tmp_path):
+    data = filled(tmp_path / "home", 0o755)
+    own = filled(data / "project", 0o755)
+    make_private(data)
+    assert [mode_of(path) for path in (own, own / "forebay.db", data / "outside")] == [0o755, 0o644, 0o644]
+
+
 def test_a_shared_folder_stays_open(tmp_path):
     data = filled(tmp_path / "data", 0o1777)
     make_private(data)
