@@ -4,7 +4,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.values.model import Result, Value
 
-ELEMENTS_MAX: Final = 100_000  # of all nodes; beyond it, the gateway begins anew
+ELEMENTS_MAX: Final = 100_000  # of all nodes, where each metric counts as one too; beyond it, the gateway begins anew
 
 
 class Vanished(NamedTuple):
@@ -27,14 +27,15 @@ class ArrayElements:
         """Take a live message of a node or device."""
         if self._count > ELEMENTS_MAX:
             self._by_source = {}
-            self.vanished = []
-            self._count = 0
+            self._count = _elements_in(self.vanished)
         present: dict[str, list[Value]] = {metric: [] for metric in result.wholes}
         for value in result.values:
             if value.whole in present:
                 present[value.whole].append(value)
         known = self._by_source.setdefault(source, {})
         for metric, elements in present.items():
+            if metric not in known:
+                self._count += 1
             before = known.get(metric, [])
             names = {element.name for element in elements}
             gone = [element for element in before if element.name not in names]
@@ -47,5 +48,9 @@ class ArrayElements:
     def take_vanished(self) -> list[Vanished]:
         taken = self.vanished
         self.vanished = []
-        self._count -= sum([len(one.elements) for one in taken])
+        self._count -= _elements_in(taken)
         return taken
+
+
+def _elements_in(vanished: list[Vanished]) -> int:
+    return sum([len(one.elements) for one in vanished])
