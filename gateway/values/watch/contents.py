@@ -32,6 +32,7 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             series = None if view.has_new_series else memory.add_series(value.name)
             if series is not None:
                 series.holds = NUMBERS if _has_number(value) else TEXTS
+                series.address_at = len(value.name) - len(value.address())
                 added += 1
         if series is None or value.value is None:
             continue

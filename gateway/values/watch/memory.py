@@ -72,6 +72,8 @@ class Series:
         self.traits = traits
         self.holds: int = TEXTS
         self.login: str = ""  # the first that has sent it
+        self.address_at: int = 0  # where its name goes on after the prefix; 0 if it has none
+        self.is_ended: bool = False  # by the split of its topic
 
 
 @final

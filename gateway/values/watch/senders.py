@@ -40,11 +40,31 @@ def follow_senders(memory: Memory, view: View, login: str, hints: Hints, arrived
 
 
 def end_plain_series(memory: Memory, view: View, hints: Hints) -> None:
-    """After a split, the series without a prefix must not keep a good last value. ``view`` has the new names."""
-    names = [value.address() for value in view.values() if value.prefix]
-    if names:
-        hints.ended = list(dict.fromkeys(names))[:NAMES_MAX]
+    """After a split, the series without a prefix must not keep a good last value. ``view`` has the new names.
+
+    The next messages end the series that do not fit into one hint.
+    """
+    addresses = [value.address() for value in view.values() if value.prefix]
+    if not addresses:
+        return
+    names = [name for name, series in memory.series.items() if not series.address_at and not series.is_ended]
+    hints.ended = names[:NAMES_MAX]
+    for name in hints.ended:
+        memory.series[name].is_ended = True
+    if len(names) <= NAMES_MAX:
+        unknown = [address for address in dict.fromkeys(addresses) if address not in memory.series]  # for lack of room
+        hints.ended = [*names, *unknown][:NAMES_MAX]
         memory.has_plain_series, memory.is_unsaved = False, True
+
+
+def take_series_as_plain(memory: Memory) -> None:
+    """Take note that the messages so far were stored without any prefix."""
+    for name, series in list(memory.series.items()):
+        series.is_ended = False
+        address = name[series.address_at :]
+        if memory.is_split() and address not in memory.series:
+            memory.add_series(address)
+    memory.has_plain_series = memory.is_unsaved = True
 
 
 def _follow_fields(memory: Memory, view: View, hints: Hints, arrived: int) -> None:

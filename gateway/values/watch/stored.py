@@ -18,7 +18,7 @@ def pack_memory(memory: Memory) -> bytes:
     logins = memory.logins
     record = {
         "heard": memory.heard,
-        "series": {name: [series.holds, series.login] for name, series in memory.series.items()},
+        "series": {name: [series.holds, series.login, series.address_at] for name, series in memory.series.items()},
         "codes": memory.codes,
         "by": memory.apart_by,
         "by_login": memory.is_apart_by_login,
@@ -49,7 +49,7 @@ def _memory_of(topic: str, record: Any) -> Memory:
     for name, entry in record["series"].items():
         series = memory.add_series(name)
         if series is not None:
-            series.holds, series.login = int(entry[0]), str(entry[1])
+            series.holds, series.login, series.address_at = int(entry[0]), str(entry[1]), int(entry[2])
             memory.has_hex_codes = memory.has_hex_codes or series.holds == HEX_CODES
     memory.saved_series = len(memory.series)
     memory.codes = {str(key): bool(has_codes) for key, has_codes in record["codes"].items()}

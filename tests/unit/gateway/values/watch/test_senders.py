@@ -49,6 +49,26 @@ def test_split_ends_the_plain_series():
     assert plant.good("/kwh") == {"m1/kwh": [1, 3, 5], "m0/kwh": [4]}
 
 
+@pytest.mark.parametrize("count", [1, 250])
+def test_split_ends_each_plain_series_once_also_if_its_message_lacks_them(count):
+    plant = Plant()
+    rare = {f"phase{at}": 230 for at in range(count)}
+    plant.send({"meter_id": "m0", "kwh": 0} | rare)
+    for n in range(1, 12):
+        plant.send({"meter_id": f"m{n % 2}", "kwh": n})
+    assert sorted(row.name for row in plant.marked()) == sorted(["meter_id", "kwh", *rare])
+
+
+def test_split_ends_no_series_of_a_newcomer_from_before_a_restart():
+    plant = Plant()
+    plant.send({"meter_id": "m0", "kwh": 0})
+    plant.send({"meter_id": "m1", "kwh": 1, "volts": 230})
+    plant.restart()
+    for n in range(2, 12):
+        plant.send({"meter_id": f"m{n % 2}", "kwh": n})
+    assert {row.name for row in plant.marked()} == {"meter_id", "kwh"}
+
+
 def test_devices_that_send_in_bursts_are_found_although_each_looks_like_a_replacement():
     plant = Plant()
     for n in range(40):
