@@ -23,6 +23,7 @@ from gateway.common.base.commands import is_command, is_from_host
 from gateway.common.base.destinations import ENGINE_ID, MAPPING_ID
 from gateway.common.base.limits import Limits
 from gateway.common.base.owners import Claim
+from gateway.common.base.stamp import Stamp
 from gateway.common.base.topics import Subscription, check_name_levels
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.mqtt.errors import PacketError
@@ -311,43 +312,45 @@ def intern_targets(core: Core, route: Route) -> None:
 def tie_options(core: Core, targets: list[Target]) -> Options | None:
     """Return the reading options of the first target with exact times, here or behind an engine or an uplink."""
     options: Options | None = None
-    for target in targets:
-        group = target.group
-        for session in [target.session] if group is None else list(group.members):
-            if session is not None:
-                stamp = session.policy.stamp()
-                if stamp.exact_times:
-                    return stamp.values
-                if options is None and session.client_id == ENGINE_ID:
-                    options = _options_behind_engine(core.limits)
-                elif session.policy.connects_out and core.converter.decides_for(session.client_id):
-                    options = DEFAULTS
+    for session in _sessions_of(targets):
+        stamp = session.policy.stamp()
+        if stamp.exact_times:
+            return stamp.values
+        for behind in _stamps_behind(core.limits, session):
+            if options is None and behind.exact_times:
+                options = behind.values
+        if session.policy.connects_out and core.converter.decides_for(session.client_id):
+            options = DEFAULTS
     return options
 
 
 def reading_options(core: Core, targets: list[Target]) -> Options | None:
     """Return the reading options of the first target that gets values, here or behind an engine."""
+    for session in _sessions_of(targets):
+        for stamp in [session.policy.stamp(), *_stamps_behind(core.limits, session)]:
+            if stamp.values is not None:
+                return stamp.values
+        if session.client_id == MAPPING_ID:
+            return DEFAULTS
+    return None
+
+
+def _sessions_of(targets: list[Target]) -> list[Session]:
+    """List the sessions of the targets, with all members of a group."""
+    sessions: list[Session] = []
     for target in targets:
-        group = target.group
-        for session in [target.session] if group is None else list(group.members):
-            if session is None:
-                continue
-            options = session.policy.stamp().values
-            if options is not None:
-                return options
-            if session.client_id == MAPPING_ID:
-                return DEFAULTS
-            for collector in core.limits.declared if session.client_id == ENGINE_ID else []:
-                if collector.stamp.values is not None and not collector.is_output:
-                    return collector.stamp.values
-    return None
+        if target.group is not None:
+            sessions.extend(target.group.members)
+        elif target.session is not None:
+            sessions.append(target.session)
+    return sessions
 
 
-def _options_behind_engine(limits: Limits) -> Options | None:
-    for collector in limits.declared:
-        if collector.stamp.exact_times and not collector.is_output:
-            return collector.stamp.values
-    return None
+def _stamps_behind(limits: Limits, session: Session) -> list[Stamp]:
+    """List the stamps of the collectors that may get what an engine's session gets. Other sessions have none."""
+    if session.client_id != ENGINE_ID:
+        return []
+    return [collector.stamp for collector in limits.declared if not collector.is_output]
 
 
 def is_reserved_topic(limits: Limits, name: str) -> bool:
