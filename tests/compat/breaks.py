@@ -7,6 +7,9 @@ that name the break, such as "`--original`".
 import re
 
 _NOW_DEFAULTS = "leave out the keys that now are defaults"
+_END_ROW = "null row of quality 0"
+_PACKET_COUNTS = "bytes_received|packets_received|packets_sent|sent_qos1|sent_bytes_qos1|puback_received"
+_DELIVERY_COUNTS = "received|matched|inflight|queued|acknowledged|values|stored_at"
 _RETIRED_NOTES = (
     "collector_known_by_id",
     "declaration_outdated",
@@ -51,6 +54,10 @@ OF_ANSWERS: dict[str, str] = {
     r".* \| \.json\.change\.differences\S*\.(gzip|catch_up|max_inflight|queue_qos0): ": _NOW_DEFAULTS,
     r".* \| \.json\S*\.grow_window: ": "`grow_window`",
     r"setup: collector add .* \| \.json\.raised: ": "lacks `raised`",
+    # The silent machine's end is one more message for the output.
+    rf"(faults|changed): status \| \.json\.(inflight|counters\.({_PACKET_COUNTS})): ": _END_ROW,
+    rf"(faults|changed): .* \| \S*plantdb\S*\.({_DELIVERY_COUNTS}): ": _END_ROW,
+    r"faults: output show plantdb \| \.json\.(queued|status\.values|status\.stored_at): ": _END_ROW,
 }
 
 

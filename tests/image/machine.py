@@ -97,6 +97,14 @@ class Machine:
         """Return a partition's offset on the disk in bytes."""
         return self._offsets[partition]
 
+    def sectors(self, partition: str) -> bytes:
+        """Return all bytes of a partition that another one follows."""
+        start = self.offset(partition)
+        end = min(offset for offset in self._offsets.values() if offset > start)
+        with self.disk.open("rb") as disk:
+            disk.seek(start)
+            return disk.read(end - start)
+
     def _fat(self, partition: str) -> str:
         return f"{self.disk}@@{self.offset(partition)}"
 

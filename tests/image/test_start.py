@@ -3,10 +3,12 @@
 The tests are steps: each continues where the previous one ended.
 """
 
+from pathlib import Path
+
 import pytest
 
-from tests.image.conftest import BUILD
-from tests.image.laptop import allow_ssh, boot, shut_down, ssh
+from tests.image.conftest import BUILD, Built
+from tests.image.laptop import Laptop, allow_ssh, boot, shut_down, ssh
 from tests.image.machine import BOOT_S, Machine
 from tests.image.publishers import check_that_the_root_service_adds_no_ca
 from tests.support.mqtt import wire_format as mqtt
@@ -15,6 +17,8 @@ from tests.support.mqtt.wire import Wire
 pytestmark = pytest.mark.timeout(3600)
 PASSWORD = "correct horse"
 USER = f'\n[[user]]\nname = "admin"\nrole = "admin"\npassword = "{PASSWORD}"\n'
+DATABASE_PASSWORD = "battery-staple"
+OUTPUT = f'\n[[output]]\nname = "db"\ntype = "postgresql"\nurl = "postgresql://forebay:{DATABASE_PASSWORD}@127.0.0.1/plant"\n'
 
 
 def connect(gateway: Machine, client_id: str, present: int) -> Wire:
@@ -24,9 +28,11 @@ def connect(gateway: Machine, client_id: str, present: int) -> Wire:
     )
 
 
-def test_image_boots_and_keeps_a_message_over_a_restart(gateway: Machine) -> None:
+def test_image_boots_and_keeps_a_message_over_a_restart(built: Built, gateway: Machine, tmp_path: Path) -> None:
+    gateway.disk.unlink()
+    Laptop(tmp_path).run(f"image flash {built.image} {gateway.disk}")
     allow_ssh(gateway)
-    gateway.write("forebay.toml", gateway.read("forebay.toml") + USER.encode())
+    gateway.write("forebay.toml", gateway.read("forebay.toml") + (USER + OUTPUT).encode())
     gateway.grow(4 << 30)
     boot(gateway)
     with connect(gateway, "collector", present=0) as collector:
@@ -42,3 +48,11 @@ def test_image_boots_and_keeps_a_message_over_a_restart(gateway: Machine) -> Non
 
 def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> None:
     check_that_the_root_service_adds_no_ca(gateway)
+
+
+def test_no_sector_of_the_card_has_a_secret_after_the_first_boot(gateway: Machine) -> None:
+    """The rewritten file is not enough, since a FAT file system keeps the bytes of the old one."""
+    shut_down(gateway, 0)
+    sectors = gateway.sectors("settings")
+    assert b"postgresql://forebay" in sectors
+    assert [secret for secret in (PASSWORD, DATABASE_PASSWORD) if secret.encode() in sectors] == []

@@ -103,4 +103,5 @@ def test_every_way_to_the_database_gives_the_rows_of_the_machines(gateway_folder
             for machine in machines
             for time, values in machine.measurements
             for tag, value in values.items()
+            if time >= int(since)  # an export selects by the device's time, which may have been set back
         }

@@ -175,7 +175,7 @@ def answer_of(site, command):
 
 def stored(database, node):
     rows = [row for row in database.rows() if row.name == "Counter" and f"/{node.key}/" in row.source]
-    return [(row.time_ms, int(row.value)) for row in rows]
+    return [(row.time_ms, int(row.value)) for row in rows if row.value is not None]  # a death has a null row
 
 
 def assert_report_agrees(report, node, made, rows):

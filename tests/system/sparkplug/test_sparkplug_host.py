@@ -163,7 +163,7 @@ async def central(folder: Path, history: str, **uplink: object) -> AsyncIterator
     checker = Checker(grace_ms=10_000)
     with Mosquitto(folder / "central") as broker:
         async with Wan(broker.port, checker.see) as wan:
-            sparkplug = {"primary_host": "scada", "history": history, "stand_in": True}
+            sparkplug = {"primary_host": "scada", "history": history, "stand_in": True, "commands": True}
             row = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{wan.port}"], "keep_alive": KEEP_ALIVE_S, **uplink}
             gateway = Broker(folder / "gateway", {"uplink": json.dumps([{**row, "sparkplug": sparkplug}])})
             async with running(TahuPlant(folder, gateway, wan, broker.port, checker)) as plant:
