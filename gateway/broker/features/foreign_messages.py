@@ -31,7 +31,7 @@ from gateway.broker.core.session.internal import ensure_session
 from gateway.broker.core.sparkplug.ingest import for_collectors
 from gateway.broker.core.sparkplug.order import LATE, classify_late
 from gateway.broker.core.sparkplug.origin import with_origin
-from gateway.common.base.acl import Permissions
+from gateway.common.base.acl import Acl, Permissions
 from gateway.common.base.carried_decisions import definitions_in, with_definitions, without_decisions
 from gateway.common.base.destinations import sender_of_queue
 from gateway.common.base.ingest_properties import FOREIGN
@@ -42,7 +42,7 @@ from gateway.common.status.sources import ForeignSender
 from gateway.mqtt.user_properties import encode_pair, find_value
 
 CLAIMS_MAX: Final = 1000  # that are listed for one sender; delivering their messages lists the next
-_CLAIM_KEY: Final = b"refused-claim"  # user property, with the filter and the machine as JSON
+_CLAIM_KEY: Final = b"refused-claim"  # user property, with the filter, the machine and the sender's client id as JSON
 _META_PREFIX: Final = "refused.claims "  # and the sender's login
 
 
@@ -60,15 +60,17 @@ class ForeignPolicy(Policy):
         self._last_allowed: Message | None = None  # the newest message when its sender was allowed
         self._delivery: Edit | None = None
         self._in_delivery: dict[str, str] = {}  # the claims whose messages that edit delivers
+        self._still_refused: set[str] = set()  # the claims for which a delivery has left messages
+        self._refusing_acl: Acl | None = None  # that has left them
 
-    def keep(self, claim: Claim, message: Message, now: i64) -> None:
+    def keep(self, sender_id: str, claim: Claim, message: Message, now: i64) -> None:
         core, session = self._core, self.session
         if not session.backlog_length():
-            self.claims = {}
+            self.claims, self._still_refused = {}, set()
         self._note(claim.filter, claim.machine)
         why = f"the topic belongs to {claim.machine}"[:WHY_CHARS_MAX]
         props = self._with_names(message) + encode_pair(WHY, why.encode(errors="replace"))
-        props += encode_pair(_CLAIM_KEY, json.dumps([claim.filter, claim.machine]).encode())
+        props += encode_pair(_CLAIM_KEY, json.dumps([claim.filter, claim.machine, sender_id]).encode())
         marked = Message(message.topic, message.payload, max(message.qos, 1), message.retain, props)
         target = Target(session, group=None, qos=2, no_local=False, retain_as_published=True, identifiers=None)
         due: i64 = 0 if message.qos else core.qos0_due(now)
@@ -110,11 +112,10 @@ class ForeignPolicy(Policy):
     # Delivery
 
     def is_allowed(self, filter: str) -> bool:
-        return self._is_lifted(filter, filter)
-
-    def _is_lifted(self, claimed: str, topics: str) -> bool:
+        """Tell whether a delivery is worth a try. The same rules would refuse the same messages again."""
         acl = self._core.limits.acl
-        return acl is not None and acl.lifts(self.login, claimed, topics)
+        was_tried = acl is self._refusing_acl and filter in self._still_refused
+        return acl is not None and not was_tried and acl.may_lift(self.login, filter)
 
     def is_delivering(self) -> bool:
         has_allowed = self.session.backlog_length() > 0 and any(self.is_allowed(filter) for filter in self.claims)
@@ -147,13 +148,18 @@ class ForeignPolicy(Policy):
         marks_at = message.props.rfind(encode_pair(WHY, b"")[:-2])  # the property, without the length of its value
         marks, topic = message.props[marks_at:], message.topic.decode()
         start, end = find_value(marks, _CLAIM_KEY)
-        filter, machine = json.loads(marks[start:end])
+        filter, machine, sender_id = json.loads(marks[start:end])
         claim = self._core.limits.owners.claim_against(self.login, topic)
         if claim is not None:  # the topic may have got another owner since
             filter, machine = claim.filter, claim.machine
-        if self._is_lifted(filter, topic):
+        acl = self._core.limits.acl
+        if acl is not None and acl.lifts(self.login, sender_id, filter, topic):
             return Message(message.topic, message.payload, message.qos, message.retain, message.props[:marks_at])
         self._note(filter, machine)
+        if acl is not self._refusing_acl:
+            self._refusing_acl, self._still_refused = acl, set()
+        if filter in self.claims:
+            self._still_refused.add(filter)
         return None
 
     def publish(self, message: Message, now: i64) -> Message:
@@ -217,10 +223,10 @@ class ForeignKind(Kind):
         for queue in _queues_of(core):
             queue.claims = json.loads(str(snapshot.meta.get(_META_PREFIX + queue.login, "{}")))
 
-    def keep(self, core: Core, client_id: str, claim: Claim, message: Message, now: i64) -> None:
+    def keep(self, core: Core, client_id: str, sender_id: str, claim: Claim, message: Message, now: i64) -> None:
         policy = ensure_session(core, client_id).policy
         assert isinstance(policy, ForeignPolicy)
-        policy.keep(claim, message, now)
+        policy.keep(sender_id, claim, message, now)
 
     def check(self, core: Core, now: i64) -> None:
         for queue in _queues_of(core):

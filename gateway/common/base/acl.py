@@ -94,6 +94,7 @@ class Permissions:
         self.unreadable: list[str] = []
         self.only_views: bool = any(rule.role == VIEW_ONLY and not rule.allow for rule in rules)
         self.login: str = username or ANONYMOUS
+        self.client_id = client_id
         # Only for a device, which may act for another machine only as far as one of these two allows:
         self.beyond_role: Permissions | None = None  # what other rules than sender rules allow it beside its role
         self.lifted_claims: set[str] = set()  # the filters of its sender rules
@@ -274,13 +275,21 @@ class Acl:
         """Tell whether this user has a role or is named by a rule."""
         return username in self.roles or any(rule.username != "" for rule in self.rules_of(username, ""))
 
-    def lifts(self, username: str, claimed: str, topics: str) -> bool:
-        """Tell whether a rule that names exactly this user lifts the claim to ``claimed``, for a topic or filter."""
-        for rule in self._by_user.get(username, []):
-            applies = rule.topic == claimed if is_sender_rule(rule) else covers(rule.topic, topics)
+    def may_lift(self, login: str, claimed: str) -> bool:
+        """Tell whether a rule that names exactly this login could lift a claim. ``lifts`` decides for each message."""
+        for rule in self._by_user.get(login, []):
+            applies = rule.topic == claimed if is_sender_rule(rule) else covers(rule.topic, claimed)
             if applies and rule.allow and rule.access & WRITE:
                 return True
         return False
+
+    def lifts(self, login: str, client_id: str, claimed: str, topic: str) -> bool:
+        """Tell whether a client could now publish on a topic that another machine claims by the filter ``claimed``."""
+        permissions = self.of_network_client("", client_id) if login == ANONYMOUS else self.of(login, client_id)
+        if permissions is None:
+            return login == ANONYMOUS  # any other login has lost its role, and may have been removed
+        is_device = permissions.beyond_role is not None
+        return permissions.may_write(topic) and (not is_device or permissions.lifts(claimed, topic))
 
     def anyone_may_write(self, client_id: str, topic: str) -> bool:
         """Tell whether some user with this client id could publish on the topic."""

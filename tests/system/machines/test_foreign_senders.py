@@ -99,6 +99,25 @@ def test_a_sender_can_be_allowed_for_one_machine_and_its_other_messages_dropped(
     assert values(plant, "temp") == [30, 40]
 
 
+@pytest.mark.parametrize(
+    ("rules", "delivered"),
+    [
+        (["allow write plant/hall/oven/# --client-id left"], [20]),
+        (["deny write plant/hall/oven/left", "allow write plant/hall/oven/#"], [30]),
+        (["deny write plant/hall/oven/# --client-id left", "allow write plant/hall/oven/#"], [30]),
+        (["allow write plant/hall/oven/# --role collector"], []),
+    ],
+)
+def test_only_the_kept_messages_that_would_pass_now_are_delivered(plant, rules, delivered):
+    for client_id, temp in (("left", 20), ("right", 30)):
+        send(plant.gateway.wire(client_id, user="press"), f"plant/hall/oven/{client_id}", temp=temp)
+    for rule in rules:
+        plant.run(f"acl {rule} --user press")
+    assert values(plant, "temp") == delivered
+    [kept] = plant.gateway.ask("foreign_senders")
+    assert (kept["messages"], kept["is_delivering"]) == (2 - len(delivered), False)
+
+
 def test_messages_beyond_the_listed_filters_are_delivered_by_a_second_action(plant):
     press = plant.gateway.wire("press")
     for number in range(CLAIMS_MAX + 2):

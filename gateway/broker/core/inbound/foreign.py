@@ -33,11 +33,11 @@ def keeps_if_foreign(core: Core, permissions: Permissions | None, route: Route, 
     if claim is None and source is not None and route.is_node_data:
         claim = claim_to_node(core, permissions, source.node, route.name)
     if claim is not None:
-        keep(core, permissions.login, claim, message, now)
+        keep(core, permissions, claim, message, now)
     return claim is not None
 
 
-def keep(core: Core, login: str, claim: Claim, message: Message, now: i64) -> None:
+def keep(core: Core, sender: Permissions, claim: Claim, message: Message, now: i64) -> None:
     """Add a message to the queue of its sender's login."""
-    queue = refused_queue_of_sender(login)
-    core.kind_of(queue).keep(core, queue, claim, message, now)
+    queue = refused_queue_of_sender(sender.login)
+    core.kind_of(queue).keep(core, queue, sender.client_id, claim, message, now)

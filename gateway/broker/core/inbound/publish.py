@@ -95,7 +95,7 @@ def _keep_foreign(
     count_received(core, packet)
     message = message_of(core, connection, route, packet, now)
     if not repeats.take_if_repeat(core, connection, session, route, packet, message, now):
-        foreign.keep(core, session.permissions.login, route.claim, message, now)
+        foreign.keep(core, session.permissions, route.claim, message, now)
     if packet.qos:
         repeats.remember(core, connection, route, packet, message)
         acknowledge(core, connection, session, packet, after_commit=True, reason=0)

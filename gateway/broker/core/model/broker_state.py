@@ -278,7 +278,7 @@ class Kind:
     def check(self, core: "Core", now: i64) -> None:
         """Do the periodic work, once a second."""
 
-    def keep(self, core: "Core", client_id: str, claim: Claim, message: Message, now: i64) -> None:
+    def keep(self, core: "Core", client_id: str, sender_id: str, claim: Claim, message: Message, now: i64) -> None:
         """Add a message that a claim has refused to the queue with this id. Only the kind of such queues does that."""
         raise NotImplementedError
 
