@@ -31,7 +31,7 @@ from gateway.broker.core.session.internal import ensure_session
 from gateway.broker.core.sparkplug.ingest import for_collectors
 from gateway.broker.core.sparkplug.order import LATE, classify_late
 from gateway.broker.core.sparkplug.origin import with_origin
-from gateway.common.base.acl import Acl, Permissions
+from gateway.common.base.acl import ANONYMOUS, Acl, Permissions
 from gateway.common.base.carried_decisions import definitions_in, with_definitions, without_decisions
 from gateway.common.base.destinations import sender_of_queue
 from gateway.common.base.ingest_properties import FOREIGN
@@ -173,12 +173,19 @@ class ForeignPolicy(Policy):
         core.first_messages.note(route.name)
         if route.source is not None:
             return _publish_as_history(core, route, route.source, message, now)
-        core.converter.decide(None, route, message, False, now)
+        core.converter.decide(None, route, message, False, now, self._acting_login(route.name))
         present = core.retained.get(route.name)
         if message.retain and (present is None or arrival_of(core, present, 0) <= arrival_of(core, message, 0)):
             retain(core, route, message)
         deliver_all(core, route, message, None, defer=False, now=now)
         return message
+
+    def _acting_login(self, topic: str) -> str:
+        """An allowed sender continues the series of the topic's owner."""
+        claim = self._core.limits.owners.claim_against(self.login, topic)
+        if claim is not None:
+            return claim.login
+        return "" if self.login == ANONYMOUS else self.login
 
 
 def _publish_as_history(core: Core, route: Route, source: NodeTopic, message: Message, now: i64) -> Message:

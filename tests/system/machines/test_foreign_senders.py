@@ -138,6 +138,20 @@ def test_kept_messages_stay_within_the_disk_limit_and_displace_no_value(plant):
     assert "gap" in [one["code"] for one in plant.gateway.json("status")["health"]["reasons"]]
 
 
+def test_a_delayed_and_a_kept_message_get_their_prefix_on_a_topic_that_is_split_by_login(plant):
+    topic = "plant/hall/oven/t"
+    plant.run("user add scada --generate --role admin")
+    oven, scada = plant.gateway.wire("oven"), plant.gateway.wire("scada")
+    for _ in range(4):
+        send(oven, topic, temp=180)
+        send(scada, topic, temp=20)
+    send(oven, f"$delayed/1/{topic}", temp=181)
+    send(plant.gateway.wire("press"), topic, temp=182)
+    plant.run("source allow press")
+    assert values(plant, "oven/temp")[-2:] == [181, 182]
+    assert values(plant, "temp")[-1] is None
+
+
 def test_a_retransmission_is_kept_once(plant):
     for is_again in (False, True):
         press = plant.gateway.wire("press", clean=False)

@@ -37,14 +37,21 @@ class Converter:
         """Tell whether an uplink leads to a gateway that takes the results of ``decide``."""
         return False
 
-    def decide(self, connection: Connection | None, route: Route, message: Message, dup: bool, now: i64) -> None:
+    def decide(
+        self,
+        connection: Connection | None,
+        route: Route,
+        message: Message,
+        dup: bool,
+        now: i64,
+        login: str = "",
+        is_will: bool = False,
+    ) -> None:
         """Decide a message's hints, and what tells its rows from others of the same time.
 
-        This may add a property, so call it before the message is retained or queued.
+        This may add a property, so call it before the message is retained or queued. For a client's message that
+        has no connection any more, ``login`` is the login for whose machine it is published.
         """
-
-    def decide_for_will(self, login: str, route: Route, message: Message, now: i64) -> None:
-        """Like ``decide``. ``login`` is that of the will's client, or ""."""
 
     # delivery
 

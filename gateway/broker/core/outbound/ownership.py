@@ -46,15 +46,14 @@ def _login_of(connection: BaseConnection | None) -> str:
     return session.user if session.user and session.auth_method != UNVERIFIED else ANONYMOUS
 
 
-def acting_login(core: Core, session: Session, topic: str) -> str:
+def acting_login(core: Core, permissions: Permissions | None, user: str, topic: str) -> str:
     """Return the login for whose machine a client publishes. An allowed sender continues the series of the owner."""
-    permissions = session.permissions
     if permissions is None or permissions.beyond_role is None:
-        return session.user
+        return user
     if len(permissions.lifted_claims) == 0 and len(permissions.beyond_role.writable) == 0:
-        return session.user
+        return user
     claim = core.limits.owners.claim_against(permissions.login, topic)
-    return session.user if claim is None else claim.login
+    return user if claim is None else claim.login
 
 
 def has_device_rights(session: Session) -> bool:

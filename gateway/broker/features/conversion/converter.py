@@ -45,13 +45,18 @@ class ValueConverter(Converter):
     def decides_for(self, uplink_id: str) -> bool:
         return self._state.exact_times.is_on(uplink_id)
 
-    def decide(self, connection: Connection | None, route: Route, message: Message, dup: bool, now: i64) -> None:
-        hints.decide_hints(self._core, connection, route, message, now)
+    def decide(
+        self,
+        connection: Connection | None,
+        route: Route,
+        message: Message,
+        dup: bool,
+        now: i64,
+        login: str = "",
+        is_will: bool = False,
+    ) -> None:
+        hints.decide_hints(self._core, connection, login, route, message, is_will, now)
         ties.decide_ties(self._core, connection, route, message, dup, now)
-
-    def decide_for_will(self, login: str, route: Route, message: Message, now: i64) -> None:
-        hints.decide_for_login(self._core, login, route, message, True, now)
-        ties.decide_ties(self._core, None, route, message, False, now)
 
     def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
         return plain_values.must_queue(self._core, connection, message, now)

@@ -47,16 +47,15 @@ def restore(core: Core, snapshot: Snapshot) -> None:
     state.has_learned_history = bool(snapshot.meta.get(LEARNED_KEY))
 
 
-def decide_hints(core: Core, connection: Connection | None, route: Route, message: Message, now: i64) -> None:
-    if connection is None:
-        decide_for_login(core, "", route, message, False, now)
-    elif not connection.stamping.takes_decisions:  # otherwise its first gateway has decided
+def decide_hints(
+    core: Core, connection: Connection | None, login: str, route: Route, message: Message, is_will: bool, now: i64
+) -> None:
+    """``login`` applies to a message without a connection."""
+    if connection is not None:
+        if connection.stamping.takes_decisions:
+            return  # its first gateway has decided
         session = connection.session
-        login = "" if session is None else acting_login(core, session, route.name)
-        decide_for_login(core, login, route, message, False, now)
-
-
-def decide_for_login(core: Core, login: str, route: Route, message: Message, is_will: bool, now: i64) -> None:
+        login = "" if session is None else acting_login(core, session.permissions, session.user, route.name)
     options = route.reading_options
     if options is None or not message.arrived_utc or is_sparkplug(message.topic):
         return
