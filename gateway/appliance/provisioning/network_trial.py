@@ -13,7 +13,7 @@ from typing import Final, TypedDict, cast
 from gateway.appliance.provisioning.host import Host, Ports, read_files, restore_files, write_host
 from gateway.appliance.provisioning.network import CardError
 from gateway.common.status.appliance import NetworkTrial
-from gateway.common.util.files import locked, remove_durably, replace_durably
+from gateway.common.util.files import PUBLIC, locked, remove_durably, replace_durably
 
 FILE: Final = "network-trial.json"
 
@@ -29,7 +29,7 @@ def begin(folder: Path, host: Host, ports: Ports, seconds: int) -> str:
     """Write the new settings as a trial (a change that reverts unless confirmed), and return its ID. Raises CardError
     if another trial is open.
     """
-    with locked(folder / FILE):
+    with locked(folder / FILE, PUBLIC):
         if _read(folder) is not None:
             raise CardError("an earlier network change is not confirmed yet: confirm it, or wait until it is reverted")
         trial = secrets.token_hex(8)
@@ -42,7 +42,7 @@ def mark_in_effect(folder: Path) -> None:
     """Start the countdown for confirming the change. Before this call, a confirmation could have arrived over the old
     network.
     """
-    with locked(folder / FILE):
+    with locked(folder / FILE, PUBLIC):
         if (trial := _read(folder)) is not None:
             _write(folder, {**trial, "deadline": time.monotonic() + trial["seconds"]})
 
@@ -58,7 +58,7 @@ def pending(folder: Path) -> NetworkTrial | None:
 
 def confirm(folder: Path, trial_id: str) -> None:
     """Confirm the pending network change so that it is kept; the ID "" matches any change. Raises CardError."""
-    with locked(folder / FILE):
+    with locked(folder / FILE, PUBLIC):
         trial = _read(folder)
         if trial is None or trial_id not in ("", trial["id"]):
             raise CardError("there is no such network change to confirm: it was confirmed or reverted")
@@ -71,7 +71,7 @@ def revert(folder: Path, trial_id: str = "") -> bool:
     """Restore the previous network files, and return whether the change was still unconfirmed."""
     if not (folder / FILE).exists():
         return False
-    with locked(folder / FILE):
+    with locked(folder / FILE, PUBLIC):
         trial = _read(folder)
         if trial is None or trial_id not in ("", trial["id"]):
             return False

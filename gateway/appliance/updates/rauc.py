@@ -9,7 +9,7 @@ from typing import Final
 from gateway.appliance.updates import authorities
 from gateway.appliance.updates.bundle import BundleError
 from gateway.common.installation.slots import SLOTS, Appliance
-from gateway.common.util.files import locked, replace
+from gateway.common.util.files import PUBLIC, locked, replace
 
 MOUNTS: Final = "run/rauc"
 BUNDLE: Final = f"{MOUNTS}/bundle"  # where a bundle is mounted while it is installed
@@ -49,7 +49,7 @@ def write_conf(where: Appliance) -> Path:
     """
     path = where.root / CONF
     where.state_dir.mkdir(parents=True, exist_ok=True)
-    with locked(path):
+    with locked(path, PUBLIC):
         replace(where.root / KEYRING, authorities.trusted_pem(where).encode(), 0o644)
         replace(path, system_conf(where).encode(), 0o644)
     return path

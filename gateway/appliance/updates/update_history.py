@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.status.appliance import StoredHistory
-from gateway.common.util.files import locked, replace
+from gateway.common.util.files import PUBLIC, locked, replace
 
 FILE: Final = "state.json"
 HISTORY_MAX: Final = 20
@@ -74,7 +74,7 @@ class UpdateHistory:
     def write(self) -> None:
         """Write the history atomically and durably. Raises OSError."""
         text = json.dumps(plain(self), indent=1)
-        with locked(self.folder / FILE):
+        with locked(self.folder / FILE, PUBLIC):
             replace(self.folder / FILE, text.encode())
 
 

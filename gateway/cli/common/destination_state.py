@@ -1,8 +1,12 @@
 """The state of one destination, for the ``show`` commands."""
 
 import contextlib
+from collections.abc import Iterable
+
+import typer
 
 from gateway.cli.common.command import Invocation
+from gateway.cli.common.terminal import shown
 from gateway.common.base.destinations import DestinationId
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.manage.delivery.destination_states import DestinationState
@@ -27,3 +31,13 @@ def state_rows(state: DestinationState | None) -> list[tuple[str, str]]:
         "queued": f"{state['queued']} messages",
     }
     return [(label, text) for label, text in rows.items() if text]
+
+
+def print_links(links: Iterable[tuple[str, str | None]]) -> None:
+    """Say below a list, which has no room for it, which of the named destinations' links are encrypted and verified."""
+    names_by_link: dict[str, list[str]] = {}
+    for name, link in links:
+        if link:
+            names_by_link.setdefault(link, []).append(name)
+    for link, names in names_by_link.items():
+        typer.echo(shown(f"link of {', '.join(names)}: {link}"))

@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.destination_state import print_links
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import Keys, files_in, key_options, without_empty
 from gateway.cli.common.options import PasswordFileOption, read_password
@@ -148,6 +149,7 @@ def list_outputs(cli: Invocation) -> None:
         return
     lines = [[row["name"], row["url"], ", ".join(row["topics"]), row["queued"] or 0, _state(row)] for row in found]
     stdout().print(table(("name", "address", "topics", "queued", "state"), lines, right=("queued",)))
+    print_links((row["name"], row.get("link")) for row in found)
 
 
 @command(app)

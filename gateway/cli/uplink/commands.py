@@ -8,7 +8,7 @@ from rich.console import Console
 
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
-from gateway.cli.common.destination_state import state_rows, states
+from gateway.cli.common.destination_state import print_links, state_rows, states
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.key_options import key_rows
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
@@ -66,7 +66,7 @@ def check_uplink(
     if as_json:
         typer.echo(json_text(results, indent=2))
     for result in () if as_json else results:
-        typer.echo(result["address"])
+        typer.echo(f"{result['address']} ({link})" if (link := result.get("link")) else result["address"])
         for step in result["steps"]:
             typer.echo(f"  {step['step']:<10} ok      {shown(step['result'])}")
         if not result["works"]:
@@ -109,6 +109,7 @@ def list_uplinks(cli: Invocation) -> None:
             lines.append(_sparkplug_cells(sparkplug))
     numbers = ("queued", "bytes waiting", "in flight", "rate", "empty in", "dropped")
     stdout().print(table(("name", "state", "address", *numbers, "error"), lines, right=numbers))
+    print_links((row["name"], row.get("link")) for row in rows)
 
 
 @command(app)

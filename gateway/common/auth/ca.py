@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
 
-from gateway.common.util.files import locked, make_folder, replace
+from gateway.common.util.files import PRIVATE, locked, make_folder, replace
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -180,7 +180,7 @@ class Authority:
         made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
         signed = _sign(made, own)
         folder = self.folder / "issued"
-        make_folder(folder)
+        make_folder(folder, PRIVATE)
         files = folder / f"{name}.crt", folder / f"{name}.key"
         issued = max(self._now, end - lifetime)  # the next renewal takes its lifetime from the index
         row = Issued(f"{signed.serial_number:x}", name, server, hosts, int(issued.timestamp()), int(end.timestamp()), 0)

@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.common.util.files import make_folder, replace_durably
+from gateway.common.util.files import PRIVATE, make_folder, replace_durably
 
 # The methods of a login, the strongest first. The names are those of libpq's option require_auth.
 SCRAM: Final = "scram-sha-256"
@@ -47,5 +47,5 @@ def note_link(file: Path, key: str, link: KnownLink) -> None:
     if links.get(key) != link:
         latest = list((links | {key: link}).items())[-LINKS_MAX:]
         with contextlib.suppress(OSError):
-            make_folder(file.parent)
+            make_folder(file.parent, PRIVATE)
             replace_durably(file, json.dumps(dict(latest)).encode(), 0o600)

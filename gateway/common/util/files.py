@@ -14,18 +14,20 @@ from pathlib import Path
 from typing import Final
 
 FileVersion = tuple[int, int, int] | None
+PRIVATE: Final = 0o700  # the mode of the data folder, and of each folder in it
+PUBLIC: Final = 0o777  # less the umask
 BINARY: Final = getattr(os, "O_BINARY", 0)  # for os.open: Windows would otherwise translate line ends
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[None]:
-    """Lock the file's directory, since the file itself gets replaced. Creates the directory."""
+def locked(path: Path, folder_mode: int = PRIVATE) -> Iterator[None]:
+    """Lock the file's directory, since the file itself gets replaced. Creates the directory with ``folder_mode``."""
     if sys.platform == "win32":  # only the check of an SD card's settings gets here, in a private folder
         path.parent.mkdir(parents=True, exist_ok=True)
         yield
         return
     if not path.parent.is_dir():
-        make_folder(path.parent)
+        make_folder(path.parent, folder_mode)
         copy_owner(path.parent, path.parent.parent)
     with folder_lock(path.parent, alone=True):
         yield
@@ -129,12 +131,12 @@ def remove_durably(path: Path, missing_ok: bool = False) -> None:
     sync_folder(path.parent)
 
 
-def make_folder(folder: Path, mode: int = 0o777) -> None:
-    """Create a folder and its parents, unless it exists. ``mode`` is not for the parents."""
+def make_folder(folder: Path, mode: int = PUBLIC) -> None:
+    """Create a folder and its missing parents with ``mode``, unless it exists."""
     if folder.is_dir():
         return
     if not folder.parent.exists():
-        make_folder(folder.parent)
+        make_folder(folder.parent, mode)
     folder.mkdir(mode, exist_ok=True)
     with suppress(PermissionError):  # a parent that may be written but not read cannot be synced
         sync_folder(folder.parent)

@@ -32,7 +32,11 @@ def link_of_output(row: OutputRow, data_dir: Path) -> str:
 
 def link_of_uplink(row: UplinkRow) -> str:
     """The weakest of its addresses counts."""
-    if not all(address.tls for address in row.addresses):
+    return link_of_address(row, all(address.tls for address in row.addresses))
+
+
+def link_of_address(row: UplinkRow, uses_tls: bool) -> str:
+    if not uses_tls:
         return PLAIN
     return UNVERIFIED if row.insecure else VERIFIED
 

@@ -1,17 +1,20 @@
 """Users, their roles, and bans."""
 
-from typing import NotRequired, TypedDict
+from contextlib import suppress
+from typing import Final, NotRequired, TypedDict
 
 from gateway.appliance.provisioning import setup_code
+from gateway.broker.machines.known_sources import NO_LOGIN, is_not_added, stored_sources
 from gateway.common.auth.passwords import Passwords, check_user
 from gateway.common.auth.passwords import generate as generated
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban, read_ban, stored_role
 from gateway.common.auth.role_rules import password_fault, role_of_new_login
 from gateway.common.auth.tokens import READ_ONLY
-from gateway.common.base.acl import ANONYMOUS, OPERATOR, ROLES
+from gateway.common.base.acl import ANONYMOUS, DEVICE, OPERATOR, ROLES
 from gateway.common.base.name_patterns import matches
+from gateway.common.base.wording import first_few
 from gateway.common.control import commands
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import invalid
 from gateway.common.problems.problem import argument
 from gateway.common.status.process import Bans, FlappingBan
@@ -19,6 +22,8 @@ from gateway.manage.access.endpoint import endpoint
 from gateway.manage.access.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+
+_NAMED_MAX: Final = 3
 
 
 class UserRole(TypedDict):
@@ -82,7 +87,10 @@ def add(
     access = Access(gateway.settings.access_file)
     if name not in Passwords(gateway.settings.passwords).names() and name not in access.roles:
         role = role or role_of_new_login(name, access, gateway.settings) or None
-        return _save_login(gateway, name, password, role, generate)
+        added = _save_login(gateway, name, password, role, generate)
+        if role == DEVICE:
+            _tell_of_claimed_topics(gateway, name)
+        return added
     if new:
         raise UsageError(f"{name}: a user with this name exists already")
     present = access.role_of(name) or "none"
@@ -93,6 +101,24 @@ def add(
             f"to change that role: forebay user role {argument(name)} {argument(role)}"
         )
     return _save_login(gateway, name, password, None, generate)
+
+
+def _tell_of_claimed_topics(gateway: Gateway, login: str) -> None:
+    """Warn if other logins publish on topics that a new device owns by its name."""
+    from gateway.manage.machines.source_lookup import read_facts  # the other operations on users do not need it
+
+    with suppress(NoAnswerError, RefusedError):  # the user is added in any case
+        senders = [
+            key
+            for key, source in stored_sources(read_facts(gateway)["known"]).items()
+            if key not in (login, NO_LOGIN) and not is_not_added(key) and not source.retired
+            if any(login in topic.split("/")[:2] for topic in source.topics)
+        ]
+        if senders:
+            gateway.warn(
+                f"{login}: other machines ({first_few(sorted(senders), _NAMED_MAX)}) publish on {login}/# or "
+                f"+/{login}/#. This login can read those topics, and may now own them: consider another name"
+            )
 
 
 @operation("POST", "/users/set", ADMIN)

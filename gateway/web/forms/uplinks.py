@@ -152,7 +152,7 @@ async def _saved(job: Job, *notes: Note) -> Content:
 
 async def _tested(job: Job, trials: list[AddressTest]) -> Content:
     notes = [
-        Note(f"{trial['address']}: all {len(trial['steps'])} steps passed.")
+        Note(f"{trial['address']}: all {len(trial['steps'])} steps passed. The link is {trial['link']}.")
         if trial["works"]
         else Note(f"{trial['address']}: {trial['failed']} failed: {trial['error']}", bad=True)
         for trial in trials

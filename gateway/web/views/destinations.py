@@ -25,6 +25,7 @@ from gateway.common.status.sparkplug import MappingStatus
 from gateway.common.util.units import count, size, span
 from gateway.manage.delivery import destination_states, queued
 from gateway.manage.delivery.destination_states import WORKING, Destination, DestinationState, is_reader
+from gateway.manage.delivery.link_security import UNKNOWN
 from gateway.web.views import advice, replays
 from gateway.web.views.rows import GOOD, WARN, Queue, Row, link, per_second
 
@@ -88,6 +89,8 @@ def _row(destination: Destination, state: DestinationState, rates: Mapping[str, 
     facts = [("dropped", count(dropped))] if dropped else []
     if destination.kind == UPLINK and state["queued"]:  # its queue often has a limit of its own
         facts.insert(0, ("queue size", size(sum(session["queue_bytes"] for session in own))))
+    if state["link"] != UNKNOWN:
+        facts.append(("link", state["link"]))
     is_held_up = any(PROBLEMS[reason["problem"]].only_delays for reason in state["reasons"])
     is_idle = state["level"] == OK and state["state"] not in WORKING
     return Row(

@@ -269,3 +269,10 @@ def test_dropped_messages_are_no_loss(plant, qos):
         assert not plant.gateway.json("report")["gaps"]
         assert plant.gateway.json("status")["health"]["reasons"] == []
         time.sleep(60)
+
+
+def test_a_new_login_is_told_of_the_machines_on_the_topics_of_its_name(plant):
+    send(plant.gateway.wire("press"), "line4/press", temp=1)
+    time.sleep(60)
+    assert "other machines (press) publish on line4/#" in plant.run("user add line4 --generate").err
+    assert "other machines" not in plant.run("user add line5 --generate").err

@@ -30,7 +30,7 @@ from gateway.broker.store.db.damage.read_errors import READ_CODES, ReadError
 from gateway.broker.store.db.lock import DirectoryLock
 from gateway.broker.store.salvage.rebuild import set_aside_damaged_log, undo_patches
 from gateway.broker.store.space import Room
-from gateway.common.util.files import copy_owner, make_folder, sync_folder
+from gateway.common.util.files import PRIVATE, copy_owner, make_folder, sync_folder
 
 
 class Confinement(NamedTuple):
@@ -69,7 +69,7 @@ def restore(
             places = targets(file, manifest, data_dir, files, within)
             check_members(file, tar, manifest)  # before any folder is created
             folder = data_dir or Path(manifest.members[DATABASE].path).parent
-            make_folder(folder)
+            make_folder(folder, PRIVATE)
             # the other files return to their original paths, wherever the database goes
             origin = Path(manifest.members[DATABASE].path).parent if files else folder
             for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
@@ -185,7 +185,7 @@ def _restore(
 def _make_owned_folder(folder: Path, like: Path) -> None:
     if not folder.is_dir():
         _make_owned_folder(folder.parent, like)
-        make_folder(folder)
+        make_folder(folder, PRIVATE)
         copy_owner(folder, like)
 
 

@@ -32,6 +32,19 @@ def test_relative_data_dir_gives_no_warning(forebay: Forebay) -> None:
     assert (code, err) == (0, "")
 
 
+def test_folders_are_private_before_the_first_run(forebay: Forebay, tmp_path) -> None:
+    ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
+    config, data = ("--config", str(tmp_path / "new.toml")), tmp_path / "new-data"
+    assert forebay("init", "--bind", "127.0.0.1", *ports, *config, "--data-dir", str(data)).code == 0
+    (tmp_path / "ca.crt").write_bytes((data / "ca/ca.crt").read_bytes())
+    output = ("influxdb", "db", f"https://127.0.0.1:{free_port()}", "--database", "plant", "--topic", "#")
+    assert forebay("output", "add", *output, *config).code == 0
+    assert forebay("output", "set", "db", "--tls-ca", str(tmp_path / "ca.crt"), *config).code == 0
+    modes = {path.name: path.stat().st_mode & 0o777 for path in [data, *data.rglob("*")] if path.is_dir()}
+    assert {"ca", "certs"} <= modes.keys() and set(modes.values()) == {0o700}
+    assert forebay("output", "list", *config).out.splitlines()[-1] == "link of db: encrypted and verified"
+
+
 def test_new_settings_are_private(forebay: Forebay, tmp_path) -> None:
     ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
     assert forebay("init", "--bind", "127.0.0.1", *ports, "--config", str(tmp_path / "new.toml")).code == 0

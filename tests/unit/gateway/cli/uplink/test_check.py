@@ -21,7 +21,7 @@ def test_uplink_test_reports_every_step_as_ok(forebay: Forebay, tmp_path: Path) 
             code, out, err = forebay("uplink", "test", "far", *options)
             assert (code, err) == (0, "")
             first, *lines = out.splitlines()
-            assert first == f"mqtt://127.0.0.1:{far.port}"
+            assert first == f"mqtt://127.0.0.1:{far.port} (not encrypted)"
             assert [line.split()[:2] for line in lines] == [
                 [step, "ok"] for step in ("DNS", "TCP", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status")
             ]

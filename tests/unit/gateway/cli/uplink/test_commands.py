@@ -47,7 +47,8 @@ def test_list_shows_state_and_backlog(forebay: Forebay, pair: Pair) -> None:
     near, far = pair
     in_state(forebay, near, "forwarding")
     shown = forebay("uplink", "list", "--data-dir", str(near.data_dir)).out
-    heading, line = shown.splitlines()
+    heading, line, link = shown.splitlines()
+    assert link == "link of far: not encrypted"
     assert heading.split()[:3] == ["name", "state", "address"]
     assert line.split()[:2] == ["far", "forwarding"]
     assert f"mqtt://127.0.0.1:{far.port}" in line

@@ -27,7 +27,8 @@ def test_collector_sums_up_its_sessions_and_an_offline_backlog_decides_its_state
     found = listed(reader(oldest_ms=120_000, drops={"evicted": 5}), spare)
     (row,) = found.rows()
     assert (row.state, row.level, row.rate, row.figure) == ("offline", "warn", "50/s", "118 queued, oldest 2 min")
-    assert (row.href, row.facts, row.queued) == ("/destination?name=db&kind=collector", (("dropped", "7"),), 118)
+    assert (row.href, row.queued) == ("/destination?name=db&kind=collector", 118)
+    assert row.facts == (("dropped", "7"), ("link", "not encrypted"))
     assert row.queues == (("main", "main"), ("spare", "spare"))
 
 
