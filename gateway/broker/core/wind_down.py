@@ -24,7 +24,8 @@ def begin(core: Core, now: i64) -> None:
         session = connection.session
         if session is None:
             continue
-        session.inflight.is_shut = session.durable or len(session.groups) > 0
+        if session.durable or len(session.groups) > 0:
+            session.inflight.shut()
         if _awaits_acknowledgements(connection):
             connection.must_linger = True
         if connection.flush.waiting:

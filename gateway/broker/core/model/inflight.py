@@ -117,6 +117,9 @@ class Inflight:
         self.points += delivery.points
         self.may_probe = False
 
+    def shut(self) -> None:
+        self.is_shut = True
+
     def is_full(self, window: i64) -> bool:
         """Tell whether the next message must wait for an acknowledgement."""
         return self.used >= window or self.is_shut or (self.points >= points_limit(window) and not self.may_probe)

@@ -5,13 +5,9 @@ next messages make them good again by themselves, unless they are dated before t
 series a few times after the machine's return, since a topic may be rare.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-if TYPE_CHECKING:
-    from gateway.broker.services.series.first_rows import FirstRow
-    from gateway.broker.services.series.last_rows import LastRows
+from typing import Final, NamedTuple
 
 LOOKS_AFTER_MS: Final = (2000, 10_000, 60_000, 600_000, 3_600_000)  # a return
 _SAME_MS: Final = 500  # by which two records of one arrival can differ
@@ -51,23 +47,3 @@ def follow(silences: dict[str, Silence], lapses: Mapping[str, Lapse], now: int) 
     for silence in returned:
         silence.returned_at = now
     return returned if begun or returned else None
-
-
-def awaits_messages(rows: "LastRows", silence: Silence) -> bool:
-    """Tell whether any series that the silence has ended has had no message since."""
-    ended = (series for series, last in rows.found.items() if last.topic in silence.end_times)
-    return not all(silence.precedes(rows.heard_at.get(series, 0)) for series in ended)
-
-
-def rows_after_return(rows: "LastRows", silence: Silence) -> "Iterator[FirstRow]":
-    """Yield the newest value of each series that has had a message since its end, but no later row."""
-    from gateway.broker.services.series.end_messages import time_after  # these load protobuf
-    from gateway.broker.services.series.first_rows import FirstRow
-
-    for topic, end_time in silence.end_times.items():
-        for last in rows.sent.get(topic, {}).values():
-            if last.series is None or last.series not in rows.found or last.read.value is None:
-                continue
-            heard_at = rows.heard_at.get(last.series, 0)
-            if silence.precedes(heard_at) and rows.found[last.series].time <= end_time:
-                yield FirstRow(topic, last, time_after(rows, topic, end_time, heard_at))

@@ -45,12 +45,14 @@ FEATURE_USERS = {
     "dead_letters.py": "dates its copies, and reports requeued ones",
     "inbound/delayed.py": "dates a delayed message",
     "inbound/delivery.py": "dates each message, and reports forwarded frames",
+    "inbound/foreign.py": "refuses a message for another login's Sparkplug node",
     "log/drops.py": "passes every drop on to the report",
     "log/group_commit.py": "stores the arrival times, and orders the writes that are deferred for an engine",
     "log/write_stall.py": "lets the report add its rows to a commit",
     "model/backlog.py": "has the mark of an external log",
     "model/broker_state.py": "holds the state of the nodes, the clock and the report",
     "model/session.py": "holds an uplink connection's state",
+    "outbound/ownership.py": "gives a device only the commands of its own nodes",
     "outbound/send.py": "reports QoS 0 deliveries",
     "outbound/subscriber_acks.py": "reports acknowledgements",
     "router.py": "starts the report and the clock, and tells the driver of the nodes' events",
@@ -83,7 +85,7 @@ def test_each_test_of_a_kind_in_a_general_module_has_a_reason():
 
 def test_each_general_module_that_uses_the_state_of_a_feature_has_a_reason():
     assert set(matching_lines(FEATURE_STATE)) == set(FEATURE_USERS)
-    assert len(FEATURE_USERS) <= 26
+    assert len(FEATURE_USERS) <= 28
 
 
 @pytest.mark.parametrize(

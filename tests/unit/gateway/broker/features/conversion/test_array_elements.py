@@ -14,8 +14,8 @@ from gateway.values.model import GOOD, Result, Value
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
 from tests.support.core.core_rig import core_of
+from tests.support.core.tie_plant import Plant
 from tests.support.sparkplug.messages import T0, nbirth
-from tests.unit.gateway.broker.features.conversion.test_ties import Plant
 
 
 def vanished_names(arrays):

@@ -17,54 +17,17 @@ from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
 from gateway.common.base.store_batch import FROM_BACKUP
-from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
+from gateway.common.base.value_options import Options, SourceOptions
 from gateway.manage.doctor.doubts import check_ties
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
 from gateway.values.ties.reservations import BLOCK
-from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.core.core_rig import connect, core_of
+from tests.support.core.tie_plant import STOPPED, Plant, declared
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
-from tests.support.sparkplug.value_rig import install
 from tests.unit.gateway.broker.core.known_state import START, dated_message
 
-STOPPED = T0 - 3_600_000
 AFTER_CRASH = BLOCK + 2  # the first tie beyond those that the tie 1 has reserved
-
-
-def declared(is_exact):
-    return [Collector("db", "db", (), stamp=line_values(DEFAULTS, "db", is_exact))]
-
-
-class Plant:
-    def __init__(self, is_exact=True, **limits):
-        self.b = b = broker(declared=declared(is_exact), **limits)
-        b.utc_offset_ms, b.era = T0 - b.now, "boot 1"
-        self.restart()
-        collector = self.collector()
-        collector.subscribe("#", qos=1)
-        collector.disconnect()
-
-    def restart(self):
-        self.b.crash()
-        install(self.b)
-        self.plc = connect(self.b, "plc", clean=True, expiry=0)
-
-    def collector(self):
-        return connect(self.b, "db", expiry=10**6)
-
-    def send(self, *states, time=STOPPED, **options):
-        for state in states:
-            self.plc.put("press", json.dumps({"state": state, "timestamp": time}).encode(), **options)
-            self.b.advance(5)
-
-    def keys(self):
-        collector = self.collector()
-        lines = b"".join(packet.payload for packet in collector.take_all()).splitlines()
-        collector.disconnect()
-        return [divmod(int(line.split()[-1]), 10**6) for line in lines]
-
-    def ties(self):
-        return [tie for _, tie in self.keys()]
 
 
 def test_the_tags_of_a_message_have_exactly_its_time():
