@@ -20,12 +20,12 @@ ANSWER_MS: Final = 2000  # a peer that is silent for so long is not waited for
 
 def begin(core: Core, now: i64) -> None:
     core.is_winding_down = True
-    for connection in core.connections:
-        session = connection.session
-        if session is None:
-            continue
+    for session in core.sessions.values():  # also those of offline clients, whose CONNECT may be on its way
         if session.durable or len(session.groups) > 0:
             session.inflight.shut()
+    for connection in core.connections:
+        if connection.session is None:
+            continue
         if _awaits_acknowledgements(connection):
             connection.must_linger = True
         if connection.flush.waiting:

@@ -38,6 +38,15 @@ def test_a_message_that_was_taken_is_acknowledged_and_a_later_one_is_left_to_its
     assert is_done(b) and b.router.status(b.now)["queue"]["messages"] == 1 and b.router.drops(0) == {}
 
 
+def test_a_receiver_that_connects_during_the_stop_gets_its_backlog_only_after_the_restart():
+    b, collector, device = collected()
+    collector.disconnect()
+    device.put("t", b"queued", 1)
+    b.router.begin_wind_down(b.now)
+    connect(b, "collector").expect_nothing()
+    assert is_done(b) and b.router.status(b.now)["queue"]["messages"] == 1
+
+
 def test_a_publisher_at_qos_2_gets_its_pubcomp():
     b, collector, device = collected()
     collector.disconnect()
