@@ -24,6 +24,7 @@ _RADIOS: Final = ("rx_metadata", "uplink_message/settings", "metadata/gateways")
 _UA_FIELDS: Final = ("Type", "Value", "StatusCode", "Status", "SourceTimestamp", "ServerTimestamp")
 _UA_TYPES_MAX: Final = 31
 _DURATION_FIELDS_MAX: Final = 8
+_SETPOINT: Final = re.compile(r".*setpoint.*|sp|sv|setvalue|target|targetvalue")
 _DATATYPE: Final = re.compile(
     r"(?:system\.|xs:|s7|vt|generic|(?:un)?signed)?(?:(?:u?[sdl]?|[wq])(?:integer|int|float|real|double|single|number"
     r"|numeric|decimal|word|long|short|byte|boolean|bool|bit|string|str|text|char|analog|digital|datetime|time|array)"
@@ -295,6 +296,13 @@ def stands_alone(fields: list[Field], value: Field, is_named: bool) -> bool:
 
 def reports_error(field: Field) -> bool:
     return field.role.kind == DATA and field.role is not roles.NO_ROLE and is_error(field.content)
+
+
+def is_deviation(field: Field, fields: list[Field]) -> bool:
+    """Tell whether "error" is the distance of a control loop from its setpoint, rather than a failure."""
+    if field.role.key not in ("error", "err") or not is_number(field.content):
+        return False
+    return any(_SETPOINT.fullmatch(roles.plain(other.key)) for other in fields)
 
 
 def is_status_code(field: Field) -> bool:

@@ -114,3 +114,17 @@ def test_subnormal_number_is_uncertain_also_with_a_plan():
     for n in range(40):
         plant.send({"flow": n + 0.5})
     assert [plant.send({"flow": number})[0].quality for number in (2.4e-41, 1e-9, 3.4028235e38)] == [64, 192, 64]
+
+
+@pytest.mark.parametrize(
+    ("fields", "quality"),
+    [
+        ({"error": 3, "setpoint": 23}, 192),
+        ({"err": "-1", "SP": 19}, 192),
+        ({"error": "open", "sp": 1}, 0),
+        ({"error": 3}, 0),
+    ],
+)
+def test_number_in_error_beside_a_setpoint_is_no_failure(fields, quality):
+    row = Plant().send({"value": 20, "name": "loop1"} | fields)[0]
+    assert (row.name, row.value, row.quality) == ("loop1", 20, quality)
