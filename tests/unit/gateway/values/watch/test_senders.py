@@ -69,7 +69,7 @@ def test_split_ends_no_series_of_a_newcomer_from_before_a_restart():
     assert {row.name for row in plant.marked()} == {"meter_id", "kwh"}
 
 
-def test_devices_that_send_in_bursts_are_found_although_each_looks_like_a_replacement():
+def test_devices_that_send_in_bursts_are_found():
     plant = Plant()
     for n in range(40):
         rows = plant.send({"meter_id": f"m{n // 5 % 2}", "kwh": n})
@@ -113,7 +113,7 @@ def test_replacement_continues_the_series_and_its_passing_names_end(by_login):
     plant = Plant()
     for n in range(20):
         device = "new" if n >= 10 else "old"
-        plant.send({"temp": n} if by_login else {"mac": device, "temp": n}, login=device if by_login else "")
+        plant.send({"temp": n} if by_login else {"mac": device, "temp": n}, 30, login=device if by_login else "")
     assert plant.good("temp") == {"temp": [*range(10), *range(12, 20)], "new/temp": [10, 11]}
     assert [row.quality for row in plant.rows if row.name == "new/temp"] == [192, 192, 0]
 
@@ -143,3 +143,14 @@ def test_the_option_wins(field, name):
     for n in range(8):
         plant.send({"device": "d", "site": "s", "meter_id": f"m{n % 2}", "kwh": n}, login=f"hub{n % 2}")
     assert plant.good("kwh") == {name: list(range(8))}
+
+
+@pytest.mark.parametrize("by_login", [False, True])
+@pytest.mark.parametrize(("length", "pause_s"), [(4, 8), (4, 900), (100, 8)])
+def test_burst_of_another_device_never_enters_the_plain_series(by_login, length, pause_s):
+    plant = Plant()
+    for device, reading in [("m1", COLD), ("m2", HOT)] * 3:
+        for n in range(length):
+            label = {} if by_login else {"meter_id": device}
+            plant.send(label | {"kwh": reading}, 0.2 if n else pause_s, login=device if by_login else "")
+    assert plant.good("kwh") == {"kwh": [COLD] * 2 * length, "m1/kwh": [COLD] * length, "m2/kwh": [HOT] * 3 * length}
