@@ -20,6 +20,7 @@ _CODE_FIELDS_MAX: Final = 256
 _ADDED_MAX: Final = 256  # series by one message, so that a large one holds up no other client
 
 _FAILED_READING: Final = re.compile(r"range|time.?out|read|sensor|open|connect|collect|invalid", re.IGNORECASE)
+_LOST: Final = re.compile(r"lost|dead|(?:connection|link)[ _-]?(?:lost|down|closed)", re.IGNORECASE)
 _PART_CODE: Final = re.compile(r"(?=(?:\D*\d){5})[\w./-]+")  # a scanner reads these between its plain numbers
 
 
@@ -44,7 +45,7 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             _see_text(memory, series, value, value.value, hints, arrived)
             if value.name.endswith(ERROR_ENDING):
                 _see_error(memory, view, value.name[: -len(ERROR_ENDING)], value.value, hints)
-    if view.is_whole and len(view.notable) == 1 and len(memory.series) > 1 and _is_failure_word(view.notable[0]):
+    if view.is_whole and len(view.notable) == 1 and len(memory.series) > 1 and _is_farewell(view.notable[0], hints):
         hints.ended = [name for name in _series_of_numbers(memory) if name != view.first_name]
 
 
@@ -67,11 +68,13 @@ def _has_number(value: Value) -> bool:
     return type(value.value) is float or type(value.value) is int or value.number != ""
 
 
-def _is_failure_word(value: Value) -> bool:
-    """Tell whether the whole payload is a word such as "offline"."""
+def _is_farewell(value: Value, hints: Hints) -> bool:
+    """Tell whether the whole payload is a word such as "offline". In a will, any text means that."""
     word = value.bare_text
     if not word or not isinstance(value.value, str):
         return False
+    if hints.is_will or _LOST.fullmatch(word):
+        return True
     return is_marker(word) or is_placeholder(word) or quality_of("quality", word, DEFAULTS) == BAD
 
 

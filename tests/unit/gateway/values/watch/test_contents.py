@@ -128,3 +128,36 @@ def test_subnormal_number_is_uncertain_also_with_a_plan():
 def test_number_in_error_beside_a_setpoint_is_no_failure(fields, quality):
     row = Plant().send({"value": 20, "name": "loop1"} | fields)[0]
     assert (row.name, row.value, row.quality) == ("loop1", 20, quality)
+
+
+@pytest.mark.parametrize(
+    ("payload", "quality"),
+    [
+        ({"temp": 0, "meta": {"quality": "Bad"}}, 0),
+        ({"data": {"temp": 0}, "header": {"quality": "Uncertain"}}, 64),
+        ({"temp": 0, "meta": {"quality": "Good"}}, 192),
+        ('m temp=0,quality="Bad"', 0),
+        ('m temp=0,Quality="BadNotConnected (0x808A0000)"', 0),
+        ('m temp=0,quality="Good"', 192),
+        ({"temp": 0, "error": "sensor timeout"}, 0),
+        ({"temp": 0, "error": "thread error"}, 192),
+        ({"temp": 0, "status": "Bad"}, 0),
+        ({"temp": 0, "status": "wire break"}, 0),
+        ({"temp": 0, "status": "stale"}, 64),
+        ({"temp": 0, "status": "fault"}, 192),
+    ],
+)
+def test_words_about_the_measurement_rate_the_readings(payload, quality):
+    rows = Plant().send(payload)
+    assert [row.quality for row in rows if row.name.endswith("temp")] == [quality]
+    assert len(rows) == 2 and rows[1].text
+
+
+@pytest.mark.parametrize(
+    ("word", "is_will"), [("lost", False), ("dead", False), ("Connection lost", False), ("bye", True)]
+)
+def test_farewell_ends_the_numbers(word, is_will):
+    plant = Plant()
+    plant.send({"a": 1, "b": 2})
+    rows = plant.send(word, is_will=is_will)
+    assert [(row.name, row.quality) for row in rows if row.text is None] == [("a", 0), ("b", 0)]
