@@ -23,7 +23,7 @@ def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) ->
     if follows_clock(options) and arrived:
         _redate(result, hints, arrived)
     if not options.device_field:
-        _set_apart(result.values, hints)
+        _set_apart(result.values, result.devices, hints)
     if hints.hex_codes and not options.quoted_numbers:
         _keep_codes(result.values, set(hints.hex_codes))
     if hints.words and options.no_value != NONE:
@@ -73,16 +73,22 @@ def prefix_of(content: object) -> str:
     return str(content).strip("/")[:_PREFIX_CHARS_MAX] or "_"
 
 
-def _set_apart(values: list[Value], hints: Hints) -> None:
+def is_named_by(value: Value, device: Value) -> bool:
+    """Tell whether a value is within the object of one of ``Result.devices``, and so has that device in its name."""
+    folder = device.name[: device.name.rfind("/") + 1]
+    return value.name.startswith(f"{folder}{prefix_of(device.value)}/")
+
+
+def _set_apart(values: list[Value], devices: list[Value], hints: Hints) -> None:
     if hints.login:
         for value in values:
             _add_prefix(value, hints.login, "several logins send on this topic, so the name begins with the login")
     elif hints.apart_by:
-        labels = labels_in(values, hints.apart_by)
+        labels = labels_in(values + devices, hints.apart_by)
         remark = f"several devices send on this topic, so the name begins with their {hints.apart_by}"
         for value in values:
             label = labels.get(0) or labels.get(value.item)
-            if label is not None:
+            if label is not None and not (label in devices and is_named_by(value, label)):
                 _add_prefix(value, label.value, remark)
     elif hints.unsure_label:
         for value in values:

@@ -24,6 +24,10 @@ _RADIOS: Final = ("rx_metadata", "uplink_message/settings", "metadata/gateways")
 _UA_FIELDS: Final = ("Type", "Value", "StatusCode", "Status", "SourceTimestamp", "ServerTimestamp")
 _UA_TYPES_MAX: Final = 31
 _DURATION_FIELDS_MAX: Final = 8
+_ENVELOPE_WORDS: Final = frozenset(
+    "header headers head meta metadata data tags labels attributes properties context info ids identity end device dev "
+    "sensor machine asset source sender origin message msg system".split()
+)
 _SETPOINT: Final = re.compile(r".*setpoint.*|sp|sv|setvalue|target|targetvalue")
 _DATATYPE: Final = re.compile(
     r"(?:system\.|xs:|s7|vt|generic|(?:un)?signed)?(?:(?:u?[sdl]?|[wq])(?:integer|int|float|real|double|single|number"
@@ -194,6 +198,12 @@ def is_keyed_list(items: list[Any]) -> bool:
 
 def is_row(item: Any) -> bool:
     return isinstance(item, list) and 2 <= len(item) <= 4 and not any(isinstance(cell, list) for cell in item)
+
+
+def is_envelope(key: str) -> bool:
+    """Tell whether an object such as "meta" or "deviceInfo" describes the sender, rather than a job or a target."""
+    words = roles.words_of(key)
+    return len(words) > 0 and words != ["data"] and _ENVELOPE_WORDS.issuperset(words)
 
 
 def is_sensor(field: Field) -> bool:

@@ -6,6 +6,7 @@ from typing import Final
 from gateway.common.base.hints import Hints
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.failures import DA_CODES, DA_GOOD, code_in
+from gateway.values.hinted import is_named_by
 from gateway.values.model import BAD, Value
 from gateway.values.quoted_numbers import IDENTIFIER, is_hex_code, kind_of_texts
 from gateway.values.scalars import is_marker, is_number, is_placeholder, quality_of
@@ -34,6 +35,7 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             if series is not None:
                 series.holds = NUMBERS if _has_number(value) else TEXTS
                 series.address_at = len(value.name) - len(value.address())
+                series.has_device_in_name = any(is_named_by(value, device) for device in view.devices)
                 added += 1
         if series is None or value.value is None:
             continue

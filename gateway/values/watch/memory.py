@@ -74,6 +74,10 @@ class Series:
         self.login: str = ""  # the first that has sent it
         self.address_at: int = 0  # where its name goes on after the prefix; 0 if it has none
         self.is_ended: bool = False  # by the split of its topic
+        self.has_device_in_name: bool = False  # as the payload gives it
+
+    def is_shared(self) -> bool:
+        return not self.address_at and not self.has_device_in_name
 
 
 @final

@@ -8,7 +8,7 @@ import re
 from typing import Final
 
 from gateway.common.base.hints import Hints
-from gateway.values.hinted import labels_in, prefix_of
+from gateway.values.hinted import is_named_by, labels_in, prefix_of
 from gateway.values.model import Value
 from gateway.values.watch.contents import NAMES_MAX
 from gateway.values.watch.labels import EQUIPMENT, NO_LABEL, VAGUE, Label
@@ -47,7 +47,7 @@ def end_plain_series(memory: Memory, view: View, hints: Hints) -> None:
     addresses = [value.address() for value in view.values() if value.prefix]
     if not addresses:
         return
-    names = [name for name, series in memory.series.items() if not series.address_at and not series.is_ended]
+    names = [name for name, series in memory.series.items() if series.is_shared() and not series.is_ended]
     hints.ended = names[:NAMES_MAX]
     for name in hints.ended:
         memory.series[name].is_ended = True
@@ -70,8 +70,8 @@ def take_series_as_plain(memory: Memory) -> None:
 def _follow_fields(memory: Memory, view: View, hints: Hints, arrived: int) -> None:
     seen = 0
     proven: Value | None = None
-    for field in view.notable:
-        label = _label_of(memory, field)
+    for field in view.notable + view.devices if view.devices else view.notable:
+        label = _label_of(memory, field, field in view.devices)
         if label is None or label.is_spent():
             continue
         content = str(field.value)
@@ -84,10 +84,10 @@ def _follow_fields(memory: Memory, view: View, hints: Hints, arrived: int) -> No
                 proven = field
         memory.is_unsaved = memory.is_unsaved or label.is_unsaved
     if proven is not None:
-        memory.apart_by = _address_of(proven, view.values())
+        memory.apart_by = _address_of(proven, view.values() + view.devices)
 
 
-def _label_of(memory: Memory, field: Value) -> Label | None:
+def _label_of(memory: Memory, field: Value, is_device: bool) -> Label | None:
     """Return None if the value is no label, or if there is no room for another."""
     content = field.value
     is_text = isinstance(content, str) and 0 < len(content) <= _CONTENT_CHARS_MAX
@@ -100,6 +100,8 @@ def _label_of(memory: Memory, field: Value) -> Label | None:
     if field.is_tag or len(field.name) > NAME_CHARS_MAX or (series is None and len(memory.series) >= SERIES_MAX):
         return None
     kind = (traits_of(field.name) if series is None else series.traits).label_kind
+    if is_device:
+        kind = EQUIPMENT
     if kind == NO_LABEL or (kind == VAGUE and _UUID.fullmatch(str(content))):
         return None
     label = memory.labels[field.name] = Label(kind, str(content))
@@ -109,6 +111,9 @@ def _label_of(memory: Memory, field: Value) -> Label | None:
 def _see_field(memory: Memory, view: View, field: Value, label: Label, hints: Hints, arrived: int) -> None:
     values = view.values()
     beside = [value for value in values if value.name != field.name and field.item in (0, value.item)]
+    is_device = field in view.devices
+    if is_device:
+        beside = [value for value in beside if not is_named_by(value, field)]
     if not beside:
         return
     content, readings = str(field.value), _readings_in(beside)
@@ -118,11 +123,11 @@ def _see_field(memory: Memory, view: View, field: Value, label: Label, hints: Hi
     if memory.room == NO_ROOM:
         label.forget_oldest()
     if label.is_in_doubt and label.kind == EQUIPMENT:
-        hints.apart_by = hints.apart_by or _address_of(field, values)
+        hints.apart_by = hints.apart_by or _address_of(field, values + view.devices)
     elif label.is_in_doubt:
         hints.unsure_label = field.name
     elif label.has_new_owner and label.kind == EQUIPMENT and not hints.ended:
-        hints.ended = _prefixed(label.owner, [field, *beside])
+        hints.ended = _prefixed(label.owner, beside if is_device else [field, *beside])
 
 
 def _is_finer(label: Label, other: Label) -> bool:

@@ -19,6 +19,7 @@ class View:
     def __init__(self, reading: SteppedReading, memory: Memory) -> None:
         self.reading = reading
         self.notable: list[Value] = []
+        self.devices: list[Value] = reading.plan.devices if isinstance(reading, Match) else []  # see ``Result``
         self.is_readable: bool = True
         self.is_whole: bool = True  # ``notable`` has all values
         self.has_new_series: bool = False  # the memory has left some for the next message
@@ -65,6 +66,7 @@ class View:
         self.is_readable = is_read and len(result.values) > 0 and result.shape != "decoded values"
         if self.is_readable:
             self.notable = result.values
+            self.devices = result.devices
             self.newest_time = result.newest_time
             self.first_name = result.values[0].name
 

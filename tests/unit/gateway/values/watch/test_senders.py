@@ -154,3 +154,33 @@ def test_burst_of_another_device_never_enters_the_plain_series(by_login, length,
             label = {} if by_login else {"meter_id": device}
             plant.send(label | {"kwh": reading}, 0.2 if n else pause_s, login=device if by_login else "")
     assert plant.good("kwh") == {"kwh": [COLD] * 2 * length, "m1/kwh": [COLD] * length, "m2/kwh": [HOT] * 3 * length}
+
+
+@pytest.mark.parametrize(
+    ("payload", "name"),
+    [
+        (lambda device, t: {"meta": {"device_id": device}, "data": {"t": t}}, "t"),
+        (lambda device, t: {"header": {"deviceId": device}, "temp": t}, "temp"),
+        (lambda device, t: {"tags": {"device": device}, "temp": t}, "temp"),
+        (lambda device, t: {"deviceInfo": {"devEui": device, "tenantId": "x"}, "object": {"t": t}}, "object/t"),
+        (lambda device, t: {"end_device_ids": {"device_id": device}, "uplink": {"t": t}}, "uplink/t"),
+    ],
+)
+def test_device_in_an_envelope_tells_the_readings_outside_it_apart(payload, name):
+    plant = Plant()
+    for _ in range(40):
+        plant.send(payload("A7", COLD))
+    for n in range(80):
+        if n == 10:
+            plant.restart()
+        plant.send(payload(("B9", "A7")[n % 2], (HOT, COLD)[n % 2]))
+    assert plant.good(name) == {name: [COLD] * 41, f"A7/{name}": [COLD] * 39, f"B9/{name}": [HOT] * 40}
+    assert [row.name for row in plant.marked()] == [name]
+    assert set(plant.good("tenantId")) <= {"deviceInfo/A7/tenantId", "deviceInfo/B9/tenantId"}
+
+
+def test_device_in_another_object_is_no_label():
+    plant = Plant()
+    for n in range(10):
+        plant.send({"target": {"station": f"s{n % 2}"}, "speed": n})
+    assert plant.good() == {"speed": list(range(10))}
