@@ -31,6 +31,7 @@ class Hints:
         self.code_fields: list[str] = _NO_NAMES  # quality fields whose numbers are OPC DA codes
         self.words: list[str] = _NO_NAMES  # series of numbers that have a word in this message
         self.hex_codes: list[str] = _NO_NAMES  # series of hexadecimal codes, whose digits are no number
+        self.counts: list[str] = _NO_NAMES  # values, without a prefix, that have counted up to a marker such as 32767
         self.ended: list[str] = _NO_NAMES  # series that get a bad null
         # When they were taken
         self.late: int | None = None  # the newest reading was taken so many ms before the arrival
@@ -41,7 +42,7 @@ class Hints:
         """Return b"" if there is no hint."""
         has_doubts = self.unsure_label != "" or self.is_time_unsure
         has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) + len(self.ended) > 0
-        if has_doubts or has_lists or self.late is not None or self.is_will:
+        if has_doubts or has_lists or len(self.counts) > 0 or self.late is not None or self.is_will:
             return json.dumps(self._as_record(), separators=(",", ":")).encode()
         if self.login and not self.apart_by:  # logins take turns at each message, and ``json`` is slow
             return f'{{"login":{encode_basestring_ascii(self.login)}}}'.encode()
@@ -55,6 +56,7 @@ class Hints:
             "codes": self.code_fields,
             "words": self.words,
             "hex": self.hex_codes,
+            "counts": self.counts,
             "ended": self.ended,
             "when": self.is_time_unsure,
             "will": self.is_will,
@@ -70,7 +72,7 @@ class Hints:
         has_same_doubts = self.unsure_label == other.unsure_label and self.is_time_unsure == other.is_time_unsure
         has_same_time = self.late == other.late and self.is_will == other.is_will
         has_same_codes = self.code_fields == other.code_fields and self.hex_codes == other.hex_codes
-        has_same_failures = self.words == other.words and self.ended == other.ended
+        has_same_failures = self.words == other.words and self.ended == other.ended and self.counts == other.counts
         return has_same_names and has_same_doubts and has_same_time and has_same_codes and has_same_failures
 
 
@@ -120,6 +122,7 @@ def _parsed(packed: bytes) -> Hints:
     hints.code_fields = _names(record.get("codes"))
     hints.words = _names(record.get("words"))
     hints.hex_codes = _names(record.get("hex"))
+    hints.counts = _names(record.get("counts"))
     hints.ended = _names(record.get("ended"))
     hints.is_time_unsure = record.get("when") is True
     hints.is_will = record.get("will") is True

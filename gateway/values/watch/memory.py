@@ -98,6 +98,8 @@ class Memory:
         self.words_since: dict[str, int] = {}  # the series of numbers whose last value was a word
         self.has_hex_codes: bool = False
         self.edition: object = object()  # is replaced when a series turns to numbers, so that plans are seen anew
+        # counters.py
+        self.last_payload: bytes = b""
         # senders.py
         self.apart_by: str = ""  # the field that is proven to tell the devices apart
         self.is_apart_by_login: bool = False
@@ -130,7 +132,7 @@ class Memory:
         """Estimate its bytes of RAM."""
         size = _TOPIC_BYTES + self._name_chars + _SERIES_BYTES * len(self.series) + _CLOCK_BYTES * len(self.clocks)
         size += _SERIES_BYTES * (len(self.codes) + len(self.words_since))
-        size += 2 * len(self.packed)
+        size += 2 * len(self.packed) + len(self.last_payload)
         for label in self.labels.values():
             size += _LABEL_BYTES + _SIGHTING_BYTES * label.contents() + _SERIES_BYTES * len(label.guests)
         if self.logins is not None:

@@ -22,6 +22,7 @@ class View:
         self.devices: list[Value] = reading.plan.devices if isinstance(reading, Match) else []  # see ``Result``
         self.is_readable: bool = True
         self.is_whole: bool = True  # ``notable`` has all values
+        self.has_uncertain: bool = False  # some value is uncertain by its own message
         self.has_new_series: bool = False  # the memory has left some for the next message
         self.newest_time: int = 0  # that the device has given a value, as it gave it
         self.first_name: str = ""
@@ -48,6 +49,7 @@ class View:
         plan = match.plan
         self.newest_time = match.newest_time
         self.first_name = plan.slots[0].name
+        self.has_uncertain = plan.has_uncertain
         needs_numbers = memory.has_hex_codes or len(memory.words_since) > 0
         if plan.watched_by is memory.edition and not needs_numbers:
             self.is_whole = False
@@ -67,6 +69,7 @@ class View:
         if self.is_readable:
             self.notable = result.values
             self.devices = result.devices
+            self.has_uncertain = result.has_uncertain
             self.newest_time = result.newest_time
             self.first_name = result.values[0].name
 

@@ -161,3 +161,21 @@ def test_farewell_ends_the_numbers(word, is_will):
     plant.send({"a": 1, "b": 2})
     rows = plant.send(word, is_will=is_will)
     assert [(row.name, row.quality) for row in rows if row.text is None] == [("a", 0), ("b", 0)]
+
+
+@pytest.mark.parametrize(
+    ("name", "numbers", "marked"),
+    [
+        ("n", [32766, 32767, 32768], []),
+        ("parts", [65534, *[65535] * 40, 0], []),
+        ("energy_wh", [65320, 65535, 65760], []),
+        ("status_word", [0, 65535, 32767], []),
+        ("energy_wh", [120, 65535, 65535, 121], [65535, 65535]),
+        ("ai1", [32700, 32767, 32767], [32767, 32767]),
+    ],
+)
+def test_counter_or_set_of_bits_passes_a_marker(name, numbers, marked):
+    plant = Plant()
+    for number in [numbers[0]] * 40 + numbers:
+        plant.send({name: number})
+    assert [row.value for row in plant.marked()] == marked
