@@ -2,8 +2,11 @@
 
 import pytest
 
+from gateway.common.base.value_options import Options
+from gateway.manage.value_review.texts import review_delimited
+from gateway.values.reader import read
 from gateway.values.watch.contents import ACCEPTED_MS
-from tests.support.hinted_rows import Plant
+from tests.support.hinted_rows import START, Plant
 
 
 def qualities(plant, name):
@@ -179,3 +182,15 @@ def test_counter_or_set_of_bits_passes_a_marker(name, numbers, marked):
     for number in [numbers[0]] * 40 + numbers:
         plant.send({name: number})
     assert [row.value for row in plant.marked()] == marked
+
+
+def test_any_error_in_the_chosen_quality_field_is_bad_and_is_not_offered_as_good():
+    result = read("t", b'{"temp":0,"error":"sensor timeout"}', START, True, Options(quality_field="error"))
+    assert [(value.name, value.quality) for value in result.values] == [("temp", 0)] and not result.doubts
+
+
+@pytest.mark.parametrize(("text", "is_split"), [("1,234.5", False), ("12,345,678", False), ("1,23.5,7", True)])
+def test_number_with_thousands_gets_no_advice_to_split_it(text, is_split):
+    result = read("t", b'{"p":"%b"}' % text.encode(), START)
+    review_delimited(result.values[0], START, True, Options(), result)
+    assert ("packed_text" in result.doubts) == is_split
