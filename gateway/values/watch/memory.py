@@ -33,6 +33,7 @@ NUMBERS: Final = 1
 HEX_CODES: Final = 2
 
 _DATING: Final = frozenset("created measured captured reported recorded seen updated time timestamp ts unix".split())
+_ABOUT_MESSAGE: Final = frozenset("seq sequence msg message uptime timestamp ts".split())
 _OTHER_TIMES: Final = frozenset("start end stop boot next due since until cycle run up".split())
 
 
@@ -47,7 +48,7 @@ class Traits:
         self.may_hold_codes: bool = rating is not None and rating.may_hold_da_codes
         self.label_kind: int = kind_of(name)
         self.may_date: bool = not _DATING.isdisjoint(words) and _OTHER_TIMES.isdisjoint(words)
-        is_about_message = "seq" in words or "sequence" in words or is_about_reception(name)
+        is_about_message = not _ABOUT_MESSAGE.isdisjoint(words) or is_about_reception(name)
         self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_message
         # Its numbers say something about the other values.
         self.is_notable: bool = self.may_hold_codes or self.may_date or self.label_kind != NO_LABEL

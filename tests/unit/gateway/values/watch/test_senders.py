@@ -184,3 +184,25 @@ def test_device_in_another_object_is_no_label():
     for n in range(10):
         plant.send({"target": {"station": f"s{n % 2}"}, "speed": n})
     assert plant.good() == {"speed": list(range(10))}
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        lambda n: {"location": ("dock", "A1")[n % 2], "battery": 90 - n, "payload_kg": 400 * (n % 2)},
+        lambda n: {"name": ("bread", "pizza")[n % 2], "setpoint": (180, 220)[n % 2], "count": n},
+    ],
+)
+def test_one_device_with_two_settings_keeps_its_names(payload):
+    plant = Plant()
+    for n in range(20):
+        rows = plant.send(payload(n))
+        assert [row.name for row in rows] == list(payload(n))
+        assert n == 1 or {row.quality for row in rows} == {192}
+
+
+def test_devices_whose_readings_vary_are_found_beside_a_shared_counter():
+    plant = Plant()
+    for n in range(8):
+        rows = plant.send({"name": ("inlet", "outlet")[n % 2], "temp": (COLD, HOT)[n % 2] + n / 10, "count": n})
+    assert rows[1].name == "outlet/temp"
