@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from gateway.common.base.stamp import iso8601
 from gateway.common.base.value_options import Options
 from tests.support.hinted_rows import Plant
 
@@ -115,3 +116,20 @@ def test_setting_the_gateways_clock_adds_no_mark():
     plant.now += HOUR
     plant.watch.follow_step(HOUR)
     assert level_in(plant.send(lambda now: {"time": local(now, 2), "level": 1}))[1:] == (plant.now, 1, None, 192)
+
+
+def test_date_and_time_in_two_fields_date_a_buffered_reading():
+    def dated(age_ms):
+        def payload(now):
+            day, _, time = iso8601(now + HOUR - age_ms).partition("T")
+            return {"date": day, "time": time[:8], "level": 1}
+
+        return payload
+
+    plant = Plant()
+    for _ in range(6):
+        rows = plant.send(dated(0), 2)
+    assert [(row.name, row.time, row.quality) for row in rows] == [
+        (name, plant.now, 192) for name in ("date", "time", "level")
+    ]
+    assert level_in(plant.send(dated(600_000), 2)).time == plant.now - 600_000
