@@ -206,3 +206,11 @@ def test_devices_whose_readings_vary_are_found_beside_a_shared_counter():
     for n in range(8):
         rows = plant.send({"name": ("inlet", "outlet")[n % 2], "temp": (COLD, HOT)[n % 2] + n / 10, "count": n})
     assert rows[1].name == "outlet/temp"
+
+
+def test_bursts_under_a_vague_label_share_no_good_series():
+    plant = Plant()
+    for device, reading in [("a", COLD), ("b", HOT)] * 3:
+        for n in range(4):
+            plant.send({"id": device, "kwh": reading}, 0.2 if n else 8)
+    assert_apart(plant)

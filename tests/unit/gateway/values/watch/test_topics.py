@@ -64,11 +64,11 @@ def test_topic_that_was_learned_from_its_history_gets_no_mark(fields):
     assert plant.marked() == []
 
 
-def test_a_serial_for_each_batch_gets_three_marks_in_all():
+def test_a_serial_for_each_batch_gets_eight_marks_in_all():
     plant = Plant()
     for n in range(400):
         plant.send({"serial": f"B{n // 20}", "weight": 10.5})
-    assert len([row for row in plant.marked() if row.name == "weight"]) == 3
+    assert len([row for row in plant.marked() if row.name == "weight"]) == 8
 
 
 def hints_of(watch, topic, payload, arrived=START):
