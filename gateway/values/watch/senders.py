@@ -10,6 +10,7 @@ from typing import Final
 from gateway.common.base.hints import Hints
 from gateway.values.hinted import is_named_by, labels_in, prefix_of
 from gateway.values.model import Value
+from gateway.values.roles import words_of
 from gateway.values.watch.contents import NAMES_MAX
 from gateway.values.watch.labels import EQUIPMENT, NO_LABEL, VAGUE, Label
 from gateway.values.watch.memory import NAME_CHARS_MAX, NO_ROOM, SERIES_MAX, Memory, traits_of
@@ -19,6 +20,8 @@ _LABELS_MAX: Final = 16  # of one topic
 _SEEN_MAX: Final = 64  # labels of one message
 _READINGS_MAX: Final = 24  # that are compared between the contents of a label
 _CONTENT_CHARS_MAX: Final = 128
+_SERIALS: Final = frozenset(["serial", "sn"])
+_VERDICTS: Final = frozenset(["result", "verdict", "judgement", "judgment", "pass", "passed"])
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
@@ -125,9 +128,17 @@ def _see_field(memory: Memory, view: View, field: Value, label: Label, hints: Hi
     if label.is_in_doubt and label.kind == EQUIPMENT:
         hints.apart_by = hints.apart_by or _address_of(field, values + view.devices)
     elif label.is_in_doubt:
-        hints.unsure_label = field.name
+        if not _is_tested_part(field, beside):
+            hints.unsure_label = field.name
     elif label.has_new_owner and label.kind == EQUIPMENT and not hints.ended:
         hints.ended = _prefixed(label.owner, beside if is_device else [field, *beside])
+
+
+def _is_tested_part(field: Value, beside: list[Value]) -> bool:
+    """A serial number beside the verdict of a test is that of the part, so a new one casts no doubt."""
+    if _SERIALS.isdisjoint(words_of(field.name)):
+        return False
+    return any(not _VERDICTS.isdisjoint(words_of(value.name)[-1:]) for value in beside)
 
 
 def _is_finer(label: Label, other: Label) -> bool:

@@ -214,3 +214,10 @@ def test_bursts_under_a_vague_label_share_no_good_series():
         for n in range(4):
             plant.send({"id": device, "kwh": reading}, 0.2 if n else 8)
     assert_apart(plant)
+
+
+def test_new_serial_of_each_tested_part_casts_no_doubt():
+    plant = Plant()
+    for n in range(12):
+        plant.send({"serial": f"SN{7000 + 7 * n}", "torque": n, "result": "OK"})
+    assert plant.good("torque") == {"torque": list(range(12))} and plant.marked() == []
