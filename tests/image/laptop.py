@@ -82,10 +82,20 @@ def boot(gateway: Machine) -> str:
     return gateway.wait_for(READY, since)
 
 
-def shut_down(gateway: Machine, since: int) -> None:
+def log_in(gateway: Machine, since: int, admin: str, password: str) -> None:
+    """Answer the console, which asks for a login before each action once an admin exists."""
+    gateway.wait_for("admin user", since)
+    gateway.type(f"{admin}\n")
+    gateway.wait_for("admin password", since)
+    gateway.type(f"{password}\n")
+
+
+def shut_down(gateway: Machine, since: int, login: tuple[str, str] | None = None) -> None:
     """Shut down from the console."""
     gateway.wait_for(READY, since)
     gateway.type("r\n")
+    if login:
+        log_in(gateway, since, *login)
     gateway.wait_for("reboot? y/N", since)
     gateway.type("y\n")
     gateway.wait(BOOT_S)

@@ -155,7 +155,7 @@ def test_power_cut_loses_no_acknowledged_message(gateway: Machine) -> None:
 
 def test_second_boot_keeps_the_machine_identity(gateway: Machine) -> None:
     assert "line-4" in gateway.said()[-3000:]
-    shut_down(gateway, 0)
+    shut_down(gateway, 0, (USER, PASSWORD))
 
 
 def test_factory_reset_erases_data_and_reapplies_the_card(gateway: Machine) -> None:
@@ -182,7 +182,7 @@ def test_factory_reset_erases_data_and_reapplies_the_card(gateway: Machine) -> N
         pass
     with connect(gateway, "late", "setup", code, code=0x86):
         pass
-    shut_down(gateway, since)
+    shut_down(gateway, since, ("boss", "new password"))
 
 
 def test_gateway_starts_without_persistence_if_the_data_partition_is_lost(gateway: Machine) -> None:

@@ -18,7 +18,15 @@ pytestmark = pytest.mark.timeout(3600)
 PASSWORD = "correct horse"
 USER = f'\n[[user]]\nname = "admin"\nrole = "admin"\npassword = "{PASSWORD}"\n'
 DATABASE_PASSWORD = "battery-staple"
-OUTPUT = f'\n[[output]]\nname = "db"\ntype = "postgresql"\nurl = "postgresql://forebay:{DATABASE_PASSWORD}@127.0.0.1/plant"\n'
+OUTPUT = f"""
+[[output]]
+name = "db"
+type = "postgresql"
+url = "postgresql://127.0.0.1/plant"
+user = "forebay"
+topics = ["plant/#"]
+password = "{DATABASE_PASSWORD}"
+"""
 
 
 def connect(gateway: Machine, client_id: str, present: int) -> Wire:
@@ -40,7 +48,7 @@ def test_image_boots_and_keeps_a_message_over_a_restart(built: Built, gateway: M
     with connect(gateway, "plc", present=0) as plc:
         plc.publish_done("line/1", b"before the restart", qos=1)
     assert f"({BUILD})" in ssh(gateway, "journalctl -b -u forebay.service")
-    shut_down(gateway, 0)
+    shut_down(gateway, 0, ("admin", PASSWORD))
     boot(gateway)
     with connect(gateway, "collector", present=1) as collector:
         assert collector.wait_for(mqtt.PUBLISH, BOOT_S)["payload"] == b"before the restart"
@@ -52,7 +60,8 @@ def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> No
 
 def test_no_sector_of_the_card_has_a_secret_after_the_first_boot(gateway: Machine) -> None:
     """The rewritten file is not enough, since a FAT file system keeps the bytes of the old one."""
-    shut_down(gateway, 0)
+    gateway.press_power_button()
+    gateway.wait(BOOT_S)
     sectors = gateway.sectors("settings")
-    assert b"postgresql://forebay" in sectors
+    assert b"postgresql://127.0.0.1/plant" in sectors
     assert [secret for secret in (PASSWORD, DATABASE_PASSWORD) if secret.encode() in sectors] == []
