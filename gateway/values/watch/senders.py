@@ -94,7 +94,8 @@ def _label_of(memory: Memory, field: Value, is_device: bool) -> Label | None:
     """Return None if the value is no label, or if there is no room for another."""
     content = field.value
     is_text = isinstance(content, str) and 0 < len(content) <= _CONTENT_CHARS_MAX
-    if not is_text and type(content) is not int:
+    is_fraction = "." in field.number  # a reading in quotes
+    if is_fraction or (not is_text and type(content) is not int):
         return None
     label = memory.labels.get(field.name)
     if label is not None or len(memory.labels) >= _LABELS_MAX or memory.room == NO_ROOM:

@@ -41,6 +41,16 @@ def test_devices_that_take_turns_get_prefixes_also_after_a_restart(payload, time
     assert plant.had_plan or '"sensor_id"' in plant.hints.decode()
 
 
+@pytest.mark.parametrize(
+    ("key", "contents"), [("sensor1", (20, 80)), ("tag0", ("20", "80")), ("probe", ("20.5", "80.5"))]
+)
+def test_a_reading_whose_name_is_like_a_label_splits_nothing(key, contents):
+    plant = Plant()
+    for n in range(40):
+        plant.send({key: contents[n % 2], "temp": (COLD, HOT)[n % 2]})
+    assert {(row.name, row.quality) for row in plant.rows} == {(key, 192), ("temp", 192)}
+
+
 def test_split_ends_the_plain_series():
     plant = Plant()
     for n in range(6):
