@@ -38,8 +38,8 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
     async with Rig(tmp_path, config=FILE) as rig:
         reader, operator = token(tmp_path, READ_ONLY), token(tmp_path, OPERATOR)
         for name in sorted(QUESTIONS | CHANGES - {"config"}):
-            is_examined = name in ("status", "doctor")  # the operation adds to their answers
-            rig.answers |= judged() | {"status": report()["status"]}
+            is_examined = name in ("status", "doctor", "uplinks")  # the operation adds to their answers
+            rig.answers |= judged() | {"status": report()["status"], "uplinks": []}
             if not is_examined:
                 rig.answers[name] = {"answer": name}
             for who in (reader, operator):
