@@ -3,6 +3,7 @@
 import json
 import shlex
 import socket
+import sys
 from pathlib import Path
 from typing import Annotated, Any, Final, TypedDict
 
@@ -23,6 +24,7 @@ from gateway.manage.operations import certificates, users
 from gateway.manage.operations import config as configuration
 
 SERVER_NAME: Final = "gateway"
+_NAME_QUESTION: Final = "Name of this gateway, such as lyon/line-4 (empty for a random name)"
 PERMISSIONS: Final = {
     "device": "publish its data, and read its own commands",
     "application": "read everything, and publish nothing",
@@ -33,6 +35,7 @@ PERMISSIONS: Final = {
 
 
 class SetUp(TypedDict):
+    name: str  # of the gateway; "" for a random name
     file: str
     data_dir: str
     listen: list[str]
@@ -68,6 +71,10 @@ def init(
         ),
     ] = False,
     rsa: Annotated[bool, typer.Option("--rsa", help="Use RSA keys, for clients that lack ECDSA.")] = False,
+    name: Annotated[
+        str | None,
+        typer.Option("--name", metavar="NAME", help="The gateway's name, such as lyon/line-4. A terminal asks for it."),
+    ] = None,
 ) -> None:
     """Set up network listeners, TLS and the first user, in ./forebay.toml by default.
 
@@ -97,7 +104,9 @@ def init(
         local = _gateway_of(path, cli.data_dir)
         if is_new:
             let_broker_read(path, local.gateway.sources)
-        setup = _set_up(path, local, listeners, user, role, password, hosts or [], rsa)
+        if name is None and not local.gateway.settings.name and sys.stdin.isatty() and not cli.as_json:
+            name = typer.prompt(_NAME_QUESTION, "", show_default=False, err=True).strip()
+        setup = _set_up(path, local, name or "", listeners, user, role, password, hosts or [], rsa)
     except BaseException:
         if is_new:
             path.unlink()
@@ -114,6 +123,7 @@ def _gateway_of(path: Path, data_dir: str | None) -> Local:
 def _set_up(
     path: Path,
     local: Local,
+    name: str,
     listeners: dict[str, Any],
     user: str,
     role: str | None,
@@ -128,7 +138,9 @@ def _set_up(
     if any(row["user"] == user for row in local.call(users.list_)):
         raise RefusedError(f"the user {user} already exists: choose another name with --user")
     changes: dict[str, Any] = {"data_dir": str(settings.data_dir.absolute()), "listen": listeners["listen"]}
-    local.call(configuration.change, changes, True)  # a bad address fails before anything is written
+    if name:
+        changes["name"] = name
+    local.call(configuration.change, changes, True)  # a bad name or address fails before anything is written
     folder = settings.data_dir.absolute() / "ca"
     if not (folder / "ca.crt").exists():
         local.call(certificates.create_ca, f"Forebay {socket.gethostname()}"[:64], rsa=rsa)
@@ -146,6 +158,7 @@ def _set_up(
     files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
     saved = local.call(configuration.change, changes | files | listeners)
     return {
+        "name": name or settings.name,
         "file": str(path),
         "data_dir": changes["data_dir"],
         "listen": listeners["listen"],
@@ -170,7 +183,9 @@ def _summary(setup: SetUp, config: Path | None) -> str:
     password = f", password {setup['password']} (shown only once)" if setup["password"] else ""
     restart = "Restart the gateway to open the listeners; for a service: forebay service install"
     start = restart if setup["running"] else f"Start it: forebay run{option}"
+    how_to_name = f"random; before you add a destination, choose one: forebay config set name=lyon/line-4{option}"
     lines = [
+        f"Name      {setup['name'] or how_to_name}",
         f"Settings  {setup['file']}",
         f"Data      {setup['data_dir']}",
         f"MQTT      {setup['listen'][0]}, and with TLS {setup['listen_tls'][0]}",

@@ -15,6 +15,7 @@ class Everyday(NamedTuple):
 _SEVERAL: Final = "Separate several with commas."
 
 EVERYDAY: Final[Mapping[str, Everyday]] = {
+    "name": Everyday("Gateway's name", "Such as lyon/line-4. Databases and brokers that you add from now on use it."),
     "board": Everyday(
         "Hardware",
         "The gateway's board. It decides the defaults for memory and disk.",

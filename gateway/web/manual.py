@@ -74,6 +74,7 @@ SECTIONS: Final = {
     "/resend": "fix/resend.html",
     "/settings": "reference/settings.html",
     "/settings/storage": "install/disk-size.html#change-the-disk-limit",
+    "/name": "start/first-day.html",
     "/notifications": "go-live/alarms.html",
     "/users": "change/passwords.html",
     "/changes": "change/undo.html",

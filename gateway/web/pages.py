@@ -150,6 +150,7 @@ class PageHandlers:
             "tabs": TABS,
             "tab": tab_of(here),
             "state": self._state.header,
+            "gateway_name": self._state.saved.last_read.name,
             "user": visitor.user,
             "token": self._state.access.form_token(visitor),
             "is_admin": self._is_admin(visitor),

@@ -18,6 +18,10 @@ class SavedSettings:
         self._fault = ""
         self._reading = asyncio.Lock()
 
+    @property
+    def last_read(self) -> Settings:
+        return self._settings
+
     async def read(self) -> Settings:
         """Raises SettingsError."""
         if (path := self._settings.sources.config) is None:

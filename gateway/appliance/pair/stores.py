@@ -47,13 +47,14 @@ def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
     from gateway.broker.report import witness
     from gateway.broker.store.admin.history_files import FOLDER, MANIFEST
     from gateway.broker.store.db.connection import DATABASE, JOURNAL
-    from gateway.common.status.outputs import NAME_FILE
+    from gateway.common.settings.gateway_name import RANDOM_NAME_FILE, TAKEN_NAMES_FILE
 
     with _as_rescue_error():
         if not (data_dir / DATABASE).exists():
             return []
         paths = [data_dir / (DATABASE + ending) for ending in ("", "-wal", "-shm", JOURNAL)]
-        paths += [data_dir / witness.FILE, data_dir / NAME_FILE, data_dir / FOLDER / MANIFEST]
+        paths += [data_dir / witness.FILE, data_dir / FOLDER / MANIFEST]
+        paths += [data_dir / RANDOM_NAME_FILE, data_dir / TAKEN_NAMES_FILE]
         paths += tail.files(data_dir / FOLDER, since_ms)
         return [str(path.relative_to(data_dir)) for path in paths if path.is_file() and not path.is_symlink()]
 

@@ -29,6 +29,7 @@ from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.collector import OPTIONAL_KEYS, Collectors
 from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.sources import flat
+from gateway.common.settings.table import TABLE
 from gateway.common.util import typed_toml
 from gateway.common.util.masking import MASK
 from gateway.common.util.text import TextError, decode
@@ -39,6 +40,7 @@ SECRET: Final = "password"
 PASSWORD_CHARS_MIN: Final = 8
 PLACEHOLDERS: Final = ("at least 8 characters", "remote password")  # in the shipped file
 _SECTIONS: Final = (
+    "name",
     "hostname",
     "ssh_keys",
     "serial_console",
@@ -155,7 +157,11 @@ def parse(data: bytes) -> Card:
     card.collectors = rows("collector", _collector)
     card.outputs = rows("output", _named_table)
     card.settings = read("settings", table.get("settings"), lambda value: flat(table_of("settings", value))) or {}
-    card.errors += _commented_headers(data, lambda key: key in unknown or key in unknown_in_sections)
+    # A name beside an unknown key may be that of a user or an output, whose header is still a comment.
+    if not unknown and (name := read("name", table.get("name"), _gateway_name)):
+        card.settings["name"] = name
+    suspects = {*unknown, *unknown_in_sections, *(["name"] if unknown else [])}
+    card.errors += _commented_headers(data, lambda key: key in suspects)
     return card
 
 
@@ -224,6 +230,14 @@ def _require_plain(where: str, value: object, doubts: Mapping[str, str]) -> None
         raise CardError(f"{where}: {doubts[value]}")
     elif value in PLACEHOLDERS and where.endswith(SECRET):
         raise CardError(f"{where}: this is the example text: replace it with a password of your own")
+
+
+def _gateway_name(value: object) -> str:
+    kind = TABLE["name"].kind
+    try:
+        return str(kind.parse(value))
+    except ValueError:
+        raise CardError(f"name = {_shown_name(value)}: expected {kind.allowed}") from None
 
 
 def _lock_choice(value: object) -> bool:

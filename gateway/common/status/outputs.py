@@ -8,8 +8,6 @@ CONNECTED: Final = "connected"
 FAILING: Final = "failing"  # its queue waits, and ``error`` says why
 PAUSED: Final = "paused"
 
-NAME_FILE: Final = "gateway-name"  # in the data folder: the name under which rows are stored
-
 
 class Writing(TypedDict):
     """What an output's process reports."""

@@ -8,11 +8,11 @@ from gateway.broker.net.control_stream import ControlStream, open_mqtt
 from gateway.broker.net.small_client import SmallClient
 from gateway.common.base.limits import NEVER
 from gateway.common.control import commands
+from gateway.common.settings.gateway_name import name_in_rows
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.system import process_load
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.delivery import Delivery
-from gateway.connectors.outputs.gateway_name import own_name
 from gateway.connectors.outputs.inbox import Inbox
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.mqtt.packets import V5, Connect, Properties
@@ -23,7 +23,7 @@ KEEP_ALIVE_S: Final = 60
 
 async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     """Raises BrokerLostError or ClientError, perhaps in a group. The broker has made the subscriptions."""
-    gateway_name = row.gateway_name or (own_name(data_dir) if row.offers("gateway_name") or row.has_gateway_tag else "")
+    gateway_name = name_in_rows(row, data_dir)
     control = await ControlStream.open(control_socket)
     last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
     watch = LossWatch(row.name, control, last_run)

@@ -19,13 +19,21 @@ from gateway.broker.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.acl import covers
-from gateway.common.base.destinations import COLLECTOR, SPARKPLUG_HOST, output_id, output_name, uplink_id
+from gateway.common.base.destinations import (
+    COLLECTOR,
+    OUTPUT,
+    SPARKPLUG_HOST,
+    destination_of,
+    output_id,
+    output_name,
+    uplink_id,
+)
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
+from gateway.common.settings.gateway_name import drawn_name, taken_names
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE, REFUSED
-from gateway.common.status.outputs import NAME_FILE
 from gateway.common.status.report import (
     CRASH,
     GATEWAY_DOWN,
@@ -52,7 +60,6 @@ from gateway.manage.operations.report import close_gaps
 _POLL_S: Final = 0.05
 _RESTART_S: Final = 180.0  # how long the broker may be away before the caller stops waiting
 _GAPS_MAX: Final = 100
-_NAME_CHARS: Final = 64
 _SETUP_MS: Final = 1000  # the history may take in a new destination so much later than the report
 # The causes of gaps whose messages the log need not have had.
 OUTSIDE_LOG: Final = (
@@ -130,39 +137,30 @@ def folder_risks(gateway: Gateway, folder: str, destination: str = "") -> list[s
     """Tell what another gateway's data folder adds to the reasons of GET /resend/risks."""
     if why := why_not_other_folder(Path(folder), gateway.data_dir):
         raise UsageError(why)
-    other_name = _name_in(Path(folder))
-    if other_name and other_name == _name_in(gateway.data_dir):  # this gateway was restored from its backup
-        return []
     return [
         f"the database {row.name} may store rows under another gateway name than the folder's, which doubles "
         "those that the "
         f"database already has: first {remedy}, or choose only the missing period"
         for row in gateway.settings.output
-        if destination in ("", row.name, output_id(row.name)) and (remedy := _remedy_for_name(row, other_name))
+        if destination in ("", row.name, output_id(row.name))
+        if (remedy := _remedy_for_name(row, Path(folder), gateway.data_dir))
     ]
 
 
-def _name_in(data_dir: Path) -> str:
-    """Return the random name under which a gateway's outputs store rows, or ""."""
-    path = data_dir / NAME_FILE
-    try:
-        if path.is_symlink() or not path.is_file():
-            return ""
-        with path.open(errors="replace") as file:
-            return file.readline(_NAME_CHARS).strip()
-    except OSError:
+def _name_in(data_dir: Path, row: OutputRow) -> str:
+    """Return the name that a data folder has for an output, or for its outputs of other names, or ""."""
+    taken = taken_names(data_dir) or {}
+    of_outputs = (name for queue, name in taken.items() if destination_of(queue).kind == OUTPUT)
+    return taken.get(row.client_id, next(of_outputs, "")) or drawn_name(data_dir)
+
+
+def _remedy_for_name(row: OutputRow, folder: Path, data_dir: Path) -> str:
+    """Return how an output gets the name in another gateway's folder, or "" if nothing shows that it differs."""
+    other_name, fixed_name = _name_in(folder, row), row.fixed_gateway
+    has_that_name = other_name and other_name == _name_in(data_dir, row)  # as after a restore of its backup
+    if has_that_name or not (fixed_name or row.names_gateway):
         return ""
-
-
-def _remedy_for_name(row: OutputRow, other_name: str) -> str:
-    """Return how an output gets another gateway's name, or "" if nothing shows that it differs."""
-    if row.offers("gateway_name"):
-        key, fixed_name = "gateway_name", row.gateway_name
-    else:
-        key = "tag gateway"
-        fixed_name = next((tag.removeprefix("gateway=") for tag in row.tags if tag.startswith("gateway=")), "")
-        if not fixed_name and not row.has_gateway_tag:
-            return ""
+    key = "gateway_name" if row.offers("gateway_name") else "tag gateway"
     if not other_name:  # that gateway's settings had a name, or its points had none
         return "" if fixed_name else "give it the name and tags that it had on that gateway"
     return "" if fixed_name == other_name else f"set its {key}={other_name}"

@@ -41,12 +41,12 @@ from gateway.common.auth.tokens import Tokens
 from gateway.common.base.store_batch import Batch
 from gateway.common.installation import audit_log
 from gateway.common.settings import file as settings_file
+from gateway.common.settings.gateway_name import random_name
 from gateway.common.util import files
 from gateway.common.util.log import Log
 from gateway.connectors.collect.collector import ClientIdFile
 from gateway.connectors.collect.output import AppendFile
 from gateway.connectors.inputs.opcua import saved
-from gateway.connectors.outputs.gateway_name import own_name
 from gateway.manage.operations import profiles
 from gateway.web import logouts
 from gateway.web.access import read_key
@@ -238,7 +238,7 @@ WRITES = {
     "alarms": Write(save_alarms, having({alarms.FILE: "[]"})),
     "input state": Write(lambda folder: saved.save(folder / "plc.json", saved.Saved(handles=7))),
     "engine identity": Write(identity),
-    "gateway name": Write(own_name),
+    "gateway name": Write(random_name),
     "quarantine": Write(lambda folder: quarantine(folder, "row", b"damaged")),
     "audit log": Write(audit, view=audit_authors),
     "audit log rotation": Write(audit, full_audit_log, audit_authors),

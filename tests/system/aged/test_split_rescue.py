@@ -15,7 +15,7 @@ from gateway.appliance.pair.stores import RescueError
 from gateway.broker.services.mapping.clock_wait import ClockWait
 from gateway.broker.store.admin.restore import restore
 from gateway.common.installation import pair
-from gateway.common.status.outputs import NAME_FILE
+from gateway.common.settings.gateway_name import RANDOM_NAME_FILE
 from sparkplug.sparkplug_b_pb2 import Payload
 from tests.support.aged import life
 from tests.support.aged.fixtures import AGED, NEW
@@ -372,7 +372,7 @@ def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, monkeyp
             put_back = cut_power(gateway)
         put_back()
         if mishap == "other name":
-            (split.loser / "data" / NAME_FILE).write_text("other\n")
+            (split.loser / "data" / RANDOM_NAME_FILE).write_text("other\n")
         stores.note_doubt(split.winner / "data")
         with split.run(split.winner, 6) as gateway:
             send_values(gateway, 400)

@@ -42,9 +42,9 @@ from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import ENGINE, UPLINK, describe, kind_of, output_name
 from gateway.common.base.stamp import LINE_VALUES
+from gateway.common.settings.gateway_name import drawn_name, taken_names
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
-from gateway.common.status.outputs import NAME_FILE
 from gateway.common.status.report import NO_RECORDS, NO_SESSION
 from gateway.common.util.threads import in_thread
 
@@ -62,18 +62,23 @@ class _Twin(NamedTuple):
     written_ns: int  # of its database file
 
 
+def _differ_in_name(folder: Path, data_dir: Path) -> bool:
+    theirs, ours = taken_names(folder) or {}, taken_names(data_dir) or {}
+    drawn = {drawn_name(folder), drawn_name(data_dir)} - {""}
+    return len(drawn) > 1 or any(theirs[queue] != ours[queue] for queue in theirs.keys() & ours.keys())
+
+
 def _examine(folder: Path, data_dir: Path, since: int) -> _Twin:
     """It blocks. Raises StoreError and OSError."""
     records = read_twin(folder)
     rows = dict(read_rows(folder / DATABASE, PROGRESS_KEY).bridge)
-    names = {path.read_bytes() for path in (folder / NAME_FILE, data_dir / NAME_FILE) if path.is_file()}
     manifests = [read_manifest(side / FOLDER) for side in (folder, data_dir)]
     return _Twin(
         records,
         {destination.name: destination for destination in stored_destinations(records.rows).values()},
         unpack_progress(rows.get(PROGRESS_KEY, b"")),
         tail.first_offset(folder / FOLDER, since),
-        has_other_name=len(names) > 1,
+        has_other_name=_differ_in_name(folder, data_dir),
         has_histories=all(manifest is not None and manifest.is_on for manifest in manifests),
         written_ns=(folder / DATABASE).stat().st_mtime_ns,
     )

@@ -1,5 +1,6 @@
 """Convert an uplink's settings to the core's types."""
 
+import re
 from typing import Final
 
 from gateway.broker.services.uplink.connect import read_password
@@ -127,7 +128,9 @@ def rule_problem(row: UplinkRow) -> str:
 
 
 def client_id_of(row: UplinkRow, gateway_id: str) -> str:
-    return row.client_id or f"forebay-{gateway_id}-{row.name}"
+    """The id is there beside the name, because two gateways of one name would take over each other's session."""
+    name = "-".join(re.findall(r"[A-Za-z0-9._]+", row.taken_name))
+    return row.client_id or "-".join(filter(None, ("forebay", name, gateway_id, row.name)))
 
 
 def status_topic_of(row: UplinkRow, client_id: str) -> str:

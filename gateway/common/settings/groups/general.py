@@ -1,13 +1,28 @@
-"""The settings for the data folder, logging and imports."""
+"""The settings for the gateway's name, the data folder, logging and imports."""
 
 from pathlib import Path
+from typing import Final
 
 from gateway.common.settings.entry import core_setting, group, setting
 from gateway.common.settings.kinds import Choice, Duration, FilePath
+from gateway.common.settings.uplink_kinds import Text
+
+NAME_CHARS_MAX: Final = 64
+
+
+def _is_name(text: str) -> bool:
+    """The name is also a tag in InfluxDB, and a login at a central gateway."""
+    return len(text) <= NAME_CHARS_MAX and text == text.strip() and not set(text) & set("\\:")
 
 
 @group("General")
 class GeneralSettings:
+    name: str = setting(
+        "name",
+        Text(f"a name such as lyon/line-4, of at most {NAME_CHARS_MAX} characters, without : or \\", _is_name),
+        "",
+        "The gateway's name, which new outputs and uplinks take and keep; a random name if empty.",
+    )
     data_dir: Path = setting(
         "data_dir",
         FilePath(required=True),

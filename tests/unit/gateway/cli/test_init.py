@@ -22,6 +22,12 @@ def test_summary_matches_the_permissions(forebay: Forebay, options: tuple[str, .
     assert forebay("acl", "check", "write", "spBv1.0/G/DCMD/N/D", "--user", "plc").code == denied
 
 
+def test_gateway_gets_its_name(forebay: Forebay) -> None:
+    ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
+    assert "Name      lyon/line-4" in forebay("init", "--bind", "127.0.0.1", *ports, "--name", "lyon/line-4").out
+    assert 'name = "lyon/line-4"' in forebay("config", "show").out
+
+
 def test_every_built_in_role_is_described() -> None:
     assert PERMISSIONS.keys() == {*ROLES, "admin"}
 

@@ -75,6 +75,15 @@ async def test_guide_is_ticked_by_what_the_gateway_observes(tmp_path):
         assert await done() == ["Add a destination", "See"]
 
 
+async def test_first_steps_ask_for_a_name_until_the_header_shows_one(tmp_path):
+    async with Rig(tmp_path, config="") as rig:
+        assert "Name this gateway" in await words(rig, "/")
+    async with Rig(tmp_path, config='name = "lyon/line-4"') as rig:
+        text = await words(rig, "/")
+    assert "lyon/line-4" in text
+    assert "Name this gateway" not in text
+
+
 async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
     async with Rig(tmp_path, config=CONFIG) as rig:
         heard(rig, "line/oven/temp", "line/press/force", "line/press/count")

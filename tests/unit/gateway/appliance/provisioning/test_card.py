@@ -117,7 +117,7 @@ def test_invalid_toml_gives_one_error(text: bytes, said: str) -> None:
             '[[collector]]\nname = "x"\ntopics = ["#"]\nproduct = "factry"\nby_login = false',
             "collector 1.client_id: without by_login",
         ),
-        ("netwrok = {}", "netwrok: unknown key; expected hostname, ssh_keys"),
+        ("netwrok = {}", "netwrok: unknown key; expected name, hostname, ssh_keys"),
     ],
 )
 def test_invalid_section_is_reported_and_does_not_affect_other_sections(text: str, said: str) -> None:
@@ -229,3 +229,11 @@ def test_a_header_that_is_still_a_comment_is_named(before: str, header: str) -> 
 def test_a_valid_key_may_follow_a_commented_header() -> None:
     card = parse(b'[network]\naddress = "192.168.10.5/24"\n# [wifi]\n# ssid = "plant"\ndns = ["192.168.10.1"]\n')
     assert card.errors == [] and card.networks[0].dns == ("192.168.10.1",)
+
+
+def test_name_is_a_setting_unless_it_belongs_to_a_section_whose_header_is_a_comment():
+    assert parse(b'name = "lyon/line-4"').settings == {"name": "lyon/line-4"}
+    stray = parse(b'# [[user]]\nname = "anna"\npassword = "long enough"')
+    assert stray.settings == {}
+    assert "[[user]] is still a comment" in stray.errors[-1]
+    assert parse(b"name = 4").errors[0].startswith("name = 4: expected a name such as")
