@@ -19,18 +19,25 @@ from gateway.cli.common.target import Local, Target
 from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown
 from gateway.cli.common.transfer import create
 from gateway.cli.config import edit
+from gateway.cli.config.fleet_file import settings_for
+from gateway.cli.config.variables import VariableTable
 from gateway.cli.fleet import PLACEHOLDER, Member
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.util import typed_toml
 from gateway.common.util.files import replace
-from gateway.common.util.text import TextError
-from gateway.manage.editing.desired import difference_lines
-from gateway.manage.operations import broker, desired_state, login
+from gateway.manage.editing.difference_lines import difference_lines
+from gateway.manage.operations import broker, desired_state
 from gateway.manage.operations import config as operations
 from gateway.manage.operations.desired_state import Applied
 
 PruneOption = Annotated[
     bool, typer.Option("--prune", help="Also reset the settings that FILE does not have, except secrets.")
+]
+VariablesOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--vars", metavar="TABLE", help="CSV file or workbook with a row for each gateway. ${NAME} in FILE is a column."
+    ),
 ]
 
 
@@ -75,20 +82,20 @@ def _overwrite(file: Path, text: str, gateway: Target) -> None:
 def diff(
     cli: Invocation,
     file: Annotated[Path | None, typer.Argument(help="Compare the keys in this file instead.")] = None,
+    variables: VariablesOption = None,
     prune: PruneOption = False,
 ) -> None:
     """Show where the running gateway differs from its settings file, or from FILE; exit code 1 when it does."""
-    if file is None and prune:
-        raise UsageError("--prune: expected FILE as well")
+    if file is None and (prune or variables):
+        raise UsageError(f"{'--prune' if prune else '--vars'}: expected FILE as well")
     (member,) = fleet.members(cli.config, cli.data_dir)
     found: Mapping[str, object]
     if file is None:
         found = drifts = member.target.call(operations.diff)
         lines = [f"- {name} = {drift['running']}\n+ {name} = {drift['file']}" for name, drift in drifts.items()]
     else:
-        found = differences = member.target.call(
-            desired_state.compare, io.BytesIO(_read(file, member)), str(file), prune
-        )
+        content = settings_for(member, file, VariableTable(variables) if variables else None)
+        found = differences = member.target.call(desired_state.compare, io.BytesIO(content), str(file), prune)
         lines = [shown(line) for line in difference_lines(differences)]
         with contextlib.suppress(NoBrokerError):
             if pending := member.target.call(broker.status)["restart_pending"]:
@@ -102,6 +109,7 @@ def diff(
 def apply(
     cli: Invocation,
     file: Annotated[Path, typer.Argument(help="Settings as config export prints them; {gateway} stands for the name.")],
+    variables: VariablesOption = None,
     prune: PruneOption = False,
     yes: YesOption = False,
     dry_run: DryRunOption = False,
@@ -113,7 +121,8 @@ def apply(
     Several gateways are all checked first. They then change one at a time, until one is not healthy afterwards.
     """
     members = fleet.members(cli.config, cli.data_dir)
-    contents = {member.name: _read(Path(member.fill(str(file))), member) for member in members}
+    table = VariableTable(variables) if variables else None
+    contents = {member.name: settings_for(member, Path(member.fill(str(file))), table) for member in members}
 
     effects: dict[str, list[str]] = {}  # on the data of each gateway
 
@@ -150,26 +159,6 @@ def apply(
     if changing and not yes and not dry_run:
         confirm(f"Apply this to {', '.join(changing)}?")
     rollout.roll_out(members, change, cli.as_json)
-
-
-def _read(file: Path, member: Member) -> bytes:
-    """Return the file as TOML in UTF-8, with the gateway's name filled in. Raises UsageError."""
-    try:
-        with file.open("rb") as source:
-            data = source.read(desired_state.BYTES_MAX + 1)
-        if len(data) > desired_state.BYTES_MAX:
-            raise UsageError(f"{file}: expected at most {desired_state.BYTES_MAX} bytes")
-        typed_toml.load(data)
-        text = typed_toml.repaired(data)
-    except OSError as error:
-        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-    except TextError as error:
-        raise UsageError(f"{file}: {error}") from None
-    if not text.strip():
-        raise UsageError(f"{file}: is empty, as after a failed export: expected settings")
-    if PLACEHOLDER in text and isinstance(member.target, Remote) and not member.target.name:
-        member = member._replace(name=member.target.call(login.whoami)["hostname"])
-    return member.fill(text).encode()
 
 
 def _require_own_client_ids(plans: Mapping[str, Applied], file: Path) -> None:

@@ -5,11 +5,12 @@ The file has the keys of forebay.toml, and ``access.rules`` and ``access.roles``
 """
 
 import dataclasses
+import os
 import re
 import shlex
-import tomllib
 from collections.abc import Iterator
-from typing import Any, Final, TypedDict, final
+from operator import attrgetter
+from typing import Any, Final, final
 
 from gateway.appliance.provisioning import setup_code
 from gateway.common.auth.passwords import Passwords, is_name
@@ -20,12 +21,17 @@ from gateway.common.changes.differences import Difference as RecordedDifference
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings import sources
 from gateway.common.settings.earlier_settings import rows_of
+from gateway.common.settings.groups.board import defaults_of
 from gateway.common.settings.kinds import FilePath, quoted
 from gateway.common.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS
+from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.rule_kinds import AclRules
-from gateway.common.settings.table import TABLE, Settings, flat, load, parsed
+from gateway.common.settings.table import EFFECTIVE_BY_PRESENCE, TABLE, Settings, flat, load, parsed
+from gateway.common.system import container
 from gateway.manage.editing import masked
+from gateway.manage.editing.difference_lines import Difference, difference_lines
 from gateway.manage.editing.overrides import OVERRIDDEN, from_secret_files, overridden
+from gateway.manage.editing.toml_text import assignment, inline, key_text, section, value_of
 from gateway.manage.gateway import Gateway
 
 RULES: Final = "access.rules"
@@ -33,13 +39,6 @@ _NO_ROLE: Final = "none"
 _MACHINE: Final = ("data_dir", "password_file", "tls.cert", "tls.key", "import.mosquitto_db", "listeners.unix")
 _SECRET_FILE: Final = re.compile(r"password_file|creds|webhook_file|key$")
 _ACL: Final = AclRules()
-
-
-class Difference(TypedDict):
-    """A key's two values, as TOML without secrets; None = not set."""
-
-    gateway: str | None
-    file: str | None
 
 
 def _explicit(gateway: Gateway) -> tuple[Settings, list[str]]:
@@ -61,60 +60,74 @@ def _is_of_machine(settings: Settings, name: str) -> bool:
     return name in _MACHINE
 
 
-def _rows(text: str) -> list[str] | None:
-    """Split a list of tables into the TOML text of each; None for any other value."""
-    value = tomllib.loads(f"value = {text}")["value"]
-    return [_inline(row) for row in value] if text.startswith("[{") else None
+def _is_default(settings: Settings, name: str) -> bool:
+    """Tell whether this gateway would work in the same way without a setting that its file has."""
+    overlays = [*defaults_of(settings.on_board), *container.defaults(os.environ)]
+    defaults = {key: parsed(where, key, value) for where, key, value in overlays}
+    is_fitted = container.is_container(os.environ) and name in container.memory_shares(container.memory_limit())
+    if is_fitted or name in EFFECTIVE_BY_PRESENCE:
+        return False
+    return bool(_value(settings, name) == defaults.get(name, _value(Settings(), name)))
 
 
-def _inline(value: object) -> str:
-    if isinstance(value, dict):
-        keys = (key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else quoted(key) for key in value)
-        return (
-            "{ " + ", ".join(f"{key} = {_inline(item)}" for key, item in zip(keys, value.values(), strict=True)) + " }"
-        )
-    if isinstance(value, list):
-        return f"[{', '.join(map(_inline, value))}]"
-    return quoted(value) if isinstance(value, str) else str(value).lower()
+def _masked_differences(name: str, old: Any, new: Any) -> list[str]:
+    """Name the keys in which the rows of a list differ, although both show the same text there."""
+    kind = TABLE[name].kind
+    if not isinstance(kind, Rows) or not kind.unique:
+        return []
+    before, found = {getattr(row, kind.unique): row for row in old}, []
+    for row in new:
+        identity = getattr(row, kind.unique)
+        for key_name, key in kind.keys.items() if identity in before else ():
+            own, wanted = map(attrgetter(key.field or key_name), (before[identity], row))
+            if own and wanted and own != wanted and key.kind.show(own) == key.kind.show(wanted):
+                found.append(f"{name}.{key_text(identity)}.{key_name}")
+    return found
 
 
-def _lines(name: str, text: str) -> list[str]:
-    rows = _rows(text)
-    return [f"{name} = {text}"] if rows is None else [f"{name} = [", *(f"  {row}," for row in rows), "]"]
+def _exported_value(settings: Settings, name: str) -> Any:
+    """Return a TOML value without its defaults. A key that overrides a kept shape stays, or that shape would return."""
+    value, kept = value_of(TABLE[name].kind.show(_value(settings, name))), settings.kept_shapes.get(name)
+    if kept:
+        for row, given in zip(value, rows_of(settings.destination_tables[name]), strict=True):
+            row |= {key: given[key] for key in kept.get(row["name"], {}) if key in given and key not in row}
+    return value
 
 
-def _exported_value(settings: Settings, name: str) -> str:
-    """Format a value without its defaults. A key that overrides a kept shape stays, or that shape would return."""
-    text, kept = TABLE[name].kind.show(_value(settings, name)), settings.kept_shapes.get(name)
-    if not kept:
-        return text
-    rows = tomllib.loads(f"value = {text}")["value"]
-    for row, given in zip(rows, rows_of(settings.destination_tables[name]), strict=True):
-        row |= {key: given[key] for key in kept.get(row["name"], {}) if key in given and key not in row}
-    return _inline(rows)
+def _has_named_rows(name: str) -> bool:
+    kind = TABLE[name].kind
+    return isinstance(kind, Rows) and bool(kind.unique)
 
 
 def exported(gateway: Gateway, with_machine: bool) -> str:
-    """Return the settings that are set explicitly, and the ACL rules and roles, as TOML without secrets."""
-    settings, names = _explicit(gateway)
-    public = {*names, *overridden(gateway.sources)} - from_secret_files()
-    names = [name for name in TABLE if name in public]
+    """Return the settings that differ from their defaults, and the ACL rules and roles, as TOML without secrets."""
+    settings, explicit = _explicit(gateway)
+    public = {*explicit, *overridden(gateway.sources)} - from_secret_files()
+    names = [name for name in TABLE if name in public and not _is_default(settings, name)]
+    values = {name: _exported_value(settings, name) for name in names}
     own = [] if with_machine else [name for name in names if _is_of_machine(settings, name)]
+    lists = list(filter(_has_named_rows, names))
     lines = ["# For forebay config diff and config apply. *** stands for the secret that a gateway already has."]
-    for name in names:
-        lines += [] if name in own else _lines(name, _exported_value(settings, name))
-    access = Access(settings.access_file)
+    lines += [assignment(name, values[name]) for name in names if name not in own and name not in lists]
+    lines += _exported_access(gateway, Access(settings.access_file))
+    lines += ["", "# The files and addresses of this machine:"] if own else []
+    lines += [f"# {name} = {inline(values[name])}" for name in own]
+    for name in lists:  # last, since each key below a section belongs to it
+        for row in values[name]:
+            lines += ["", *section(name, row)]
+    return "\n".join(lines) + "\n"
+
+
+def _exported_access(gateway: Gateway, access: Access) -> Iterator[str]:
     for line in access.damage:
         gateway.warn(line)
-    lines += _lines(RULES, _ACL.show(access.rules)) if access.rules else []
+    if access.rules:
+        yield assignment(RULES, value_of(_ACL.show(access.rules)))
     for user in sorted(access.roles.keys() - {setup_code.USER}):
         if access.roles[user] == ADMIN:  # as opposed to a gateway's admin, who is stored as an operator
             gateway.warn(f"{user}: not exported, because its own role {ADMIN} would become that of a gateway's admin")
         else:
-            lines.append(f"access.roles.{quoted(user)} = {quoted(access.role_of(user))}")
-    lines += ["", "# The files and addresses of this machine:"] if own else []
-    lines += [f"# {name} = {TABLE[name].kind.show(_value(settings, name))}" for name in own]
-    return "\n".join(lines) + "\n"
+            yield f"access.roles.{inline(user)} = {inline(access.role_of(user))}"
 
 
 @final
@@ -136,7 +149,7 @@ class Plan:
         values = dict(flat({name: value for name, value in wanted.items() if name != "access"}, where))
         self._new = {name: self._take(name, value) for name, value in values.items()}
         for name in explicit if prune else ():
-            if name not in values and not self._survives_pruning(name):
+            if name not in values and not self._survives_pruning(name) and not _is_default(self._old, name):
                 self.settings[name] = None
                 self._differ(name, TABLE[name].kind.show(_value(self._old, name)), None)
         self._take_access(wanted.get("access", {}), prune)
@@ -148,6 +161,8 @@ class Plan:
         if new != old:
             self.settings[name] = value
             self._differ(name, show(old), show(new))
+            if secrets := _masked_differences(name, old, new):
+                self.differences[name]["secrets"] = secrets
         return new
 
     def _differ(self, name: str, old: str | None, new: str | None) -> None:
@@ -248,17 +263,3 @@ class Plan:
                 for user, role in self.roles.items():
                     self._access.set_role(user, role)
             self._gateway.reload_users()
-
-
-def difference_lines(differences: dict[str, Difference]) -> Iterator[str]:
-    """Format differences with - for the gateway and + for the file. Lists of tables show only changed rows."""
-    for name, sides in differences.items():
-        old, new = sides["gateway"], sides["file"]
-        before, after = _rows(old or "[]") or [], _rows(new or "[]") or []
-        if old == new:
-            yield f"~ {name}: a secret differs"
-        elif set(before) != set(after):
-            yield from (f"- {name}: {row}" for row in before if row not in after)
-            yield from (f"+ {name}: {row}" for row in after if row not in before)
-        else:
-            yield from (f"{sign} {name} = {text}" for sign, text in (("-", old), ("+", new)) if text is not None)

@@ -8,7 +8,8 @@ from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import RefusedError
 from gateway.common.settings import file, sources
 from gateway.manage.editing import recording
-from gateway.manage.editing.desired import Difference, Plan, exported
+from gateway.manage.editing.desired import Plan, exported
+from gateway.manage.editing.difference_lines import Difference
 from gateway.manage.editing.settings_edit import Saved, save
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation

@@ -160,7 +160,8 @@ def test_only_the_confirmed_plan_is_applied_until_a_gateway_refuses(
     gateway = Scripted({"desired_state.apply": plan, "broker.status": healthy()})
     assert gateway.run(f"config apply {tmp_path}/f --prune {options}", typed, "x,y").code == code
     expected = [
-        {"upload": text, "name": f"{tmp_path}/f", "prune": True, "digest": "seen"} for text in (b'a = "x"', b'a = "y"')
+        {"upload": text, "name": f"{tmp_path}/f", "prune": True, "digest": "seen"}
+        for text in (b'a = "x"\n', b'a = "y"\n')
     ]
     assert [sent for sent in gateway.sent("desired_state.apply") if not sent.get("dry_run")] == expected[:applied]
 

@@ -6,7 +6,8 @@ import pytest
 
 from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
-from gateway.manage.editing.desired import Plan, difference_lines, exported
+from gateway.manage.editing.desired import Plan, exported
+from gateway.manage.editing.difference_lines import difference_lines
 from gateway.manage.operations import acl, users
 from tests.unit.gateway.manage.prepared import REMOTE, prepared, uplink_table
 

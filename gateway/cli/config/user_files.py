@@ -1,0 +1,60 @@
+"""Read the files on the user's computer that a settings file names: secrets and tag tables."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from gateway.cli.common.terminal import print_error
+from gateway.common.errors import UsageError
+from gateway.common.settings.groups.source_tags import read_source_tags, write_source_tags
+from gateway.common.settings.plc.tag_table import TagError, write_table
+from gateway.common.util.text import TextError, decode, require_utf8
+from gateway.manage.operations import desired_state
+from gateway.manage.tag_editing.cells import texts_of
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
+
+
+def read_file(file: Path) -> bytes:
+    """Raises UsageError."""
+    try:
+        with file.open("rb") as source:
+            data = source.read(desired_state.BYTES_MAX + 1)
+    except OSError as error:
+        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
+    if len(data) > desired_state.BYTES_MAX:
+        raise UsageError(f"{file}: expected at most {desired_state.BYTES_MAX} bytes")
+    return data
+
+
+def secret_in(file: Path) -> str:
+    """Return the first line of a file. Raises UsageError, which does not quote it."""
+    try:
+        secret = require_utf8(decode(read_file(file))).partition("\n")[0]
+    except TextError as error:
+        raise UsageError(f"{file}: {error}") from None
+    if not secret:
+        raise UsageError(f"{file}: its first line is empty: expected the secret there")
+    return secret
+
+
+def plc_tags_in(file: Path, plc: Mapping[str, object]) -> str:
+    """Import a file as ``input add --tags`` does, for an input with the keys ``plc``. Raises UsageError."""
+    imported = import_tags(read_file(file), Answers().with_keys(plc))
+    for line in imported.report():
+        print_error(f"{file.name}: {line}")
+    if imported.error:
+        raise UsageError(f"{file}: {imported.error}")
+    return write_table(imported.tags)
+
+
+def device_tags_in(file: Path) -> str:
+    """Read the tag table of an MQTT device or a Sparkplug node. Raises UsageError."""
+    try:
+        sheets = [
+            text for text in texts_of(read_file(file), lambda guess: print_error(f"{file.name}: {guess}")) if text
+        ]
+        if len(sheets) != 1:
+            raise TagError("expected one table of tags")
+        return write_source_tags(read_source_tags(sheets[0]))
+    except TagError as error:
+        raise UsageError(f"{file}: {error}") from None

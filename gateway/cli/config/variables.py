@@ -1,0 +1,95 @@
+"""The table of variables of ``config apply`` and ``config diff``: a row for each gateway, a column for each variable.
+
+A cell may be a password, so no message quotes one.
+"""
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, NamedTuple, final
+
+from gateway.cli.common.terminal import print_error
+from gateway.cli.config.user_files import read_file
+from gateway.common.errors import UsageError
+from gateway.common.settings.plc.tag_table import TagError, decode, find_header, plain
+from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.grid import require_small
+from gateway.manage.tag_import.saved_cells import unwrapped
+
+GATEWAY: Final = "gateway"  # the column that names each row's gateway
+_GUESSED: Final = "it is not UTF-8, so its encoding was guessed: if letters are misspelt, save it as CSV in UTF-8"
+
+
+class _Row(NamedTuple):
+    line: int
+    cells: list[str]
+
+    def cell(self, position: int) -> str:
+        return self.cells[position] if position < len(self.cells) else ""
+
+
+@final
+class VariableTable:
+    """A CSV file or a workbook. Capitals do not matter in a heading or in a gateway's name. Raises UsageError."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        try:
+            tables = [table for text in self._sheets() if (table := _table_in(text)) is not None]
+        except TagError as error:
+            raise UsageError(f"{file}: {error}") from None
+        if not tables:
+            raise UsageError(f"{file}: no header was found: expected a column {GATEWAY}, and one for each variable")
+        if len(tables) > 1:
+            raise UsageError(f"{file}: several sheets have a column {GATEWAY}: save one of them as CSV")
+        self._headings, self._rows = tables[0]
+
+    def _sheets(self) -> Iterable[str]:
+        data = read_file(self._file)
+        if workbook.is_workbook(data):
+            return workbook.sheets_of(data).values()
+        return [decode(data, lambda guess: print_error(f"note: {self._file}: {_GUESSED}"))]
+
+    def value(self, gateway: str, variable: str) -> str:
+        """Return one cell, which is not empty. Raises UsageError."""
+        position, row = self._position_of(variable), self._row_of(gateway)
+        if not row.cell(position):
+            raise UsageError(f"{self._file}: line {row.line}: {gateway} has no value for {variable}")
+        return row.cell(position)
+
+    def _row_of(self, gateway: str) -> _Row:
+        """Raises UsageError."""
+        position = self._position_of(GATEWAY)
+        rows = [row for row in self._rows if row.cell(position).casefold() == gateway.casefold()]
+        if not rows:
+            raise UsageError(f"{self._file}: no row has {gateway} in the column {GATEWAY}")
+        if len(rows) > 1:
+            raise UsageError(f"{self._file}: the lines {rows[0].line} and {rows[1].line} are both for {gateway}")
+        (row,) = rows
+        last_column = max(position for position, heading in enumerate(self._headings) if heading)
+        if any(row.cells[last_column + 1 :]):  # the cells before it may have moved to other columns
+            remedy = "put quotes around a cell that has the separator"
+            raise UsageError(f"{self._file}: line {row.line}: a cell is in no column: {remedy}")
+        return row
+
+    def _position_of(self, variable: str) -> int:
+        positions = [at for at, heading in enumerate(self._headings) if heading and plain(heading) == plain(variable)]
+        if not positions:
+            known = ", ".join(filter(None, self._headings))
+            raise UsageError(f"${{{variable}}} is unknown: {self._file} has the columns {known}")
+        if len(positions) > 1:
+            raise UsageError(f"{self._file}: two columns are named {variable}")
+        return positions[0]
+
+
+def _is_header(cells: list[str]) -> bool:
+    return GATEWAY in map(plain, cells) and sum(map(bool, cells)) > 1
+
+
+def _table_in(text: str) -> tuple[list[str], list[_Row]] | None:
+    """Return the headings and the rows, or None if the text has no header. Raises TagError."""
+    require_small(text)
+    found = find_header(unwrapped(text, _is_header), _is_header)
+    if found is None:
+        return None
+    headings, lines = found
+    return headings, [_Row(number, cells) for number, cells in lines]
