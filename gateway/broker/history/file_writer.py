@@ -212,10 +212,12 @@ def _by_chunk(block: Block, own_times: OwnTimes | None) -> Iterator[list[_Topic]
 def _far_times(records: list[Record], own_times: OwnTimes | None) -> list[Span]:
     if own_times is None:
         return [index.ANY_TIME]
-    has_timely = any(record.is_timely for record in records)
-    if has_timely and own_times.options_of(records[0].topic.decode(errors="replace")) == DEFAULTS:
-        records = [record for record in records if not record.is_timely]  # timely ones have no far times
-    return own_times.far_from_arrival(read_message(Reader(record.message)) for record in records)
+    unread = [record for record in records if not record.is_timely and not record.far_time]
+    known_times = [record.far_time for record in records if record.far_time]
+    if len(unread) < len(records) and own_times.options_of(records[0].topic.decode(errors="replace")) != DEFAULTS:
+        unread, known_times = records, []  # the arrival has read them with the default options
+    read_times = own_times.far_from_arrival(read_message(Reader(record.message)) for record in unread)
+    return index.spans_of(known_times + read_times)
 
 
 def _pack_chunk(

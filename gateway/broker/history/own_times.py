@@ -7,7 +7,7 @@ from typing import Final, final
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
-from gateway.broker.history.index import NUMBER_MAX, Span, spans_of
+from gateway.broker.history.index import NUMBER_MAX
 from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
@@ -67,13 +67,13 @@ class OwnTimes:
             pass
         return reading.result.values
 
-    def far_from_arrival(self, messages: Iterable[Message]) -> list[Span]:
+    def far_from_arrival(self, messages: Iterable[Message]) -> list[int]:
         """Return the times that an index must list, because the arrivals do not lead to them."""
         times = []
         for message in messages:
             arrived = int(message.arrived_utc)
             times += [time for time in self.of(message) if abs(time - arrived) > NEAR_MS]
-        return spans_of(times)
+        return times
 
     def options_of(self, topic: str) -> Options:
         for topic_filter, options in self._of_collectors:

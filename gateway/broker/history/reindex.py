@@ -11,7 +11,7 @@ from typing import final
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.history.file_reader import FileReader
 from gateway.broker.history.file_writer import append_ending
-from gateway.broker.history.index import BlockEntry
+from gateway.broker.history.index import BlockEntry, spans_of
 from gateway.broker.history.manifest import FileEntry
 from gateway.broker.history.own_times import OwnTimes
 
@@ -35,7 +35,7 @@ class Reindex:
             with closing(FileReader(self._path, self.entry.first)) as file:
                 messages, fault = file.read(block, ArrivalClock())
             if fault is None:
-                spans = own_times.far_from_arrival(stored.message for stored in messages)
+                spans = spans_of(own_times.far_from_arrival(stored.message for stored in messages))
                 self._blocks[at] = BlockEntry(block.position, block.extent._replace(own_times=spans))
         return bool(self._waiting)
 

@@ -55,8 +55,8 @@ class ValueConverter(Converter):
         login: str = "",
         is_will: bool = False,
     ) -> None:
-        hints.decide_hints(self._core, connection, login, route, message, is_will, now)
-        ties.decide_ties(self._core, connection, route, message, dup, now)
+        begun = hints.decide_hints(self._core, connection, login, route, message, is_will, now)
+        ties.decide_ties(self._core, connection, route, message, dup, now, begun)
 
     def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
         return plain_values.must_queue(self._core, connection, message, now)

@@ -27,18 +27,33 @@ _STEP_MS: Final = 1000  # a smaller change of the gateway's clock does not matte
 
 @final
 class _SharedArrival(Arrival):
-    """The ties and the receivers that keep up share its readings."""
+    """The receivers that keep up share its readings. While all are away, keeping them would only cost time."""
 
-    def __init__(self, core: Core, topic: str, message: Message, options: Options) -> None:
-        super().__init__(topic, message.payload, message.arrived_utc, message.clock_state == SYNCHRONISED, options)
+    def __init__(self, core: Core, route: Route, message: Message, options: Options) -> None:
+        super().__init__(route.name, message.payload, message.arrived_utc, message.clock_state == SYNCHRONISED, options)
         self.last_reading: SteppedReading | None = None
+        self.last_hints: bytes = b""  # with which it was read
         self._core = core
+        self._is_shared = _has_connected_receiver(route)
 
     def reading(self, hints: bytes) -> SteppedReading:
-        options = with_hints(self.options, hints)
-        reading = plain_reading(self._core, self.topic, self.payload, self.arrived, self.is_synchronised, options)
+        core, options = self._core, with_hints(self.options, hints)
+        if self._is_shared:
+            reading = plain_reading(core, self.topic, self.payload, self.arrived, self.is_synchronised, options)
+        else:
+            plans = conversion_of(core).plans
+            reading = plans.reading(self.topic, self.payload, self.arrived, self.is_synchronised, options)
         self.last_reading = reading
+        self.last_hints = hints
         return reading
+
+
+def _has_connected_receiver(route: Route) -> bool:
+    for target in route.targets:
+        session = target.session
+        if session is not None and session.connection is not None:
+            return True
+    return len(route.groups) > 0
 
 
 def restore(core: Core, snapshot: Snapshot) -> None:
@@ -49,19 +64,19 @@ def restore(core: Core, snapshot: Snapshot) -> None:
 
 def decide_hints(
     core: Core, connection: Connection | None, login: str, route: Route, message: Message, is_will: bool, now: i64
-) -> None:
-    """``login`` applies to a message without a connection."""
+) -> SteppedReading | None:
+    """Return the message's reading under its hints, if one was begun. ``login`` applies without a connection."""
     if connection is not None:
         if connection.stamping.takes_decisions:
-            return  # its first gateway has decided
+            return None  # its first gateway has decided
         session = connection.session
         login = "" if session is None else acting_login(core, session.permissions, session.user, route.name)
     options = route.reading_options
     if options is None or not message.arrived_utc or is_sparkplug(message.topic):
-        return
+        return None
     if len(ends_in(message.props)) > 0 or is_decoded_topic(core, message):  # the gateway's own values
-        return
-    arrival = _SharedArrival(core, route.name, message, core.limits.source_options.for_topic(route.name, options))
+        return None
+    arrival = _SharedArrival(core, route, message, core.limits.source_options.for_topic(route.name, options))
     arrival.login = login
     arrival.is_retained = message.retain
     arrival.is_will = is_will
@@ -76,6 +91,7 @@ def decide_hints(
     reading = arrival.last_reading
     if reading is not None and route.tie_options is None:  # otherwise the ties count it
         state.shared_readings.count(reading.result.work)
+    return reading if arrival.last_hints == hints else None
 
 
 def _follow_clock(core: Core, state: ConversionState) -> None:

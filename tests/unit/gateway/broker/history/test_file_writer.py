@@ -55,6 +55,17 @@ def test_each_message_keeps_its_own_births_and_queues(tmp_path):
     assert [(one.addressed, one.queued) for one in found] == [([9, offset], [9]) for offset in range(4)]
 
 
+@pytest.mark.parametrize(("options", "hours_earlier"), [(Options(), 2), (Options(time_field="drawn"), 1)])
+def test_the_time_from_the_arrival_is_indexed_unless_the_topic_has_other_options(tmp_path, options, hours_earlier):
+    buffered = record(1, "lab", b'{"ph": 7, "drawn": %d}' % (T0 - 3_600_000), T0)
+    buffered.far_time = T0 - 7_200_000
+    writer = FileWriter(tmp_path / "file", 1)
+    writer.append(Block(1, 2, [buffered]), OwnTimes(SourceOptions([("lab", options)])))
+    writer.finish()
+    expected = T0 - hours_earlier * 3_600_000
+    assert writer.blocks[0].extent.own_times == [(expected, expected)]
+
+
 def test_timely_message_is_read_again_if_its_topic_has_other_options(tmp_path):
     earlier = T0 - 3_600_000
     timely = record(1, "lab", b'{"ph": 7, "drawn": %d}' % earlier, T0)

@@ -239,6 +239,18 @@ def test_the_history_learns_whether_all_values_are_dated_near_their_arrival(age_
     assert [record.is_timely for record in take_records(core, plant.b.now, takes_all=True)] == [is_timely] * 2
 
 
+def test_the_history_learns_the_time_of_each_buffered_message_that_a_plan_has_read():
+    plant = Plant()
+    core, now = core_of(plant.b), plant.b.now + plant.b.utc_offset_ms
+    core.log.history.on = True
+    times = [now - 3_600_000 + 1000 * second for second in range(60)]
+    for time in times:
+        plant.plc.put("press", json.dumps({"timestamp": time, "force": time % 7}).encode())
+    records = take_records(core, plant.b.now, takes_all=True)
+    assert [record.far_time for record in records[-10:]] == times[-10:]
+    assert not any(record.is_timely for record in records)
+
+
 def test_equal_readings_that_a_trusted_sender_has_not_dated_stay_apart():
     plant = Plant(trusted_time_users=["line"])
     line = connect(plant.b, "line", username="line")
