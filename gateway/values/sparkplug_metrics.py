@@ -137,21 +137,26 @@ _UNUSUAL: Final = Definition("", 0, "")
 
 @final
 class Definitions:
-    """The metrics of one birth. It is empty if only the full decoder can read that birth."""
+    """The metrics of one birth. It is empty if only the full decoder can read that birth.
 
-    def __init__(self, birth: bytes, of_node: bool, layout: Layout) -> None:
+    ``earlier`` has metrics of the same layout, by name. Those that are equal are taken from it with their frames.
+    """
+
+    def __init__(
+        self, birth: bytes, of_node: bool, layout: Layout, earlier: dict[str, Definition] | None = None
+    ) -> None:
         self.size: int = _DEFINITION_BYTES  # estimated RAM
         self.layout = layout
         self._by_alias: dict[int, Definition] = {}
         self._by_name: dict[str, Definition] = {}
         self._last_series: SeriesSet | None = None  # a node mostly sends the same metrics again
         try:
-            self._read(birth, of_node, layout)
+            self._read(birth, of_node, layout, {} if earlier is None else earlier)
         except UnusualError:
             self._by_alias = {}
             self._by_name = {}
 
-    def _read(self, birth: bytes, of_node: bool, layout: Layout) -> None:
+    def _read(self, birth: bytes, of_node: bool, layout: Layout, earlier: dict[str, Definition]) -> None:
         cursor = Cursor(birth)
         cursor.read_header()
         if cursor.metrics > VALUES_MAX:
@@ -164,7 +169,10 @@ class Definitions:
             elif cursor.unusual or ELEMENT in name or not 0 < len(name) < NAME_CHARS_MAX or len(unit) > _UNIT_CHARS_MAX:
                 definition = _UNUSUAL
             else:
-                definition = Definition(name, cursor.datatype, unit)
+                same = earlier.get(name)
+                if same is None or same.datatype != cursor.datatype or same.unit != unit:
+                    same = earlier[name] = Definition(name, cursor.datatype, unit)
+                definition = same
             self.size += _DEFINITION_BYTES + 5 * len(name) + 2 * len(layout.base)
             if name:
                 self._by_name[name] = definition

@@ -366,3 +366,17 @@ def timestamps_in(payload: bytes) -> list[int]:
             times.append(time)
             previous = time
     return times
+
+
+def metric_keys_in(payload: bytes) -> list[object]:
+    """Return what identifies each different metric of a payload: its alias and any name. Raises UnusualError."""
+    cursor = Cursor(payload)
+    keys: dict[object, bool] = {}
+    while cursor.next_metric():
+        if cursor.unusual:
+            raise UnusualError()
+        key: object = (cursor.alias, cursor.name()) if cursor.has_name() else cursor.alias
+        keys[key] = True
+    if cursor.has_body:
+        raise UnusualError()
+    return list(keys)

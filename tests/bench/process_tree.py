@@ -31,6 +31,12 @@ def cpu_s(pid):
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
+def own_cpu_s(pid):
+    """Of one process, including its threads that have ended."""
+    ticks = sum(map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
 def pss_mb(pid):
     return _total(pid, "smaps_rollup", "Pss") * 1024 / 1e6
 

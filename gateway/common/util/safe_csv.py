@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 from datetime import datetime, timedelta
+from math import isfinite
 from typing import Final
 
 Cell = str | int | float | bool | None
@@ -16,10 +17,17 @@ _EPOCH: Final = datetime(1970, 1, 1)
 
 def csv_line(cells: Iterable[Cell]) -> bytes:
     """Encode one row with its line ending. Text that could start a formula gets a leading apostrophe."""
-    return ",".join(map(_cell, cells)).encode(errors="backslashreplace") + b"\r\n"
+    return encoded_line(",".join(map(csv_cell, cells)))
 
 
-def _cell(value: Cell) -> str:
+def encoded_line(joined_cells: str) -> bytes:
+    return joined_cells.encode(errors="backslashreplace") + b"\r\n"
+
+
+def csv_cell(value: Cell) -> str:
+    is_number = type(value) is int or (type(value) is float and isfinite(value))
+    if is_number:
+        return str(value)
     if value is None:
         return ""
     if isinstance(value, bool):

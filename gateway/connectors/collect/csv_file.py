@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.connectors.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.connectors.collect.value_table import COLUMNS, HEADER, BatchValues, ValueTable, entry_of, line_of
+from gateway.connectors.collect.value_table import COLUMNS, HEADER, BatchValues, ValueTable, entry_of, lines_of
 
 _ID: Final = COLUMNS.index("id")
 _ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")
@@ -53,8 +53,7 @@ class CsvFile:
         for row, values in zip(rows, self._values.of(rows), strict=True):
             known = counts.get(row.ingest, self._written.get(row.ingest, 0)) if row.ingest else 0
             if len(values) > known:
-                entry = entry_of(row)
-                fresh.append(b"".join(line_of(entry, value) for value in values[known:]))
+                fresh.append(b"".join(lines_of(entry_of(row), values[known:])))
                 counts[row.ingest] = len(values)
         self._file.append(b"".join(fresh))
         self._remember(counts)

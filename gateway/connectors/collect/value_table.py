@@ -2,7 +2,8 @@
 
 import base64
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from time import localtime
 from typing import Any, Final, NamedTuple, final
 
@@ -15,7 +16,7 @@ from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
-from gateway.common.util.safe_csv import Cell, csv_line, utc_text
+from gateway.common.util.safe_csv import Cell, csv_cell, csv_line, encoded_line, utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
 from gateway.values.model import BAD, Result
@@ -42,6 +43,8 @@ COLUMNS: Final = (
 )
 HEADER: Final = csv_line(COLUMNS)
 _BIRTH_BYTES_MAX: Final = 67_108_864  # beyond it, the oldest births are forgotten
+_CACHED_TAGS_MAX: Final = 16_384  # whose cells are kept
+_CACHED_CHARS_MAX: Final = 256  # of the name and the unit of such a tag
 
 Values = dict[str, Any]
 
@@ -125,7 +128,7 @@ class ValueTable:
 
     def lines(self, entry: Entry) -> list[bytes]:
         """Return the encoded CSV rows of the next message."""
-        return [line_of(entry, value) for value in self.values(entry)]
+        return lines_of(entry, self.values(entry))
 
     def values(self, entry: Entry) -> list[Values]:
         """Return the rows of the next message: at least one, unless it is a repeated birth or its tags store none."""
@@ -267,17 +270,32 @@ def _binary(payload: bytes) -> Values:
     return {"value": base64.b64encode(payload).decode(), "datatype": "Bytes"}
 
 
-def line_of(entry: Entry, found: Values) -> bytes:
-    value = found.get("value")
-    cells: list[Cell] = [
-        utc_text(found.get("timestamp") or entry.time),
-        found.get("topic", entry.topic),
-        found.get("name"),
-        json.dumps(value, ensure_ascii=False) if isinstance(value, list | dict) else value,
-        *(found.get(key) for key in ("datatype", "unit", "quality", "historical")),
-        utc_text(entry.arrived),
-        entry.clock,
-        entry.id,
-        found.get("note"),
-    ]
-    return csv_line(cells)
+def lines_of(entry: Entry, rows: Iterable[Values]) -> list[bytes]:
+    """Return the encoded CSV rows of a message's values. What they have in common is formatted once."""
+    about_message = f"{utc_text(entry.arrived)},{csv_cell(entry.clock)},{csv_cell(entry.id)}"
+    place: tuple[int | None, str] | None = None
+    place_cells = ""
+    lines = []
+    for row in rows:
+        get = row.get
+        own_place = (get("timestamp") or entry.time, get("topic", entry.topic))
+        if own_place != place:
+            place, place_cells = own_place, f"{utc_text(own_place[0])},{csv_cell(own_place[1])}"
+        value = get("value")
+        if isinstance(value, (list, dict)):
+            value = json.dumps(value, ensure_ascii=False)
+        name, unit, note = get("name"), get("unit"), get("note")
+        is_short = len(name or "") + len(unit or "") <= _CACHED_CHARS_MAX
+        cells_around = _cached_cells_around if is_short else _cells_around
+        before, after = cells_around(name, get("datatype"), unit, get("quality"), get("historical"))
+        note_cell = csv_cell(note) if note else ""
+        lines.append(encoded_line(f"{place_cells},{before},{csv_cell(value)},{after},{about_message},{note_cell}"))
+    return lines
+
+
+def _cells_around(name: Cell, *description: Cell) -> tuple[str, str]:
+    """Return the cell before a value, and the joined cells after it."""
+    return csv_cell(name), ",".join(map(csv_cell, description))
+
+
+_cached_cells_around: Final = lru_cache(_CACHED_TAGS_MAX)(_cells_around)

@@ -7,7 +7,7 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf
 from gateway.broker.history.own_times import OwnTimes
 from gateway.common.base.carried_decisions import ties_in
 from gateway.common.base.value_options import DEFAULTS
-from gateway.connectors.collect.value_table import HEADER, Entry, Values, ValueTable, line_of
+from gateway.connectors.collect.value_table import HEADER, Entry, Values, ValueTable, lines_of
 from gateway.manage.delivery.exported_values import ExportedValues
 from gateway.manage.delivery.queue_csv import Named, entry_of_message
 
@@ -30,7 +30,7 @@ class PeriodValues:
                 continue
             entry = entry_of_message(stored, births)
             values = exported.new_among(self._values(entry), entry, ties_in(stored.message.props))
-            yield from (line_of(entry, value) for value in values)
+            yield from lines_of(entry, values)
 
     def count(self, message: Named) -> int:
         return sum(bool(value.get("name")) for value in self._values(entry_of_message(*message)))

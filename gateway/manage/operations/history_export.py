@@ -157,10 +157,10 @@ def _waiting(stored: StoredMessage) -> Waiting:
 
 def _csv_notes(reading: Reading) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
-    from gateway.connectors.collect.value_table import Entry, line_of
+    from gateway.connectors.collect.value_table import Entry, lines_of
 
     for hole in reading.missing() if reading.manifest.is_on else reading.unread():
-        yield line_of(Entry("", b"", hole.first), {"note": _text_of(hole)})
+        yield from lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole)}])
 
 
 def _json_notes(reading: Reading) -> Iterator[bytes]:

@@ -6,8 +6,9 @@ The rows wait in a temporary database, because the columns are known only at the
 import json
 import sqlite3
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
+from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
@@ -43,12 +44,7 @@ class Column(NamedTuple):
     sheet: str = ""
 
 
-class Reading(NamedTuple):
-    """The cells of one value in the CSV export."""
-
-    text: str
-    datatype: str
-    quality: str
+Reading = Sequence[str]  # the cells "value", "datatype" and "quality" of the CSV export
 
 
 class Row(NamedTuple):
@@ -67,6 +63,7 @@ class Pivot:
     def __init__(self, database: Path, sheet_of: Callable[[str], str] = lambda topic: "") -> None:
         self._sheet_of = sheet_of
         self._sheet = ""  # of the last line
+        self._source: str | None = ""
         self._widths = Counter[str]()  # by sheet
         self.notes: list[Note] = []
         self.notes_left_out = 0
@@ -75,7 +72,7 @@ class Pivot:
         self._columns: dict[Column, int] = {}  # numbered as they appear
         self._numbered: list[Column] = []  # the same, once they are finished
         self._only_ends: dict[int, float] = {}  # the columns that have nothing but an end mark so far, with its time
-        self._last_units: dict[tuple[str, str], str] = {}  # by source and tag
+        self._last_columns: dict[tuple[str, str, str], tuple[str, int]] = {}  # the unit and number of each tag
         self._message = ("", "")  # the topic and the id of the last line
         self._message_values: list[tuple[float, int, Reading]] = []  # each with its time and its column's number
         self._database = sqlite3.connect(database)
@@ -85,29 +82,30 @@ class Pivot:
             " PRIMARY KEY (sheet, time, number)) WITHOUT ROWID"
         )
 
-    def add(self, line: Mapping[str, str]) -> None:
-        """Take the next line of the export. Raises TooLargeError."""
-        if (line["topic"], line["id"]) != self._message:
+    def add(self, line: Sequence[str]) -> None:
+        """Take the cells of the next line of the export. Raises TooLargeError."""
+        time_text, topic, tag, text, datatype, unit, quality, _historical, _arrived, _clock, message_id, note = line
+        if (topic, message_id) != self._message:
             self._end_message()
-            self._message = (line["topic"], line["id"])
-            self._sheet = self._sheet_of(original_text(line["topic"]))
-        time, source = _seconds(line["time"]), _source_of(line["topic"])
+            self._message = (topic, message_id)
+            self._sheet = self._sheet_of(original_text(topic))
+            self._source = _source_of(topic)
+        time, source = _seconds(time_text), self._source
         if source is None:
             return
-        if time is None or not line["metric"]:
-            self._note(Note(time, line["topic"], line["note"] or "a value without a name or a time"))
+        if time is None or not tag:
+            self._note(Note(time, topic, note or "a value without a name or a time"))
             return
         self._values += 1
         if self._values > VALUES_MAX:
             raise TooLargeError(too_many_values())
-        reading = Reading(line["value"], line["datatype"], line["quality"])
         next_number = len(self._columns)
-        number = self._column_number(source, line)
-        if number == next_number and not reading.text and reading.quality == str(BAD):
+        number = self._column_number(source, tag, unit)
+        if number == next_number and not text and quality == str(BAD):
             self._only_ends[number] = time
         else:
             self._only_ends.pop(number, None)
-        self._message_values.append((time, number, reading))
+        self._message_values.append((time, number, (text, datatype, quality)))
 
     def finish(self) -> None:
         """Call this after the last line. A series that only ends in the period gets a note in place of a column."""
@@ -145,7 +143,7 @@ class Pivot:
         query = "SELECT time, readings FROM rows WHERE sheet = ? ORDER BY time, number"
         for time, text in self._database.execute(query, (sheet,)):
             stored = ((int(number), cells) for number, cells in json.loads(text).items())
-            readings = {numbered[number]: Reading(*cells) for number, cells in stored if number not in self._only_ends}
+            readings = {numbered[number]: cells for number, cells in stored if number not in self._only_ends}
             if readings:
                 yield Row(time, readings)
 
@@ -157,11 +155,12 @@ class Pivot:
     def close(self) -> None:
         self._database.close()
 
-    def _column_number(self, source: str, line: Mapping[str, str]) -> int:
+    def _column_number(self, source: str, tag: str, own_unit: str) -> int:
         """A value without a unit, such as a bad value, belongs to the tag's latest column."""
-        tag = line["metric"]
-        unit = self._last_units[source, tag] = line["unit"] or self._last_units.get((source, tag), "")
-        column = Column(source, tag, unit, self._sheet)
+        last_unit, last_number = self._last_columns.get((source, tag, self._sheet), ("", None))
+        if last_number is not None and own_unit in ("", last_unit):
+            return last_number
+        column = Column(source, tag, own_unit, self._sheet)
         if column not in self._columns:
             self._columns[column] = len(self._columns)
             self._widths[self._sheet] += 1
@@ -169,6 +168,7 @@ class Pivot:
                 raise TooLargeError(f"the period has more than {TAGS_MAX:,} tags, which is Excel's limit: {_ADVICE}")
             if len(self._columns) > ALL_TAGS_MAX:
                 raise TooLargeError(f"the period has more than {ALL_TAGS_MAX:,} tags: {_ADVICE}")
+        self._last_columns[source, tag, self._sheet] = (own_unit, self._columns[column])
         return self._columns[column]
 
     def _store(self, time: float, readings: dict[int, Reading]) -> None:
@@ -186,6 +186,7 @@ class Pivot:
             self.notes_left_out += 1
 
 
+@lru_cache(1)  # the values of a message mostly have one time
 def _seconds(text: str) -> float | None:
     try:
         return datetime.fromisoformat(text).timestamp() if text.endswith("Z") else None

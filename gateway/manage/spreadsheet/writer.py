@@ -15,6 +15,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Iterable
 from datetime import UTC, datetime, tzinfo
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -40,6 +41,8 @@ _LIKE_ESCAPE: Final = re.compile("_(?=x[0-9A-Fa-f]{4}_)")  # a workbook writes a
 _NUMBER_MAX: Final = 9.99999999999999e307  # Excel's
 _EXACT_MAX: Final = 10**15  # Excel rounds a whole number with more digits
 _NUMBER_TYPES: Final = ("Int", "UInt", "Float", "Double")
+_GOOD: Final = ("", str(GOOD))
+_UNCERTAIN: Final = str(UNCERTAIN)
 _BAD_FILL: Final = PatternFill("solid", fgColor="FFC7CE")
 _UNCERTAIN_FILL: Final = PatternFill("solid", fgColor="FFEB9C")
 _LEGEND: Final = (
@@ -57,7 +60,7 @@ def write(lines: Iterable[str], file: Path, zone: tzinfo | None, machines: list[
     database = file.with_name("rows.db")
     pivot = Pivot(database) if machines is None else Pivot(database, SheetChoice(machines).machine_of)
     with contextlib.closing(pivot):
-        for line in csv.DictReader(lines):
+        for line in islice(csv.reader(lines), 1, None):  # after the header
             pivot.add(line)
         pivot.finish()
         columns = pivot.columns()
@@ -173,33 +176,34 @@ def _storable(text: str) -> str:
 
 
 def _value_cell(sheet: Any, reading: Reading) -> Any:
-    is_uncertain = reading.quality == str(UNCERTAIN)
-    is_good = reading.quality in ("", str(GOOD))
-    has_value = bool(reading.text) or reading.datatype == "String"
+    text, datatype, quality = reading
+    is_uncertain = quality == _UNCERTAIN
+    is_good = quality in _GOOD
+    has_value = bool(text) or datatype == "String"
     if not has_value or not (is_good or is_uncertain):
-        cell = _text_cell(sheet, f"bad ({original_text(reading.text)})" if reading.text else "bad")
+        cell = _text_cell(sheet, f"bad ({original_text(text)})" if text else "bad")
         cell.fill = _BAD_FILL
         return cell
-    number = _number_of(reading)
+    number = _number_of(text, datatype)
     if number is not None and is_good:
         return number
-    cell = _text_cell(sheet, reading.text) if number is None else WriteOnlyCell(sheet, number)
+    cell = _text_cell(sheet, text) if number is None else WriteOnlyCell(sheet, number)
     if is_uncertain:
         cell.fill = _UNCERTAIN_FILL
     return cell
 
 
-def _number_of(reading: Reading) -> float | bool | None:
+def _number_of(text: str, datatype: str) -> float | bool | None:
     """Return None for a value that must stay text."""
-    if reading.datatype == "Boolean":
-        return reading.text == "true"
-    if not reading.datatype.startswith(_NUMBER_TYPES):
+    if datatype == "Boolean":
+        return text == "true"
+    if not datatype.startswith(_NUMBER_TYPES):
         return None
     try:
-        number = float(reading.text)
+        number = float(text)
     except ValueError:  # an array
         return None
-    is_long_integer = "Int" in reading.datatype and abs(number) >= _EXACT_MAX
+    is_long_integer = "Int" in datatype and abs(number) >= _EXACT_MAX
     return number if abs(number) <= _NUMBER_MAX and not is_long_integer else None
 
 

@@ -43,6 +43,10 @@ class Sensors:
         self._levels[number] += self._chance.gauss(0, noise / 10)
         return self._chance.gauss(self._levels[number], noise)
 
+    def some(self, count: int) -> list[int]:
+        """Return the numbers of so many signals that have changed."""
+        return sorted(self._chance.sample(range(METRICS), count))
+
     def json(self, utc_ms: int) -> bytes:
         """Return a JSON payload of three values, about 129 bytes."""
         return (

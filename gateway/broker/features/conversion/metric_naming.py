@@ -9,6 +9,7 @@ from typing import Final, final
 
 from gateway.broker.core.model.sparkplug_nodes import Birth, NodeTopic
 from gateway.broker.core.model.unnamed import Named, Unnamed
+from gateway.broker.features.conversion.carried_definitions import CarriedDefinitions
 from gateway.values.sparkplug_metrics import Definitions
 
 DEFINITIONS_BYTES_MAX: Final = 33_554_432
@@ -37,6 +38,7 @@ class MetricNaming:
         self.decode: Callable[[Unnamed], Named] | None = None
         self.excerpt: Callable[[Unnamed], bytes] | None = None
         self.awaits_birth: Callable[[Unnamed, int], bool] | None = None
+        self.carried = CarriedDefinitions()
         self._limits: object = None  # the settings for which the definitions were made
         self._definitions: dict[Birth, Definitions] = {}
         self._definitions_bytes: int = 0

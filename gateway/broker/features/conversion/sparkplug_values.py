@@ -193,7 +193,7 @@ def _certain_definitions(
         return None
     carried = message.definitions
     if carried is not None:
-        return Definitions(carried, not device, layout)
+        return conversion_of(core).naming.carried.read(carried, not device, layout, core.limits)
     if source is None or not follows_current_birth(message):
         return None
     birth = birth_in_force(core, session, source, message.offset)

@@ -14,9 +14,10 @@ from typing import Any, Final, NamedTuple, final
 from gateway.broker.core.model import sparkplug_nodes
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.unnamed import Unnamed, node_with
+from gateway.broker.services.nodes.declarations import Declarations
 from gateway.broker.services.nodes.next_birth import awaits_next_birth, is_named_without_next_birth, with_next_birth
 from gateway.broker.services.nodes.parsed_births import CACHE_BYTES_MAX, BirthCache, dictionary_of
-from sparkplug._cache.interpreter import BIRTHS, DEATHS, NO_BIRTH, describe, is_late, undefined_labels
+from sparkplug._cache.interpreter import BIRTHS, DATA, DEATHS, NO_BIRTH, describe, is_late, undefined_labels
 from sparkplug._cache.late_messages import choose_birth
 from sparkplug._cache.stored_message import UNCERTAIN, Origin, Record
 from sparkplug._codec import compression
@@ -79,10 +80,11 @@ class _Resolved:
 
 @final
 class Interpreter:
-    """Takes messages on the topics of nodes and devices. It keeps nothing but a cache of parsed births."""
+    """Takes messages on the topics of nodes and devices. It keeps nothing but caches of what births say."""
 
     def __init__(self, cache_bytes_max: int = CACHE_BYTES_MAX) -> None:
         self._cache = BirthCache(cache_bytes_max)
+        self._declarations = Declarations()
 
     def rows(self, message: Unnamed) -> Rows:
         """Return one row for each metric or template member."""
@@ -115,6 +117,8 @@ class Interpreter:
 
     def definitions(self, message: Unnamed) -> Excerpt:
         """Return the ``Unnamed.definitions`` with which a message gives the same rows without its births."""
+        if (known := self._declarations.excerpt_for(message)) is not None:
+            return Excerpt(known, False)
         topic = _topic_of(message)
         resolved = self._resolve(message, topic)
         defined = resolved.defined
@@ -123,6 +127,8 @@ class Interpreter:
         excerpt = defined.dictionary.excerpt(resolved.used)
         if resolved.fault:
             excerpt.uuid = resolved.fault
+        elif topic.type in DATA and resolved.own is None:
+            self._declarations.learn(message, excerpt)
         return Excerpt(excerpt.SerializeToString(), bool(resolved.fault))
 
     def _resolve(self, message: Unnamed, topic: Topic) -> _Resolved:

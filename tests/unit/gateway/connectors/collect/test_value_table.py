@@ -7,7 +7,7 @@ import pytest
 from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.connectors.collect.output import Row
-from gateway.connectors.collect.value_table import Entry, ValueTable, entry_of, line_of
+from gateway.connectors.collect.value_table import Entry, ValueTable, entry_of, lines_of
 
 T = 1_767_225_600_000
 
@@ -44,7 +44,7 @@ def test_the_gateways_properties_describe_a_message(flag):
 
 
 def test_an_array_is_json_in_its_cell():
-    assert ',"[""ü"", true]",' in line_of(Entry("t", b"", T), {"value": ["ü", True]}).decode()
+    assert ',"[""ü"", true]",' in lines_of(Entry("t", b"", T), [{"value": ["ü", True]}])[0].decode()
 
 
 def test_the_state_of_a_host_stays_whole():

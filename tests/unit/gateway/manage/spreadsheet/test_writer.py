@@ -7,7 +7,7 @@ import pytest
 
 from gateway.common.errors import RefusedError
 from gateway.common.util.times import parse_time, zone_named
-from gateway.connectors.collect.value_table import HEADER, Entry, line_of
+from gateway.connectors.collect.value_table import HEADER, Entry, lines_of
 from gateway.manage.spreadsheet import pivot, sheets, writer
 from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.values.model import datatype_of
@@ -17,7 +17,7 @@ T0 = parse_time("2027-01-04T09:15:02.289Z", 0)
 
 def line(name, value, after_ms=0, topic="press", id="1", **keys):
     found = {"name": name, "value": value, "datatype": datatype_of(value), "quality": 192} | keys
-    return line_of(Entry(topic, b"", T0 + after_ms, id=id), found)
+    return lines_of(Entry(topic, b"", T0 + after_ms, id=id), [found])[0]
 
 
 def written(tmp_path, *lines, zone="Europe/Berlin", machines=None):
