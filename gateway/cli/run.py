@@ -15,8 +15,9 @@ from gateway.common.settings.table import SettingsError, load
 from gateway.common.system.private_folder import UMASK
 from gateway.common.system.sd_daemon import is_supervised
 
-# glibc's own limits grow with the largest block that was freed: after a burst of large messages their memory would stay
-GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_": "1048576"}
+# glibc's own limits grow with the largest block that was freed, so the memory of a burst of large messages would stay.
+# Its heap for each thread would keep what that thread has freed, although the GIL lets only one thread run at a time.
+GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_": "1048576", "MALLOC_ARENA_MAX": "1"}
 
 
 def run(

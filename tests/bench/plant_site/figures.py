@@ -135,6 +135,7 @@ class Cost(NamedTuple):
 
     cores: float
     pss: int
+    steady_private: int
     written_per_s: float
     output_catch_up: float
 
@@ -143,6 +144,7 @@ def cost_of(uses: dict[str, Use], catch_ups: Sequence[CatchUp]) -> Cost:
     return Cost(
         cores=uses[STEADY].cores.total(),
         pss=max(use.total_pss for use in uses.values()),
+        steady_private=uses[STEADY].total_private,
         written_per_s=uses[STEADY].written_per_s.total(),
         output_catch_up=max(catch_up.share() for catch_up in catch_ups if catch_up.destination == "output"),
     )
@@ -152,6 +154,7 @@ def ratios(own: Cost, other: Cost, other_name: str) -> list[Goal]:
     return [
         Goal(f"CPU time over {other_name}", own.cores / other.cores),
         Goal(f"Memory (PSS) over {other_name}", own.pss / other.pss),
+        Goal(f"Steady private memory, MB below {other_name}", (other.steady_private - own.steady_private) / 1e6),
         Goal(f"Steady writes over {other_name}", own.written_per_s / other.written_per_s),
         Goal(f"The output's time to catch up over {other_name}", own.output_catch_up / other.output_catch_up),
     ]

@@ -31,6 +31,7 @@ class Reading(NamedTuple):
     written: int
     rss: int
     pss: int
+    private: int  # the part of the PSS that no file backs
 
 
 class Sample(NamedTuple):
@@ -47,14 +48,17 @@ class Use(NamedTuple):
     rss: Counter[str]
     total_rss: int  # the peaks of the sums
     total_pss: int
+    total_private: int
 
 
 def read(pid: int) -> Reading:
     cpu_s, written = usage(pid)
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     children_s = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
-    sizes = dict(re.findall(r"^(Rss|Pss): +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE))
-    return Reading(cpu_s, children_s, written, 1024 * int(sizes["Rss"]), 1024 * int(sizes["Pss"]))
+    sizes = dict(
+        re.findall(r"^(Rss|Pss|Pss_Anon): +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
+    )
+    return Reading(cpu_s, children_s, written, *(1024 * int(sizes[kind]) for kind in ("Rss", "Pss", "Pss_Anon")))
 
 
 def name_of(pid: int) -> str:
@@ -93,7 +97,7 @@ class Sampler(Background):
         for before, after in steps:
             sizes = Counter()
             for pid, reading in after.readings.items():
-                earlier, name = before.readings.get(pid, Reading(0, 0, 0, 0, 0)), self.name(pid)
+                earlier, name = before.readings.get(pid, Reading(0, 0, 0, 0, 0, 0)), self.name(pid)
                 cpu_s[name] += reading.cpu_s - earlier.cpu_s
                 written[name] += reading.written - earlier.written
                 cpu_s[SHORT_LIVED] += reading.ended_children_cpu_s - earlier.ended_children_cpu_s
@@ -110,6 +114,7 @@ class Sampler(Background):
             rss,
             max((sum(reading.rss for reading in after.readings.values()) for _, after in steps), default=0),
             max((sum(reading.pss for reading in after.readings.values()) for _, after in steps), default=0),
+            max((sum(reading.private for reading in after.readings.values()) for _, after in steps), default=0),
         )
 
 
