@@ -58,7 +58,8 @@ def read(pid: int) -> Reading:
     sizes = dict(
         re.findall(r"^(Rss|Pss|Pss_Anon): +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
     )
-    return Reading(cpu_s, children_s, written, *(1024 * int(sizes[kind]) for kind in ("Rss", "Pss", "Pss_Anon")))
+    rss, pss, private = (1024 * int(sizes[kind]) for kind in ("Rss", "Pss", "Pss_Anon"))
+    return Reading(cpu_s, children_s, written, rss, pss, private)
 
 
 def name_of(pid: int) -> str:

@@ -7,8 +7,8 @@ every message. So the declaration of each metric is kept, for as long as the sam
 from typing import Final, final
 
 from gateway.broker.core.model.unnamed import Unnamed
+from gateway.common.base.ingest_properties import UNSEEN, UNSURE
 from gateway.values.sparkplug_wire import UnusualError, metric_keys_in
-from sparkplug._cache.stored_message import UNCERTAIN
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 BYTES_MAX: Final = 8_388_608  # of RAM, estimated; beyond it, all are forgotten
@@ -54,7 +54,7 @@ class Declarations:
 
 def _births_key(message: Unnamed) -> object:
     """Return None if the content of the message has a say in which of its births applies."""
-    is_live = message.classified and not message.late and message.origin not in UNCERTAIN
+    is_live = message.classified and not message.late and message.origin not in (UNSURE, UNSEEN)
     if not is_live or message.definitions is not None:
         return None
     key: list[object] = [message.topic]
