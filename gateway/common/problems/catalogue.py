@@ -339,6 +339,19 @@ SOURCE_SILENT: Final = Problem(
         "Check the machine and its connection. If it is gone, remove the source. If it is off on purpose, pause it.",
     ),
 )
+LINE_SILENT: Final = Problem(
+    name="line_silent",
+    delay_s=OFFLINE_AFTER,
+    message="the line gateway {subject} is {state}",
+    step="check that gateway and the link to it; if it is gone: `forebay uplink dismiss {arg}`",
+    ends="when it connects, is dismissed, or with a pause of the plant",
+    begins="an [admitted line](../advanced/fleet.md#watch-the-lines) has no connection to this gateway",
+    alarm_message="the line gateway {subject} has been silent for at least {lasted}",
+    recovery="the line gateway {subject} is no longer silent, or no longer expected",
+    link=_setting(
+        "timestamp.trusted_users", "Check that gateway and the link to it. If it is gone, remove it from this setting."
+    ),
+)
 INPUT_SILENT: Final = Problem(
     name="input_silent",
     health_code="source_silent",
