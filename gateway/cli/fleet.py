@@ -47,6 +47,7 @@ OWN_FILES: Final = {
     "collector set": "out",
     "collector show": "out",
     "logs": "out",
+    "uplink admit": "out",
 }
 """The parameter of each command that must name another file for each gateway."""
 _WITH_DEFAULT_FILE: Final = ("support-bundle", "cert download", "sparkplug probe")

@@ -99,6 +99,13 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         commands=("output",),
     ),
     Registration(
+        "lines",
+        "gateway.broker.services.line_watch:LineWatch",
+        lambda settings: settings.timestamp_trusted_users,
+        [],
+        rows=("line gateway ",),
+    ),
+    Registration(
         "resend",
         "gateway.broker.services.resend.service:Resends",
         lambda settings: False,

@@ -46,7 +46,8 @@ def export(
     cli: Invocation,
     out: Annotated[Path | None, typer.Option("--out", "-o", help="File to create (default: stdout).")] = None,
     with_machine: Annotated[
-        bool, typer.Option("--all", help="Include this machine's files and addresses, which are otherwise comments.")
+        bool,
+        typer.Option("--all", help="Include this gateway's name, files and addresses, which are otherwise comments."),
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="With --out: overwrite an existing file.")] = False,
 ) -> None:
@@ -124,6 +125,7 @@ def apply(
     table = VariableTable(variables) if variables else None
     contents = {member.name: settings_for(member, Path(member.fill(str(file))), table) for member in members}
 
+    _require_own_names(contents, file)
     effects: dict[str, list[str]] = {}  # on the data of each gateway
 
     def send(member: Member, dry_run: bool, digest: str = "") -> Applied:
@@ -159,6 +161,18 @@ def apply(
     if changing and not yes and not dry_run:
         confirm(f"Apply this to {', '.join(changing)}?")
     rollout.roll_out(members, change, cli.as_json)
+
+
+def _require_own_names(contents: Mapping[str, bytes], file: Path) -> None:
+    """Raise UsageError if two gateways would get one name, under which their rows would replace each other."""
+    owners: dict[str, str] = {}
+    for gateway, content in contents.items():
+        name = str(typed_toml.load(content).get("name", ""))
+        if name and (other := owners.setdefault(name, gateway)) != gateway:
+            raise UsageError(
+                f"{file}: {other} and {gateway} would both have the name {name}: "
+                f"put {PLACEHOLDER} or a variable in name; nothing was changed"
+            )
 
 
 def _require_own_client_ids(plans: Mapping[str, Applied], file: Path) -> None:

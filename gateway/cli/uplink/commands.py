@@ -15,7 +15,7 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, table
 from gateway.cli.uplink.add import add, set_uplink
-from gateway.cli.uplink.admit import admit
+from gateway.cli.uplink.admit import admit, dismiss
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.common.base.destinations import UPLINK, DestinationId
 from gateway.common.errors import RefusedError
@@ -31,6 +31,7 @@ app = typer.Typer(help="Add other MQTT brokers as destinations, and manage these
 app.command("add")(add)
 app.command("set")(set_uplink)
 app.command("admit")(admit)
+app.command("dismiss")(dismiss)
 
 _POLL_S = 0.5  # between two lines of progress
 

@@ -21,6 +21,10 @@ AUTO_WINDOW: Final = -1  # as ``Uplink.window``: as wide as the remote broker al
 STATUS: Final = "status"
 HEARTBEAT: Final = "heartbeat"
 HEARTBEAT_PREFIX: Final = "forebay/heartbeat/"  # of its usual topic, to which the uplink also subscribes
+# A line's summary is this user property of an empty message on the heartbeat topic. An empty message makes no row at a
+# central gateway that does not know the property.
+SUMMARY: Final = b"forebay-summary"
+SUMMARY_BYTES_MAX: Final = 1024
 
 # kinds of events
 CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag

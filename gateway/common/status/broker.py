@@ -6,6 +6,7 @@ from typing import NotRequired, TypedDict
 from gateway.common.status.engine import EngineStatus
 from gateway.common.status.health import Health
 from gateway.common.status.inputs import InputStatus
+from gateway.common.status.line_gateways import LineRow
 from gateway.common.status.outputs import OutputStatus
 from gateway.common.status.process import ProcessStatus
 from gateway.common.status.sessions import SessionRow
@@ -74,6 +75,7 @@ class ServicesStatus(TypedDict):
     engine: EngineStatus
     inputs: list[InputStatus]
     outputs: list[OutputStatus]
+    lines: NotRequired[list[LineRow]]  # the admitted line gateways
 
 
 class FirstLimit(TypedDict):

@@ -36,7 +36,7 @@ from gateway.manage.gateway import Gateway
 
 RULES: Final = "access.rules"
 _NO_ROLE: Final = "none"
-_MACHINE: Final = ("data_dir", "password_file", "tls.cert", "tls.key", "import.mosquitto_db", "listeners.unix")
+_MACHINE: Final = ("name", "data_dir", "password_file", "tls.cert", "tls.key", "import.mosquitto_db", "listeners.unix")
 _SECRET_FILE: Final = re.compile(r"password_file|creds|webhook_file|key$")
 _ACL: Final = AclRules()
 
@@ -54,7 +54,7 @@ def _value(settings: Settings, name: str) -> Any:
 
 
 def _is_of_machine(settings: Settings, name: str) -> bool:
-    """Tell whether a setting names this gateway's own files or addresses, which another one cannot take over."""
+    """Tell whether a setting names this gateway, or its files or addresses, which another cannot take over."""
     if name in (*MQTT_KEYS, *MANAGEMENT_KEYS):
         return any(host not in ("0.0.0.0", "::") for host, _ in _value(settings, name))
     return name in _MACHINE
@@ -110,7 +110,7 @@ def exported(gateway: Gateway, with_machine: bool) -> str:
     lines = ["# For forebay config diff and config apply. *** stands for the secret that a gateway already has."]
     lines += [assignment(name, values[name]) for name in names if name not in own and name not in lists]
     lines += _exported_access(gateway, Access(settings.access_file))
-    lines += ["", "# The files and addresses of this machine:"] if own else []
+    lines += ["", "# The name, files and addresses of this machine:"] if own else []
     lines += [f"# {name} = {inline(values[name])}" for name in own]
     for name in lists:  # last, since each key below a section belongs to it
         for row in values[name]:

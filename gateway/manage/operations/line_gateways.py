@@ -29,6 +29,10 @@ class Admitted(TypedDict):
     ca: str  # the content of the CA file that the command names, if any
 
 
+class Dismissed(TypedDict):
+    name: str
+
+
 @operation("POST", "/uplinks/admit", ADMIN, edits=True)
 def admit(
     gateway: Gateway,
@@ -38,9 +42,10 @@ def admit(
     port: Annotated[int, Range(1, 65_535)] | None = None,
     tls: bool | None = None,
 ) -> Admitted:
-    """Create a user for another gateway's uplink, and trust its times. Return the command for that gateway, once.
+    """Create a user for another gateway's uplink, expect it, and trust its times. Return its command, once.
 
-    The user may publish only `topics`. Without them, a user who exists is trusted, and keeps its password and rules.
+    `name` is the line's name on this gateway. The user may publish only `topics`.
+    Without them, a user who exists is admitted, and keeps its password and rules.
     `host` and `port` are this gateway's address as the other sees it. TLS is used if there is such a listener.
     """
     settings = gateway.settings
@@ -70,6 +75,16 @@ def admit(
     gateway.reload_users()
     password = secret.decode()
     return {"name": name, "password": password, "command": _command(name, password, topics, end), "ca": end.ca_pem}
+
+
+@operation("POST", "/uplinks/dismiss", ADMIN, edits=True)
+def dismiss(gateway: Gateway, name: str) -> Dismissed:
+    """Stop expecting a line gateway, and stop trusting its times. Its user stays."""
+    admitted = gateway.settings.timestamp_trusted_users
+    if name not in admitted:
+        raise UsageError(f"{name}: no line gateway with this name is admitted; forebay status lists the lines")
+    Edit(gateway, {"timestamp.trusted_users": [other for other in admitted if other != name]}).save()
+    return {"name": name}
 
 
 def _check_topics(name: str, topics: list[str], user_exists: bool) -> None:

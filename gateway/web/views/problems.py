@@ -31,7 +31,7 @@ PAUSED_BY_NAME_MAX: Final = 20  # machines that fit into a link
 _HARMLESS: Final = frozenset(
     {
         *(name for name, problem in catalogue.PROBLEMS.items() if problem.only_delays),
-        *("source_silent", "input_silent", "input_offline", "input_halted", "login_refused"),
+        *("source_silent", "line_silent", "input_silent", "input_offline", "input_halted", "login_refused"),
         *("input_tags_failing", "input_shortfall"),
         *("certificate_expiring", "client_certificate_expiring", "input_certificate_expiring", "restart_pending"),
         *("webhook_fails", "notification_fails", "syslog_fails", "history_short"),

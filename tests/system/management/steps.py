@@ -209,6 +209,7 @@ TRIALS = (
     Trial("collector set historian --timestamp", sets="timestamp = "),
     Trial("collector add", sets='name = "mes"', words={"PRODUCT": "other", "NAME": "mes", "FILTER": "mes/#"}),
     Trial("uplink admit", sets="trusted_users"),
+    Trial("uplink dismiss", "dismissed", before=lambda operator: operator.run("uplink admit lyon/line-4 --topic a")),
     Trial("uplink list", "hq"),
     Trial("uplink test", "127.0.0.1"),
     Trial("uplink resume", ends="uplink_paused", before=lambda operator: operator.run("uplink pause hq")),

@@ -27,6 +27,7 @@ WALK = [
     *((f"notify {name} http://127.0.0.1:{{closed}}/hook", "1", f"{name}: ") for name in URL_CHANNELS),
     *((f"notify off {name}", "0", "off") for name in ("email", *URL_CHANNELS)),
     ("uplink admit hall2 --topic hall2/#", "0", "uplink add"),
+    ("uplink dismiss hall2", "0", "dismissed"),
     ("board", "0", "board"),
     ("size --rate 1 --write", "0", "saved and applied"),
     ("config set mqtt.max_inflight=77", "0", "saved and applied"),

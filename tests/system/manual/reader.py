@@ -22,6 +22,7 @@ import psycopg
 from rich.console import Console
 from typer.main import get_command
 
+from gateway.cli import fleet
 from gateway.cli.main import app, main
 from tests.support.process.command import pass_on_interrupt, reusing_commands
 from tests.support.process.harness import REPO
@@ -29,7 +30,9 @@ from tests.support.process.harness import REPO
 WAIT_S = 150
 # These commands change nothing, so they are repeated until the gateway has caught up with the page.
 LOOKS = re.compile(
-    r"forebay (status|report(?! --acknowledge)|alarms|doctor|history (show|values)|\w+ (list|show|nodes|peek|ladder))\b"
+    r"forebay (--gateway \S+ )?"
+    r"(status|report(?! --acknowledge)|alarms|doctor|config diff|history (show|values)|"
+    r"\w+ (list|show|nodes|peek|ladder))\b"
 )
 PARTS = re.compile(
     r"(?ms)^ *<!-- test: (?P<event>[^\n]+) -->$|^(?P<indent> *)```(?P<kind>\w*)\n(?P<body>.*?)^ *```$|^#"
@@ -163,7 +166,7 @@ def _replaced(text: str, table: dict[str, str]) -> str:
 
 
 def _command(words: list[str]):
-    command, rest = get_command(app), list(words)
+    command, rest = get_command(app), fleet.split(words)[1]
     with reusing_commands():
         while hasattr(command, "get_command"):
             command = command.get_command(None, rest.pop(0))

@@ -120,6 +120,21 @@ class UplinkPort:
             return False
         return side_traffic.send_heartbeat(self._core, connection, remote, data)
 
+    def takes_summary(self, name: str) -> bool:
+        """Tell whether an uplink is connected to a Forebay that has admitted it, and may send its heartbeat."""
+        connection = uplinks_of(self._core).connections.get(name)
+        if connection is None or not connection.connected or connection.closing:
+            return False
+        remote = remote_of(connection)
+        return remote is not None and side_traffic.takes_summary(connection, remote)
+
+    def send_summary(self, name: str, summary: bytes) -> None:
+        """Call it only if ``takes_summary``."""
+        connection = uplinks_of(self._core).connections[name]
+        remote = remote_of(connection)
+        assert remote is not None
+        side_traffic.send_summary(self._core, connection, remote, summary)
+
     def unsubscribe(self, name: str, filters: list[str], now: int) -> None:
         """Remove remote subscriptions, if connected; a FORGOTTEN event confirms it."""
         connection = uplinks_of(self._core).connections.get(name)

@@ -16,8 +16,9 @@ from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.uplink import subscriptions
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.state import uplinks_of
-from gateway.common.base.uplink_config import HEARTBEAT, STATUS, UNWELCOME, Event
+from gateway.common.base.uplink_config import HEARTBEAT, STATUS, SUMMARY, UNWELCOME, Event
 from gateway.mqtt.encode import encode_publish
+from gateway.mqtt.user_properties import encode_pair
 
 EARLY_MS: Final = 5000  # a disconnect this soon after a status message or heartbeat may be caused by it
 EARLY_DISCONNECTS: Final = 2  # trials begin after this many early disconnects
@@ -62,6 +63,21 @@ def send_heartbeat(core: Core, connection: Connection, remote: Remote, data: byt
         ),
     )
     return True
+
+
+def takes_summary(connection: Connection, remote: Remote) -> bool:
+    """A Forebay asks for the arrival times only if it has admitted this gateway."""
+    is_admitted = remote.is_gateway and connection.stamping.requested
+    return is_admitted and len(remote.heartbeat_topic) > 0 and HEARTBEAT not in remote.withheld
+
+
+def send_summary(core: Core, connection: Connection, remote: Remote, summary: bytes) -> None:
+    props = encode_pair(SUMMARY, summary)
+    frame = encode_publish(
+        connection.version, remote.heartbeat_topic, b"", qos=0, retain=False, dup=False, packet_id=0, props=props
+    )
+    if connection.max_packet == 0 or len(frame) <= connection.max_packet:
+        core.send(connection, frame)
 
 
 def tick(core: Core, connection: Connection, session: Session, remote: Remote, now: i64) -> None:

@@ -12,7 +12,7 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.problems.remedies import remedy_for
 from gateway.common.settings.groups.alarms import AlarmSettings
-from gateway.common.status import failures
+from gateway.common.status import failures, line_gateways
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import BLOCKED, CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
 from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatus
@@ -23,6 +23,7 @@ from gateway.common.util.units import size, span
 
 CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
 STALLED_S: Final = 60  # without progress of a Sparkplug replay
+RECONNECT_S: Final = 60  # that a line gets after this gateway has started
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
 Active = Mapping[Key, Found]
@@ -64,6 +65,8 @@ def find(seen: Observed, settings: AlarmSettings, active: Active) -> Iterator[Fo
         yield from _input(row, after_ms, active)
     for output in status["outputs"]:
         yield from _output(output, after_ms, active)
+    for line in status.get("lines", ()):
+        yield from _silent_line(line, status["uptime_s"], after_ms, active)
     if pending := status.get("restart_pending"):
         yield catalogue.RESTART_PENDING.found(settings=", ".join(pending))
     if cause := status.get("syslog_error"):
@@ -139,6 +142,15 @@ def _offline_uplink(row: UplinkStatus, after_ms: int, active: Active) -> Iterato
         yield catalogue.UPLINK_PAUSED.found(name)
     elif is_overdue or row["state"] not in UPLINK_UP:
         yield faults.of_offline_uplink(row).lasting(stuck_ms)
+
+
+def _silent_line(row: line_gateways.LineRow, uptime_s: int, after_ms: int, active: Active) -> Iterator[Found]:
+    """Only a connection ends a line's alarm; a restart does not."""
+    if row["state"] != line_gateways.CONNECTED:
+        found = catalogue.LINE_SILENT.found(row["name"], state=row["state"])
+        silent_ms = max(1000 * row["silent_s"], after_ms if found.key in active else 0)
+        may_be_connecting = row["silent_s"] >= uptime_s - 1 and uptime_s < RECONNECT_S
+        yield found.lasting(silent_ms).harmless_if(row["state"] == line_gateways.AWAITED or may_be_connecting)
 
 
 def _dead_letters(status: Status) -> Iterator[Found]:

@@ -85,6 +85,7 @@ class Alarms(Service):
         if context.drops_of_backup is not None:  # the file's counts are those of the replaced store
             dropped, self._is_unsaved = context.drops_of_backup, True
         self._conditions = Conditions(active, turn.router.drops(0) if dropped is None else dropped, turn.now())
+        context.problems = lambda: list(self._conditions.problems())
         self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
         self._roster = Roster()
         self._declared = settings.machines

@@ -22,6 +22,7 @@ QUIET_ALARMS: Final = frozenset(
     problem.alarm
     for problem in (
         catalogue.SOURCE_SILENT,
+        catalogue.LINE_SILENT,
         catalogue.INPUT_OFFLINE,
         catalogue.INPUT_TAGS_FAILING,
         catalogue.INPUT_SHORTFALL,

@@ -1,10 +1,12 @@
 """What all uplinks share: the core's turn, the log and the saved state."""
 
 import asyncio
+from collections.abc import Callable, Sequence
 from typing import final
 
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.uplink.saved_state import SavedState
+from gateway.common.problems.problem import Found
 from gateway.common.util.log import Log
 
 
@@ -14,6 +16,8 @@ class Site:
 
     def __init__(self, turn: Turn, log: Log, remembered: SavedState) -> None:
         self.turn, self.log, self.remembered = turn, log, remembered
+        self.name = ""  # the gateway's setting
+        self.problems: Callable[[], Sequence[Found]] = list  # those that count for the gateway's health
         self._saving: set[asyncio.Task[None]] = set()
 
     def save_soon(self) -> "asyncio.Task[None]":

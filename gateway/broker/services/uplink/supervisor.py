@@ -24,6 +24,7 @@ from gateway.broker.services.uplink.core_config import (
 )
 from gateway.broker.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.broker.services.uplink.former_addresses import Target
+from gateway.broker.services.uplink.line_summary import LineSummary
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.rate_meter import RateMeter
 from gateway.broker.services.uplink.remote_subscriptions import RemoteSubscriptions
@@ -80,6 +81,7 @@ class Supervisor:
         self._log = UplinkLog(row.name, site.log)
         self._watch = StallWatch(site, self._log, now)
         self._status_topic = StatusTopic(site.turn)
+        self._summary = LineSummary(site)
         self._rate = RateMeter(now)
         self._paused = paused  # an operator has paused the uplink
         self._isolating = False  # the core suspects a message of ending the last connection
@@ -339,6 +341,7 @@ class Supervisor:
         link, name = self._link, self.row.name
         if link is not None:
             self._watch.beat_if_due(self.row, link, now)
+            self._summary.send_if_due(self.row, link, now)
         if link is not None and not self._watch.health.answered and now - self._machine.since >= SAMPLE_MS // 2:
             self._port.ping(name, now)
         if self._dialling is not None or self._attempt is not None:

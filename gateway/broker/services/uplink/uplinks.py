@@ -31,10 +31,12 @@ class Uplinks(Service):
         if self._remembered.note:
             log.warning(self._remembered.note)
         self._site = Site(turn, log, self._remembered)
+        self._site.problems = lambda: context.problems()  # the alarms set that function later
         self._renaming = ("", "")  # the old and the new name, announced for the next settings
         self._uplinks: dict[str, Supervisor] = {}
 
     def configure(self, settings: Settings) -> None:
+        self._site.name = settings.name
         self.apply(settings.uplink, self._turn.now())
         if self._held and not self.context.held:
             self._release()

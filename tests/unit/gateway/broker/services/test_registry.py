@@ -81,7 +81,7 @@ async def test_default_settings_load_no_optional_service(tmp_path):
     services.configure(Settings(data_dir=tmp_path))
     services.run()
     absent = {"uplinks": [], "replays": [], "decoded": None, "mapping": None, "engine": {"name": "sqlite"}}
-    assert services.status() == absent | {"inputs": [], "outputs": []}
+    assert services.status() == absent | {"inputs": [], "outputs": [], "lines": []}
     services.stop()
     await services.finish()
     assert list(tmp_path.iterdir()) == []

@@ -194,3 +194,15 @@ def test_export_that_is_applied_again_changes_nothing(forebay: Forebay, line: Pa
     before = line.read_text()
     assert forebay("config", "apply", "export.toml", "--prune")[:2] == (0, "no differences\n")
     assert line.read_text() == before
+
+
+def test_two_gateways_may_not_get_one_name(tmp_path: Path) -> None:
+    (tmp_path / "plant.toml").write_text('name = "lyon/line-1"')
+    result = Scripted().run(f"config apply {tmp_path}/plant.toml --yes", gateways="x,y")
+    assert result.code == 2 and "x and y would both have the name lyon/line-1" in result.err
+
+
+def test_name_is_neither_exported_nor_pruned(forebay: Forebay, line: Path) -> None:
+    assert forebay("config", "set", "name=lyon/line-1").code == 0
+    assert '\n# name = "lyon/line-1"\n' in forebay("config", "export").out
+    assert forebay("config", "diff", "plant.toml", "--vars", "lines.csv", "--prune")[:2] == (0, "")

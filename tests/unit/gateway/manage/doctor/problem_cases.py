@@ -103,6 +103,11 @@ def down(field, row, seconds):
     return provoke
 
 
+def line_silent(plant):
+    plant.status["uptime_s"] = 3600
+    down("lines", {"name": "lyon/line-4", "state": "silent"}, "silent_s")(plant)
+
+
 def source(name, collected):
     def provoke(plant):
         if collected:
@@ -491,6 +496,7 @@ CASES = {
     "device_ttl": scene(gateway={"device_ttl_s": 60}),
     "device_limit": scene(gateway={"device_limit": 10}, session={"rate": 1.0}),
     "disk_budget": scene(gateway={"store_max": 1000}, session={"rate": 1.0}),
+    "line_silent": line_silent,
     "uplink_offline": down("uplinks", UPLINK | {"state": "waiting"}, "no_progress_s"),
     "uplink_paused": uplink(state="paused"),
     "uplink_taken_over": uplink(takeovers="another client uses it"),

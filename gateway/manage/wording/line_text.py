@@ -1,0 +1,28 @@
+"""The words for an admitted line, in ``status`` and on the Overview."""
+
+from gateway.common.status.line_gateways import CONNECTED, SILENT, LineRow
+from gateway.common.util.units import span
+
+
+def state_of(row: LineRow) -> str:
+    """Return the health of a connected line, or else why its health is unknown."""
+    return row["summary"]["health"] if row["state"] == CONNECTED and row["summary"] else row["state"]
+
+
+def condition_of(row: LineRow) -> str:
+    if row["state"] == SILENT and row["last_seen_s"] is not None:
+        return f"{SILENT} for {span(1000 * row['last_seen_s'])}"
+    return state_of(row)
+
+
+def remarks_on(row: LineRow) -> list[str]:
+    """Return the problems of a connected line, and whether it has another name than the one that it has here."""
+    summary = row["summary"]
+    if summary is None or row["state"] != CONNECTED:
+        return []
+    remarks = list(summary["problems"])
+    if (more := summary["problem_count"] - len(remarks)) > 0:
+        remarks.append(f"and {more} more")
+    if summary["name"] not in ("", row["name"]):
+        remarks.append(f"its own name is {summary['name']}")
+    return remarks
