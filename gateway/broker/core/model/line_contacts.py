@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from gateway.broker.core.model.connection import BaseConnection
+from gateway.broker.core.model.session import Connection
 from gateway.common.base.uplink_config import SUMMARY, SUMMARY_BYTES_MAX
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
@@ -18,9 +18,9 @@ class LineContact:
     def __init__(self) -> None:
         self.is_gateway: bool = False  # as opposed to a program that dates its own messages
         self.summary: bytes = b""  # the latest of this connection
-        self._connections: list[BaseConnection] = []
+        self._connections: list[Connection] = []
 
-    def connected(self, connection: BaseConnection) -> None:
+    def connected(self, connection: Connection) -> None:
         self._connections = [other for other in self._connections if not other.closing]
         self._connections.append(connection)
         record = connection.client_record
@@ -50,7 +50,7 @@ class LineContacts:
     def __init__(self) -> None:
         self.by_login: dict[str, LineContact] = {}
 
-    def connected(self, login: str, connection: BaseConnection) -> LineContact:
+    def connected(self, login: str, connection: Connection) -> LineContact:
         contact = self.by_login.setdefault(login, LineContact())
         contact.connected(connection)
         return contact
