@@ -26,6 +26,7 @@ from gateway.common.status.sources import SourceFacts, SourceOverview, SourceSum
 from gateway.common.util.files import FileVersion, file_version
 from gateway.common.util.filter_index import FilterIndex
 from gateway.common.util.times import utc_ms
+from gateway.manage.delivery.lasting_drops import Lacking
 from gateway.manage.machines.source_directory import (
     LISTED_MS,
     NO_FACTS,
@@ -66,7 +67,10 @@ class _Traffic(NamedTuple):
 class Plant:
     """What the settings declare is listed even while the broker does not answer."""
 
-    def __init__(self, saved: SavedSettings, control: Control, ask: Ask) -> None:
+    def __init__(
+        self, saved: SavedSettings, control: Control, ask: Ask, lacking: Callable[[], Awaitable[Lacking]]
+    ) -> None:
+        self._lacking = lacking
         self._control = control
         self._saved = saved
         self._ask = ask
@@ -172,7 +176,10 @@ class Plant:
         return self._removed
 
     async def destinations(self, status: Status | None, reasons: Sequence[Reason] = ()) -> Destinations:
-        return destinations.destinations(await self._saved.last_valid(), status, await self.queues(), reasons)
+        queues = await self.queues()
+        has_drops = any(destinations.losses(session["drops"]) for session in queues.sessions)
+        lacking = await self._lacking() if has_drops else {}
+        return destinations.destinations(await self._saved.last_valid(), status, queues, reasons, lacking)
 
     async def backlog_plots(self, status: Status, rows: Iterable[Row], period: backlog.Period) -> list[backlog.Plot]:
         path = (await self._saved.last_valid()).data_dir / backlog_log.FILE

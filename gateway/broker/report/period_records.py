@@ -208,6 +208,17 @@ class PeriodRecords:
                     if self.touches(first, last):
                         yield from self._unfilled(Gap(*key, first, last, messages, merged))
 
+    def lacking_by_cause(self) -> dict[str, dict[str, int]]:
+        """Count what each destination still lacks, by its name. A cause whose losses are all made good has 0."""
+        lacking: dict[int, dict[str, int]] = {id: {} for id in self.destinations}
+        for id, _source, cause, kind in self._intervals:
+            if id in lacking and kind != UNCERTAIN:
+                lacking[id][cause] = 0
+        for gap in self.gaps():
+            if gap.cause in lacking.get(gap.id, ()):
+                lacking[gap.id][gap.cause] += gap.messages
+        return {self.destinations[id].name: causes for id, causes in lacking.items() if causes}
+
     def _unfilled(self, gap: Gap) -> list[Gap]:
         """Take the messages that a resend has delivered out of a gap, and out of the totals."""
         if gap.cause == RESTORE and gap.id == ALL:

@@ -4,18 +4,21 @@ That is what arrived before the destination took a topic, or before its values w
 no gap, since nothing was promised then. Times are UTC ms.
 """
 
+import contextlib
 import json
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from gateway.broker.report.state import Destination, stored_destinations
-from gateway.broker.report.traffic_summary import seen_in
+from gateway.broker.report.traffic_summary import Seen, seen_in
 from gateway.common.base.destinations import output_name
 from gateway.common.changes.differences import KEY
 from gateway.common.installation import audit_log
 from gateway.common.settings.groups.output import moves_rows
 from gateway.common.status.resend import ALL_SOURCES
 from gateway.common.util.filter_index import index_of
+from gateway.common.util.times import parse_time
 from gateway.manage.delivery.stored_report import read_stored
 from gateway.manage.editing.recording import read_records
 from gateway.manage.gateway import Gateway
@@ -24,6 +27,7 @@ from gateway.manage.machines.source_lookup import traffic_rows
 OFFERED_MS: Final = 7 * 86_400_000  # an owner who has not resent by then wants only the new values
 _AUDIT_ENTRIES: Final = 1000
 _RESEND: Final = "resend.resend"  # the operation, as the audit log names it
+_TEXT_ARGUMENT: Final = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*")')  # in the details of its entry
 
 
 class Offer(NamedTuple):
@@ -41,19 +45,42 @@ def offer_for(gateway: Gateway, name: str, queue: str, kept_since: int) -> Offer
     beginnings = [one for one in _beginnings(gateway, known[0]) if one.at > max(kept_since, stored.now - OFFERED_MS)]
     if not beginnings:
         return None
-    resent_at, rows = _last_resend(gateway, {name, queue}), traffic_rows(gateway)
+    resends, rows = _resends(gateway, {name, queue}), traffic_rows(gateway)
     for beginning in sorted(beginnings, reverse=True):
-        new, earlier = index_of(beginning.filters), index_of(beginning.earlier_filters)
-        sent = [topic for topic, seen in seen_in(rows, kept_since, beginning.at).items() if seen.messages]
-        if beginning.at > resent_at and any(new.overlaps(topic) and not earlier.overlaps(topic) for topic in sent):
-            return Offer(queue, kept_since, beginning.at)
+        resent = [resend for resend in resends if resend.at >= beginning.at]
+        parts = _not_resent(kept_since, beginning.at, resent)
+        if lacking := [(first, last) for first, last in parts if beginning.adds_any(seen_in(rows, first, last))]:
+            return Offer(queue, lacking[0][0], lacking[-1][1])
     return None
+
+
+class _Resend(NamedTuple):
+    first: int
+    last: int
+    at: int
+
+
+def _not_resent(first: int, last: int, resends: list[_Resend]) -> Iterator[tuple[int, int]]:
+    """Yield the parts of a period that no resend has covered."""
+    for resend in sorted(resends):
+        if first < min(resend.first, last):
+            yield first, min(resend.first - 1, last)
+        first = max(first, resend.last + 1)
+    if first < last:
+        yield first, last
 
 
 class _Beginning(NamedTuple):
     at: int
     filters: list[str]  # that it has had since then
     earlier_filters: list[str]
+
+    def adds_any(self, traffic: Mapping[str, Seen]) -> bool:
+        """Tell whether there were messages on a topic that the destination has taken only since then."""
+        new, earlier = index_of(self.filters), index_of(self.earlier_filters)
+        return any(
+            seen.messages and new.overlaps(topic) and not earlier.overlaps(topic) for topic, seen in traffic.items()
+        )
 
 
 def _beginnings(gateway: Gateway, destination: Destination) -> Iterator[_Beginning]:
@@ -68,13 +95,17 @@ def _beginnings(gateway: Gateway, destination: Destination) -> Iterator[_Beginni
             yield _Beginning(record["time_ms"], [taken.filter for taken in present], [])
 
 
-def _last_resend(gateway: Gateway, names: set[str]) -> int:
-    arguments = [f"destination={json.dumps(name)}" for name in names]
-    entries = audit_log.entries(gateway.data_dir, _AUDIT_ENTRIES, (audit_log.CHANGES,))
-    resends = [entry for entry in entries if entry["operation"] == _RESEND]
-    own = [entry for entry in resends if any(argument in entry["details"] for argument in arguments)]
-    whole = [entry for entry in own if not _is_for_some_sources(entry["details"])]
-    return max((entry["time_ms"] or 0 for entry in whole if entry["result"] == audit_log.OK), default=0)
+def _resends(gateway: Gateway, names: set[str]) -> list[_Resend]:
+    """Return the resends of all sources to a destination that has one of these names."""
+    found = []
+    for entry in audit_log.entries(gateway.data_dir, _AUDIT_ENTRIES, (audit_log.CHANGES,)):
+        arguments, at = dict(_TEXT_ARGUMENT.findall(entry["details"])), entry["time_ms"] or 0
+        is_own = entry["operation"] == _RESEND and any(arguments.get("destination") == json.dumps(one) for one in names)
+        if is_own and entry["result"] == audit_log.OK and not _is_for_some_sources(entry["details"]):
+            with contextlib.suppress(ValueError):
+                first, last = (parse_time(json.loads(arguments.get(key, '"now"')), at) for key in ("since", "until"))
+                found.append(_Resend(first, last, at))
+    return found
 
 
 def _is_for_some_sources(arguments: str) -> bool:

@@ -25,6 +25,7 @@ from gateway.common.status.sparkplug import MappingStatus
 from gateway.common.util.units import count, size, span
 from gateway.manage.delivery import destination_states, queued
 from gateway.manage.delivery.destination_states import WORKING, Destination, DestinationState, is_reader
+from gateway.manage.delivery.lasting_drops import Lacking, lasting_drops
 from gateway.manage.delivery.link_security import UNKNOWN
 from gateway.web.views import advice, replays
 from gateway.web.views.rows import GOOD, WARN, Queue, Row, link, per_second
@@ -61,12 +62,14 @@ def losses(drops: Mapping[str, int]) -> int:
     return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)
 
 
-def destinations(settings: Settings, status: Status | None, queues: Queues, reasons: Sequence[Reason]) -> Destinations:
+def destinations(
+    settings: Settings, status: Status | None, queues: Queues, reasons: Sequence[Reason], lacking: Lacking
+) -> Destinations:
     """``status`` is None while the broker does not answer. ``reasons`` are those of the health."""
     shown = []
     for destination in destination_states.find_destinations(settings, status, queues.sessions):
         state = destination_states.state_of(destination, reasons)
-        row = _row(destination, state, queues.rates)._replace(detail=_detail(destination, settings, status))
+        row = _row(destination, state, queues.rates, lacking)._replace(detail=_detail(destination, settings, status))
         shown.append(Shown(destination, state, row))
     hosts = [] if status is None else status.get("replays", [])
     has_delivered = any(host["sent_live"] or host["sent_history"] for host in hosts) or any(
@@ -79,10 +82,10 @@ def destinations(settings: Settings, status: Status | None, queues: Queues, reas
     return Destinations(shown, has_delivered)
 
 
-def _row(destination: Destination, state: DestinationState, rates: Mapping[str, float]) -> Row:
+def _row(destination: Destination, state: DestinationState, rates: Mapping[str, float], lacking: Lacking) -> Row:
     own, host = destination.sessions, destination.host
     known_rates = [rates[session["client_id"]] for session in own if session["client_id"] in rates]
-    dropped = sum(losses(session["drops"]) for session in own)
+    dropped = sum(losses(lasting_drops(session["client_id"], session["drops"], lacking)) for session in own)
     queues = [Queue(session["client_id"], session["client_id"] if len(own) > 1 else "") for session in own]
     if host is not None:
         queues.append(Queue(host["session"], replays.title(host) if own else ""))

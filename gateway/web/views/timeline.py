@@ -17,6 +17,7 @@ from gateway.common.status.report import (
     INCOMPLETE,
     INEXACT_TOTALS,
     MEANINGS,
+    NO_RECORDS,
     REMOVED,
     SENT,
     UNKNOWN,
@@ -203,7 +204,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
         "period": range_of(since, until),
         "ticks": ticks(since, until),
         "legend": list(STATES.items()),
-        "first": _first_field(since, found.get("recorded_from")),
+        "first": _first_field(found),
         "end": f"{local(until + 60_000):%Y-%m-%dT%H:%M}",
         "begins_unrecorded": (found.get("recorded_from") or 0) > since,
         "running": found["running"],
@@ -264,11 +265,15 @@ def machine_bands(found: Report, groups: Sequence[Group], now_ms: int) -> list[V
     return sorted(shown, key=lambda one: not one["interrupted"])
 
 
-def _first_field(since: int, recorded_from: int | None) -> str:
-    """Preset the start of the period. Cut to the minute, it could lie before the first record, which is a gap."""
-    if since == recorded_from:
-        return f"{local(since + 999):%Y-%m-%dT%H:%M:%S}"
-    return f"{local(since):%Y-%m-%dT%H:%M}"
+def _first_field(found: Report) -> str:
+    """Preset the start of the period, so that the form gives this report's verdict again.
+
+    A period such as "the last hour" needs no records from before the first one, but a typed start does.
+    """
+    since, recorded_from = found["from"], found.get("recorded_from") or 0
+    lacks_records = any(gap["cause"] == NO_RECORDS and gap["from"] < recorded_from for gap in found["gaps"])
+    first = local((since if lacks_records else max(since, recorded_from)) + 999)
+    return f"{first:%Y-%m-%dT%H:%M:%S}".removesuffix(":00")
 
 
 def grouped(rows: list[GapRow]) -> list[Gap]:

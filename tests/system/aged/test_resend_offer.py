@@ -28,7 +28,10 @@ def test_offer_is_for_a_destination_that_lacks_earlier_values_until_it_is_resent
     time.sleep(6)
     assert offer(gateway, "energy") is None
     found = offer(gateway, "historian")
-    gateway.run(f"resend historian --since {found.since} --until {found.until}")
+    gateway.run(f"resend historian --since {found.until - 17_000}")
+    rest = offer(gateway, "historian")
+    assert (rest.since, rest.until) == (found.since, found.until - 17_001)
+    gateway.run(f"resend historian --since {rest.since} --until {rest.until}")
     time.sleep(6)
     assert len(collectors["historian"].received) == 6
     assert offer(gateway, "historian") is None and offer(gateway, "spare") is not None

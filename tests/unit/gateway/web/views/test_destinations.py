@@ -19,7 +19,15 @@ def reader(client_id="main", **more):
 
 def listed(*sessions, rules=(RULE,), **status):
     queues = Queues(sessions, (), {"main": 20, "spare": 30, "$uplink/cloud": 70})
-    return destinations(Settings(collector=Collectors().parse(list(rules))), status, queues, [])
+    return destinations(Settings(collector=Collectors().parse(list(rules))), status, queues, [], {})
+
+
+def test_dropped_messages_that_were_made_good_are_not_shown():
+    session = reader(drops={"refused": 6, "evicted": 2})
+    queues = Queues([session], (), {})
+    settings = Settings(collector=Collectors().parse([{"name": "db", "client_id": "main"}]))
+    (row,) = destinations(settings, None, queues, [], {"main": {"refused": 0}}).rows()
+    assert row.facts[0] == ("dropped", "2")
 
 
 def test_collector_sums_up_its_sessions_and_an_offline_backlog_decides_its_state():
@@ -91,7 +99,7 @@ def test_output_and_mapping_show_their_own_state(tmp_path):
     queues = Queues([reader(settings.output[0].client_id)], (), {})
     output = {"name": "db", "state": "failing", "error": "full"}
     (row,) = destinations(
-        settings, {"outputs": [output]}, queues, [faults.of_failing_output(output).as_reason()]
+        settings, {"outputs": [output]}, queues, [faults.of_failing_output(output).as_reason()], {}
     ).rows()
     assert (row.state, row.level, row.error.endswith(": full"), row.queued) == ("failing", "warn", True, 15)
     use = {"name": "m", "mapped": 0, "refused": 2, "last_refusal": "no JSON", "nodes": 4, "metrics": 5}
@@ -120,7 +128,7 @@ def test_output_and_mapping_that_do_not_work_are_warnings(tmp_path):
         '[[mapping]]\nname = "m"\ntopic = "a/#"\ngroup = "g"\nnode = "n"\n'
     )
     settings = load(SettingsOrigins(tmp_path / "forebay.toml"), {})
-    rows = [*destinations(settings, None, Queues([], (), {}), []).rows(), *mappings(settings, None)]
+    rows = [*destinations(settings, None, Queues([], (), {}), [], {}).rows(), *mappings(settings, None)]
     assert [(row.state, row.level) for row in rows] == [("not running", "warn")] * 2
     use = {"name": "m", "mapped": 1, "refused": 0, "last_refusal": "old", "nodes": 4, "metrics": 5}
     (row,) = mappings(settings, {"mappings": [use], "queued": 0, "error": "full", "state": "running"})

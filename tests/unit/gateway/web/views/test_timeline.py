@@ -168,9 +168,16 @@ def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
     assert values["more_sources"] == 2
 
 
-def test_preset_period_does_not_begin_before_the_first_record():
+@pytest.mark.parametrize("earlier_ms", [0, 3_600_000])
+def test_preset_period_does_not_begin_before_the_first_record(earlier_ms):
     first = NOON + 20_300
-    found = {"verdict": "complete", "from": first, "recorded_from": first, "to": NOON + 90_000, "running": True}
+    found = {
+        "verdict": "complete",
+        "from": first - earlier_ms,
+        "recorded_from": first,
+        "to": NOON + 90_000,
+        "running": True,
+    }
     found |= {"merged_before": None, "totals_exact": True, "destinations": [], "gaps": [], "interruptions": []}
     page = report(found, NOON + 90_000, {})
     assert first <= int(period("", page["first"], "", page["end"])["since"]) < first + 1000
