@@ -7,14 +7,14 @@ earlier repair can never close a later loss of the same period.
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.broker.core.model.outcomes import UNCERTAIN
+from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
 from gateway.broker.machines import sources
 from gateway.broker.report import misdated
 from gateway.broker.report.closures import UNFINISHED, Closure, Entry
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.queues import QueueReader
-from gateway.broker.report.state import Destination
-from gateway.common.status.report import TABLE_LOST
+from gateway.broker.report.state import Destination, has_undeclared
+from gateway.common.status.report import REMOVED, TABLE_LOST
 
 BY: Final = "the gateway"
 RECENT_MS: Final = 86_400_000  # well within the days that the health counts
@@ -30,12 +30,18 @@ class LostRows:
     def _named(self, client_id: str) -> list[Destination]:
         return [known for known in self._ledger.destinations.by_sid.values() if known.name == client_id]
 
+    def _ever_named(self, client_id: str) -> list[Destination]:
+        return [known for known in self._ledger.destinations.by_id.values() if known.name == client_id]
+
     def start_of(self, client_id: str) -> int:
-        return min((destination.start for destination in self._named(client_id)), default=0)
+        return min((destination.start for destination in self._ever_named(client_id)), default=0)
+
+    def had_undeclared(self, since: int) -> bool:
+        return has_undeclared(self._ledger.destinations.by_id.values(), since)
 
     def former_filters(self, client_id: str, since: int) -> list[tuple[str, int]]:
         """Return the filters that the output has given up after a time, each with its end."""
-        taken = [taken for destination in self._named(client_id) for taken in destination.taken]
+        taken = [taken for destination in self._ever_named(client_id) for taken in destination.taken]
         return [(former.filter, former.last) for former in taken if former.last > since]
 
     def waiting_since(self, client_id: str) -> int:
@@ -64,6 +70,18 @@ class LostRows:
                 ledger.closures.add_finished(Closure(gaps, BY, now, copies_end=ledger.port.next_offset()))
             for first, last in lacking:
                 key = (destination.id, sources.common(destination.topics), TABLE_LOST, UNCERTAIN)
-                is_recent = now - last < RECENT_MS
-                ledger.pending.add(key, first, last if is_recent else now)
+                is_single_value = bool(gaps) and last < gaps[0].first  # with which the database began
+                ledger.pending.add(key, first, last if now - last < RECENT_MS or is_single_value else now)
+            ledger.store_soon()
+
+    def fill_removals(self, client_id: str, first: int, last: int, copies: int) -> None:
+        """Fill the times within a repaired period for which the output was removed.
+
+        Such a gap has the filter that was common to the output's topics at that time.
+        """
+        ledger = self._ledger
+        for destination in self._named(client_id):
+            filters = {sources.common(destination.topics[: count + 1]) for count in range(len(destination.topics))}
+            gaps = [Entry(destination.id, filter, REMOVED, first - JOIN_MS, last, copies) for filter in sorted(filters)]
+            ledger.closures.add_finished(Closure(gaps, BY, ledger.utc(), copies_end=ledger.port.next_offset()))
             ledger.store_soon()

@@ -20,7 +20,7 @@ from gateway.broker.report.records import ALL, INTERRUPTIONS, Records, Step
 from gateway.broker.report.witness import MARK_MS, Mark, Witness
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.common.base.counters import total_drops
-from gateway.common.base.destinations import kind_of
+from gateway.common.base.destinations import kind_of, output_name
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status import drop_reasons
 from gateway.common.status.report import CLOCK, CRASH, GATEWAY_DOWN, INPUT_OFFLINE, NO_RECORDS, RESTORE
@@ -119,6 +119,12 @@ class Destination:
     @property
     def may_read_engine(self) -> bool:
         return not self.local and self.kind == "session"
+
+
+def has_undeclared(destinations: Iterable[Destination], since: int) -> bool:
+    """Tell whether a subscriber that was not added may have collected messages, which the history then lacks."""
+    undeclared = (one for one in destinations if one.may_be_ignored and not one.removed and not output_name(one.name))
+    return any(not one.end or one.end >= since for one in undeclared)
 
 
 class Queued(NamedTuple):

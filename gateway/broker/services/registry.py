@@ -95,7 +95,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "gateway.broker.services.outputs.service:Outputs",
         lambda settings: settings.output,
         [],
-        rows=("output ",),
+        rows=("output ", "database "),
         commands=("output",),
     ),
     Registration(

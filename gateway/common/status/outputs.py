@@ -32,8 +32,18 @@ class LastRun(TypedDict):
 
     expected: dict[str, Any]  # as the last process has left it
     is_moved: bool  # the address or the table has changed since
+    has_other_series: bool  # so has the name or a tag under which its rows are stored
     crashed_at: int  # if not 0, ``expected`` is from some time before this crash of the gateway
     was_failing: bool  # at that crash
+
+
+class FormerWriter(TypedDict):
+    """An output that has left its database. Another output looks whether that is its own database."""
+
+    id: str
+    expected: dict[str, Any]  # as its last process has left it
+    database: str  # ``OutputRow.database_id``
+    series: str  # ``OutputRow.series_id``
 
 
 class OutputStatus(Writing):

@@ -49,6 +49,12 @@ class Resend(Period):
     gaps: list[GapRow]  # of the report, whose messages may never have entered the log
     unlogged: int  # messages that were sent at QoS 0 in the hours of the period, which the log does not take
     fills: int  # gaps that close once the destination has acknowledged the copies
+    former_filters: NotRequired[
+        dict[str, int]
+    ]  # of a repair: those of earlier outputs to the database, with their ends
+    earlier_periods: NotRequired[
+        list[tuple[int, int]]
+    ]  # of a repair: sorted arrivals before ``from`` that it takes too
     first_offset: NotRequired[int]  # of an output's repair: unless it is 0, it selects in place of the period
     error: str
     stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued

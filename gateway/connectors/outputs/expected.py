@@ -4,10 +4,11 @@ import secrets
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, final
 
-from gateway.connectors.outputs.database import Mark
+from gateway.connectors.outputs.database import Found, Mark
 
 SAMPLES_MAX: Final = 40
 RESENDS_MAX: Final = 16
+PREDECESSORS_MAX: Final = 16
 BEGINNING: Final = Mark(0, 0, 0)
 
 
@@ -35,7 +36,10 @@ class Expected:
     samples: list[Sample] = field(default_factory=list)  # the oldest first
     deleted: list[Sample] = field(default_factory=list)  # the samples of a table that was emptied a short time ago
     deleted_at: int = 0  # UTC ms
+    deleted_looks: int = 0  # chooses the deleted sample that a check looks for
     newest_point: str = ""  # becomes a sample at the next check
+    is_newest_a_copy: bool = False  # of an earlier message, so an older copy of the table may have that row too
+    predecessors: list[str] = field(default_factory=list)  # the earlier writers to this database, the latest first
     resends: list[Mark] = field(default_factory=list)  # before each number, copies from that place on were stored
 
     @classmethod
@@ -55,6 +59,39 @@ class Expected:
     def change_writer(self) -> None:
         self.writer = new_writer()
         self.forget_writes()
+
+    def forget_rows(self) -> None:
+        self.samples, self.deleted, self.newest_point = [], [], ""
+
+    def note_point(self, point: str, is_copy: bool) -> None:
+        """Offer a stored point as the next sample.
+
+        Without any sample, the first point stays, since it shows a later loss best. Only then does a copy serve.
+        """
+        if self.samples and not is_copy:
+            self.newest_point, self.is_newest_a_copy = point, False
+        elif not self.samples and (not self.newest_point or (self.is_newest_a_copy and not is_copy)):
+            self.newest_point, self.is_newest_a_copy = point, is_copy
+
+    def next_sample(self) -> Sample:
+        """A copy proves nothing about the rows before it."""
+        mark = self.start._replace(number=self.last.number) if self.is_newest_a_copy else self.last
+        return Sample(self.newest_point, mark)
+
+    def is_at_start(self, mark: Mark) -> bool:
+        return (mark.offset, mark.utc) == (self.start.offset, self.start.utc)
+
+    def inherit(self, former: "Expected", found: Found, is_whole: bool) -> None:
+        """Take over a database from an output that has left it. ``is_whole`` says that it has lost no rows."""
+        if former.has_rows and not self.has_rows and not found.lacks_table:
+            self.has_rows, self.samples, self.table = True, former.samples, found.table
+            if is_whole and not self.samples:
+                self.newest_point, self.is_newest_a_copy = former.newest_point, True
+        writers = dict.fromkeys([former.writer, *self.predecessors, *former.predecessors])
+        self.predecessors = [writer for writer in writers if writer != self.writer][:PREDECESSORS_MAX]
+        resends, self.resends = sorted([*self.resends, *former.resends]), []
+        for resend in resends:
+            self.add_resend(resend)
 
     def is_replaced_by(self, table: str) -> bool:
         return bool(self.table) and table != self.table

@@ -8,6 +8,9 @@ Each write stores a receipt. A check runs after each failure, and every few seco
 4. It stores the position from step 1 as the new mark, after the broker has recorded any loss.
 
 Only a check moves the mark, so writes to a restored database cannot hide the loss, even if a proxy hides the restart.
+
+A check also looks for the marks of former outputs, which were removed or pointed elsewhere. If one of them has
+written to this database, this output answers for its rows from then on.
 """
 
 import asyncio
@@ -19,8 +22,9 @@ from gateway.broker.net.control_stream import ControlStream
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.control import commands
 from gateway.common.control.results import Expectation
+from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
-from gateway.common.status.outputs import Assurance, LastRun
+from gateway.common.status.outputs import Assurance, FormerWriter, LastRun
 from gateway.common.status.report import PROOF_ACKNOWLEDGED, PROOF_STORED, PROOF_UNVERIFIED
 from gateway.connectors.outputs.database import (
     RECEIPT_SLOTS,
@@ -34,6 +38,7 @@ from gateway.connectors.outputs.database import (
     UnreachableError,
 )
 from gateway.connectors.outputs.expected import Expected, Sample
+from gateway.connectors.outputs.loss_search import LossSearch, has_row
 from gateway.connectors.outputs.points import time_of
 
 CHECK_S: Final = 5.0
@@ -44,10 +49,8 @@ RESTORE_WAIT_S: Final = 50.0  # before a table that has gone is created again
 CHORES_S, CHORES_RETRY_S = 3600.0, 60.0
 CHORES_SHARE_MAX: Final = 0.02  # of the time, for chores that fail; they may lock the table until their timeout
 MARK_AGE_MS_MAX: Final = 30_000  # at a crash of the gateway; an older mark has gone back
-RECENT_MS: Final = 86_400_000  # a younger row is unlikely to be deleted for its age
-RELOAD_WAIT_MS: Final = 86_400_000  # after all rows were deleted
 SAMPLE_BYTES_MAX: Final = 400
-_CHANGED_BY_WRITES: Final = ("has_rows", "receipts", "newest_point", "resends")
+_CHANGED_BY_WRITES: Final = ("has_rows", "receipts", "newest_point", "is_newest_a_copy", "resends")
 
 
 class AwaitsRestoreError(UnreachableError):
@@ -58,11 +61,11 @@ class AwaitsRestoreError(UnreachableError):
 class LossWatch:
     """All connections of an output share one."""
 
-    def __init__(self, name: str, control: ControlStream, last_run: LastRun) -> None:
+    def __init__(self, row: OutputRow, control: ControlStream, last_run: LastRun) -> None:
         self.assurance: Assurance = {"proof": PROOF_STORED, "proof_note": None, "warning": None}
         self.is_repairing = False
         self.losses = 0  # that this process has found
-        self._name = name
+        self._row, self._name = row, row.name
         self._control = control
         self._last_run: LastRun | None = last_run  # until the first check
         self._expected = Expected.from_json(last_run["expected"])
@@ -79,7 +82,6 @@ class LossWatch:
         self._must_save = False  # the broker must write ``_expected`` to disk at the end of the next check
         self._no_mark_reason = ""
         self._failed_checks = 0
-        self._deleted_looks = 0  # chooses the deleted sample that a check looks for
         self._missing_since: float | None = None  # when the wait for a restore began
 
     # Writes
@@ -127,8 +129,8 @@ class LossWatch:
             expected.add_resend(Mark(self._number + 1, min(offsets), min(times)))
             expected.deleted = []  # their return would not show a reload now
             self._must_save |= self._has_mark
-        elif len(last_point) <= SAMPLE_BYTES_MAX and time_of(last_point):
-            expected.newest_point = last_point.decode()
+        if len(last_point) <= SAMPLE_BYTES_MAX and time_of(last_point):
+            expected.note_point(last_point.decode(), is_copy=bool(originals))
         changed = {key: getattr(expected, key) for key in _CHANGED_BY_WRITES}
         await self._control.tell(commands.output_expected.call(name=self._name, expected=changed))
 
@@ -183,16 +185,18 @@ class LossWatch:
         written_at = self._written_at
         position = await self._control.ask(commands.output_position.call(name=self._name, wants_position=True))
         self.is_repairing = position["is_repairing"]
-        receipts, newest_point = set(self._expected.receipts), self._expected.newest_point
+        receipts, newest = set(self._expected.receipts), self._expected.next_sample()
         found = await self._inspect(database, receipts)
         self._number = max(self._number + 1, position["utc"])  # the time keeps it rising if a crash loses the count
         mark = Mark(self._number, position["offset"], position["utc"])
         if self._last_run is not None:
-            mark = self._continue_last_run(self._last_run, found, mark)
+            mark = await self._continue_last_run(self._last_run, found, mark)
         elif found.mark is not None and found.mark.number > self._number:  # of a gateway with a copy of our card
             self._expected.change_writer()
             self._has_mark = False
             found = found._replace(mark=None)
+        for former in position["formers"]:
+            await self._examine(database, former, mark)
         expected = self._expected
         if found.lacks_table and (expected.has_rows or is_writing):
             if expected.has_rows:
@@ -202,7 +206,7 @@ class LossWatch:
         self._has_table = not found.lacks_table
         if expected.has_rows:
             await self._look_for_loss(database, found, receipts & set(expected.receipts), mark)
-            await self._take_sample(database, found, newest_point)
+            await self._take_sample(database, found, newest)
         is_first = not self._has_mark
         await self._store_mark(database, found, mark)
         if self._has_mark:
@@ -253,13 +257,15 @@ class LossWatch:
         )
         self._check_at = self._now() + (CHECK_S if found.can_read_rows else UNREADABLE_CHECK_S)
 
-    def _continue_last_run(self, last_run: LastRun, found: Found, mark: Mark) -> Mark:
+    async def _continue_last_run(self, last_run: LastRun, found: Found, mark: Mark) -> Mark:
         """Return ``mark``, numbered after the stored one."""
         expected = self._expected
         if last_run["is_moved"]:
-            expected.samples, expected.deleted, expected.newest_point = [], [], ""
+            if last_run["has_other_series"]:
+                expected.forget_rows()
             if found.mark is None:  # a new database, rather than the old one or its copy at a new address
                 self._expected = Expected(start=mark)
+                await self._tell_broker(left_at=(mark.offset, mark.utc), expected=vars(self._expected), must_save=True)
             last_run["is_moved"], self._must_save = False, True
         if found.mark is not None:
             if found.mark.number > expected.last.number:  # a later check has seen these, and freed their slots
@@ -302,7 +308,9 @@ class LossWatch:
             await self._report_loss(self._expected.last, found, now, is_certain=False)
             return
         last_run = self._last_run
-        back_at = await self._find_loss(database, found, receipts, now)
+        is_dropped = self._was_dropped or self._missing_since is not None
+        search = LossSearch(database, self._expected, found, now)
+        back_at = await search.back_at(receipts, is_dropped, lambda: self._await_restore("its table was emptied"))
         if back_at is not None:
             await self._report_loss(back_at, found, now, is_certain=True)
         elif found.mark is not None and last_run is not None and last_run["crashed_at"]:
@@ -321,103 +329,64 @@ class LossWatch:
         if has_crashed or not expected.samples:  # the newest rows are unknown
             return False
         newest = filter(None, [expected.samples[-1].point, expected.newest_point])
-        return all([await self._has(database, point) for point in newest])
-
-    async def _find_loss(self, database: Database, found: Found, receipts: set[int], now: Mark) -> Mark | None:
-        """Return the mark that the database is back at, or None if nothing shows a loss."""
-        expected = self._expected
-        is_behind = found.mark is None or found.mark.number < expected.needed or not receipts <= set(found.receipts)
-        if expected.needed and not found.no_mark_reason and is_behind:
-            await self._keep_present_samples(database)
-            if found.mark is not None:
-                return found.mark
-            return expected.samples[-1].mark if expected.samples else expected.start
-        was_gone = self._was_dropped or self._missing_since is not None
-        if was_gone and found.mark is None and not expected.samples:
-            return expected.start
-        if found.can_read_rows:
-            return await self._find_late_reload(database, now) or await self._find_reload(database, found, now)
-        if self._was_dropped:
-            expected.samples = []
-            return expected.start
-        return None
+        return all([await has_row(database, point) for point in newest])
 
     async def _report_loss(self, back_at: Mark, found: Found, now: Mark, is_certain: bool) -> None:
         expected = self._expected
-        self.losses += 1
-        first = expected.lost_from(back_at)
+        loss = self._describe_loss(expected, back_at, now)
         expected.forget_writes()
         expected.table = found.table
         expected.newest_point = ""
-        expected.add_resend(first._replace(number=now.number + 1))
-        await self._tell_broker(
-            lost_from=(first.offset, first.utc), back_at=back_at.utc, is_certain=is_certain, expected=vars(expected)
-        )
-        self.is_repairing = True
+        await self._tell_broker(**loss | {"is_certain": is_certain, "expected": vars(expected)})
         self._note_compared()
+
+    def _describe_loss(self, lost: Expected, back_at: Mark, now: Mark) -> Expectation:
+        """``lost`` is what this output or a former one has expected. The repair counts as a resend from now on."""
+        first = lost.lost_from(back_at)
+        self.losses += 1
+        self.is_repairing = True
+        self._expected.add_resend(first._replace(number=now.number + 1))
+        return {
+            "lost_from": (first.offset, first.utc),
+            "back_at": back_at.utc,
+            "has_lost_all": lost.is_at_start(back_at) or lost.is_at_start(first),
+            "is_certain": True,
+        }
 
     async def _tell_broker(self, **report: Unpack[Expectation]) -> None:
         await self._control.ask(commands.output_expected.call(name=self._name, **report))
 
-    async def _find_reload(self, database: Database, found: Found, now: Mark) -> Mark | None:
-        """Return the mark that the rows are back at, if the newest are missing. Old ones may be deleted."""
-        expected = self._expected
-        is_replaced = expected.is_replaced_by(found.table)
-        newest = [sample.point for sample in expected.samples[-1:]]
-        if is_replaced and expected.newest_point:
-            newest.append(expected.newest_point)
-        missing = [point for point in newest if not await self._has(database, point)]
-        if not missing:
-            return None
-        samples = expected.samples
-        await self._keep_present_samples(database)
-        missing += [sample.point for sample in samples[len(expected.samples) :]]
-        missing_ns = max(time_of(point.encode()) for point in missing)
-        if expected.samples:
-            present = expected.samples[-1]
-            return present.mark if is_replaced or missing_ns >= time_of(present.point.encode()) else None
-        if is_replaced:
-            expected.samples = samples  # the restore may bring them back
-            self._await_restore("its table was emptied")
-            expected.samples = []
-        is_recent = now.utc - missing_ns // 1_000_000 < RECENT_MS
-        if is_replaced or (is_recent and not found.table):
-            return expected.start
-        expected.deleted, expected.deleted_at = samples, now.utc
-        return None
-
-    async def _find_late_reload(self, database: Database, now: Mark) -> Mark | None:
-        """Deleting all rows is no loss, unless an older copy follows. Each check looks for one of the deleted."""
-        expected = self._expected
-        if now.utc - expected.deleted_at > RELOAD_WAIT_MS:
-            expected.deleted = []
-        deleted = expected.deleted
-        self._deleted_looks += 1
-        if not deleted or not await self._has(database, deleted[self._deleted_looks % len(deleted)].point):
-            return None
-        returned = [at for at, sample in enumerate(deleted) if await self._has(database, sample.point)]
-        if len(returned) < 2 or len(returned) <= returned[-1] / 2:  # a device may merely have repeated steady values
-            return None
-        expected.deleted = []
-        newest = deleted[returned[-1]]
-        return None if newest == deleted[-1] else newest.mark
-
-    async def _keep_present_samples(self, database: Database) -> None:
-        """Drop the samples after the newest that the database has."""
-        samples = list(self._expected.samples)
-        while samples and not await self._has(database, samples[-1].point):
-            samples.pop()
-        self._expected.samples = samples
-
-    async def _take_sample(self, database: Database, found: Found, point: str) -> None:
+    async def _take_sample(self, database: Database, found: Found, newest: Sample) -> None:
         """Only a row that was read once counts: a trigger may send rows elsewhere."""
-        expected = self._expected
+        expected, point = self._expected, newest.point
         if not point or not found.can_read_rows:
             return
-        if await self._has(database, point) and all(sample.point != point for sample in expected.samples):
-            expected.add_sample(Sample(point, expected.last))
+        if await has_row(database, point) and all(sample.point != point for sample in expected.samples):
+            expected.add_sample(newest)
         if expected.newest_point == point:
             expected.newest_point = ""
 
-    async def _has(self, database: Database, point: str) -> bool:
-        return await asyncio.to_thread(database.has_row, point.encode())
+    # Former outputs
+
+    async def _examine(self, database: Database, writer: FormerWriter, now: Mark) -> None:
+        """If a former output has left this database, take over its rows, and report those that are lost."""
+        former = Expected.from_json(writer["expected"])
+        found = await asyncio.to_thread(database.inspect, former.writer, former.last, former.receipts)
+        search = LossSearch(database, former, found, now)
+        is_here = writer["database"] == self._row.database_id or found.mark or await search.mark_of_predecessor()
+        if not is_here:
+            await self._tell_broker(examined=writer["id"], expected={})
+            return
+        if writer["series"] != self._row.series_id:  # this output would look for them under another name
+            former.forget_rows()
+        if found.mark is not None and found.mark.number > former.last.number:
+            former.receipts = []
+        back_at = None
+        if former.has_rows and found.lacks_table:
+            back_at = former.start
+        elif former.has_rows:
+            back_at = await search.back_at(set(former.receipts), is_dropped=False, await_restore=lambda: None)
+        self._expected.inherit(former, found, is_whole=back_at is None)
+        report: Expectation = {} if back_at is None else self._describe_loss(former, back_at, now)
+        report |= {"examined": writer["id"], "inherits": True, "must_save": True, "expected": vars(self._expected)}
+        await self._tell_broker(**report)

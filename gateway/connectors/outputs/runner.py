@@ -26,7 +26,7 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     gateway_name = name_in_rows(row, data_dir)
     control = await ControlStream.open(control_socket)
     last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
-    watch = LossWatch(row.name, control, last_run)
+    watch = LossWatch(row, control, last_run)
     connections = open_connections(row, gateway_name)
     mqtt = await open_mqtt(control_socket)
     properties = Properties()

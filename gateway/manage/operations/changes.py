@@ -24,7 +24,7 @@ from gateway.manage.editing.recording import read_records
 from gateway.manage.editing.row_editor import Edit
 from gateway.manage.editing.settings_edit import ADMIN_SETTINGS, Saved
 from gateway.manage.editing.undo import refusal, reverting_edit
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import look_up
 from gateway.manage.operation import Range, operation
 from gateway.manage.operations import collectors, outputs, source_changes, sources, uplinks
@@ -156,8 +156,9 @@ def _removed_outputs(record: Record) -> Iterator[str]:
 
 
 def _offer_resends(gateway: Gateway, record: Record) -> None:
-    """Tell how each output that has returned gets its missed values. Only now does the report have their period."""
-    names, change = list(_removed_outputs(record)), gateway.draft.change
+    """Tell how a returned output without ``auto_resend`` gets its missed values. Only now is their period known."""
+    automatic = {row.name for row in current_settings(gateway).output if row.auto_resend}
+    names, change = [name for name in _removed_outputs(record) if name not in automatic], gateway.draft.change
     if not names or change is None:
         return
     try:

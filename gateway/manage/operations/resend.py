@@ -14,7 +14,7 @@ from gateway.broker.report import summary
 from gateway.broker.report.closures import Entry, entry_of
 from gateway.broker.report.query import Stored
 from gateway.broker.report.records import Gap
-from gateway.broker.report.state import stored_destinations
+from gateway.broker.report.state import has_undeclared, stored_destinations
 from gateway.broker.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
@@ -33,6 +33,7 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.gateway_name import drawn_name, taken_names
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.settings.table import queues_qos0
 from gateway.common.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE, REFUSED
 from gateway.common.status.report import (
     CRASH,
@@ -47,7 +48,7 @@ from gateway.common.status.report import (
     GapRow,
     InterruptionRow,
 )
-from gateway.common.status.resend import ALL_SOURCES, Difference, Resend, UnnamedRun, names_sources
+from gateway.common.status.resend import ALL_SOURCES, Difference, Period, Resend, UnnamedRun, names_sources
 from gateway.manage import audit
 from gateway.manage.delivery.stored_report import query_of, read_stored
 from gateway.manage.gateway import Gateway
@@ -303,6 +304,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
         for name, gap in counted
         if gap.cause not in outside and _is_covered(gap, _without_crashes(state, name, gap, found["gaps"]))
     ]
+    holes = list(state["not_stored"])  # while an output is removed, the history keeps even the topics that nobody takes
     if (kept_since := state.get("kept_since", 0)) > running_since + _SETUP_MS:  # it has got a topic later
         if _has_only_added_sources(gateway, state, before):
             del state["kept_since"]
@@ -322,7 +324,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     covered = [(name, gap) for name, gap in fillable if gap.cause == NO_DESTINATION or _is_covered(gap, state)]
     _fill(gateway, state, covered)
     if REMOVED not in outside:
-        _fill_removals(gateway, state, summary.removal_gaps(before, query))
+        _fill_removals(gateway, state, holes, summary.removal_gaps(before, query))
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
@@ -330,23 +332,18 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
 
 def _causes_outside_log(gateway: Gateway, state: Resend, stored: Stored) -> tuple[str, ...]:
     """While an output is removed, the history keeps its messages, unless a destination takes them without a queue."""
-    settings = gateway.settings
-    queues_all = all(row.queue_qos0 for row in settings.uplink) and all(row.queue_qos0 for row in settings.collector)
-    has_undeclared = any(
-        destination.may_be_ignored and (not destination.end or destination.end >= state["from"])
-        for destination in stored_destinations(stored.rows).values()
-    )
-    if queues_all and not has_undeclared and all(map(output_name, state["queues"])):
+    was_undeclared = has_undeclared(stored_destinations(stored.rows).values(), state["from"])
+    if queues_qos0(gateway.settings) and not was_undeclared and all(map(output_name, state["queues"])):
         return tuple(cause for cause in OUTSIDE_LOG if cause != REMOVED)
     return OUTSIDE_LOG
 
 
-def _fill_removals(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
+def _fill_removals(gateway: Gateway, state: Resend, holes: list[Period], gaps: list[tuple[str, Gap]]) -> None:
     """Such a gap has no count. It is filled by a resend of all topics that lacks nothing of its period."""
     if "only_topics" in state or state["error"] or _leaves_out(state):
         return
     for queue, gap in gaps:
-        lacking = any(hole["from"] <= gap.last and hole["to"] >= gap.first for hole in state["not_stored"])
+        lacking = any(hole["from"] <= gap.last and hole["to"] >= gap.first for hole in holes)
         if queue in state["queues"] and state["from"] <= gap.first and gap.last <= state["to"] and not lacking:
             close_gaps(gateway, [entry_of(gap, state["messages"])], filled=True)
             state["fills"] += 1

@@ -23,7 +23,13 @@ class Broker:
 
     def __init__(self, loop):
         self.queue, self.sent, self.acknowledged, self.refused = asyncio.Queue(), [], [], {}
-        self.last_run = {"expected": {}, "is_moved": False, "crashed_at": 0, "was_failing": False}
+        self.last_run = {
+            "expected": {},
+            "is_moved": False,
+            "has_other_series": False,
+            "crashed_at": 0,
+            "was_failing": False,
+        }
         self.losses, self.saves, self.writing, self.assurance = [], 0, None, None
         self.commits = None  # a list makes each batch wait for a future in it
         self.receive, self.connect, self.ping = self.queue.get, mock.AsyncMock(), mock.Mock()
@@ -49,7 +55,7 @@ class Broker:
             await self.commits[-1]
         if "wants_position" in request:
             offset = min({*self.sent, len(self.sent) + 1} - {*self.acknowledged, *self.refused})
-            return {"offset": offset, "utc": self.utc(), "is_repairing": bool(self.losses)}
+            return {"offset": offset, "utc": self.utc(), "is_repairing": bool(self.losses), "formers": []}
         return copy.deepcopy(self.last_run) if "wants_last_run" in request else True
 
     async def tell(self, call):

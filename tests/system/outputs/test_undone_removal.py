@@ -12,7 +12,7 @@ from tests.support.process.harness import Mosquitto
 from tests.system.outputs.site import OutputGateway
 
 
-def test_missed_values_count_in_the_health_until_the_offered_resend(tmp_path, shared_databases):
+def test_without_auto_resend_missed_values_count_in_the_health_until_the_offered_resend(tmp_path, shared_databases):
     database = shared_databases.as_new(Postgres)
     with Mosquitto(tmp_path / "central") as central, OutputGateway(tmp_path) as site:
 
@@ -21,7 +21,7 @@ def test_missed_values_count_in_the_health_until_the_offered_resend(tmp_path, sh
             return [reason["next_step"] for reason in reasons if reason["problem"].startswith("gap")]
 
         site.run(f"uplink add central mqtt://127.0.0.1:{central.port} --out 'plant/#'")
-        site.add_output(database)
+        site.add_output(database, "--no-auto-resend")
         site.publish([("plant/press", {"parts": 0})])
         site.until(lambda: len(database.rows()) == 1, "the first value is stored")
         site.run("output remove history --yes")
@@ -44,7 +44,7 @@ def assert_filled(site):
 
 
 @pytest.mark.parametrize("option", ["", "--discard"])
-def test_what_arrives_during_the_removal_is_no_loss_but_returns_with_the_resend(tmp_path, shared_databases, option):
+def test_what_arrives_during_the_removal_is_no_loss_but_returns_by_itself(tmp_path, shared_databases, option):
     database = shared_databases.as_new(Postgres)
     stop, sent = threading.Event(), []
     with OutputGateway(tmp_path) as site, ThreadPoolExecutor() as pool:
@@ -65,7 +65,6 @@ def test_what_arrives_during_the_removal_is_no_loss_but_returns_with_the_resend(
         sending.result()
         report = json.loads(site.run("report --json", code=None).out)
         assert report["gaps"] == [] and not any(row["dropped"] for row in report["destinations"])
-        (resend,) = re.findall(r"forebay (resend .*)", site.run("undo --yes").out)
-        site.run(resend)
+        assert "forebay resend" not in site.run("undo --yes").out
         site.until(lambda: {int(row.value) for row in database.rows()} == set(sent), "all values are stored")
         assert_filled(site)

@@ -20,7 +20,7 @@ class Loss:
     offset: int  # of the first message that is yet to be copied; 0 = select by time
     first: int
     last: int
-    is_certain: bool  # otherwise a crash of the gateway has only left that unknown, which is no gap
+    is_certain: bool  # otherwise it opens no gap: a crash has only left it unknown, or the output was removed
     resend_id: int = 0
     copies: int = 0
     copies_end: int = 0  # the log offset after them, once all are queued

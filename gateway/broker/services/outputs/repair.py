@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final, cast, final
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
+from gateway.broker.services.outputs.reach import Former, Reach
 from gateway.broker.services.outputs.record import Loss, Record
+from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.util.safe_csv import utc_text
 
@@ -25,8 +27,8 @@ MOMENTS_MAX: Final = 256
 class Repair:
     """Serves the output with the client id ``queue``. ``save`` stores its ``record`` with the next commit."""
 
-    def __init__(self, context: Context, queue: str, record: Record, save: Callable[[], None]) -> None:
-        self.record = record
+    def __init__(self, context: Context, queue: str, record: Record, reach: Reach, save: Callable[[], None]) -> None:
+        self.record, self.reach = record, reach
         self._context, self._queue, self._save = context, queue, save
         self._port = context.turn.router.port(ResendPort)
         self._moments: deque[LogPosition] = deque(maxlen=MOMENTS_MAX)  # the log's next offset at a UTC time
@@ -48,25 +50,59 @@ class Repair:
         """Describe a repair that has just ended."""
         return self._notice if self._context.turn.now() < self._notice_until else None
 
-    def begin(self, offset: int, first: int, is_certain: bool) -> None:
-        """Record a loss up to now. It takes in an earlier one, whose copies may be lost too."""
-        recorder, now = self._context.recorder, self._context.utc()
+    def begin(self, offset: int, first: int, is_certain: bool, has_lost_all: bool = False) -> None:
+        """Take in what the output has found: its database lacks the messages from this offset and time on."""
+        recorder = self._context.recorder
         if offset > self._port.next_offset():  # of the store that this one has replaced
             offset = 0
         elif not is_certain and offset >= self._port.progress_of(self._queue).unsettled_from:
             return
-        if not first and recorder is not None:
-            first = recorder.lost_rows.start_of(self._queue)
+        if has_lost_all or not first:
+            own_start = first or (recorder.lost_rows.start_of(self._queue) if recorder is not None else 0)
+            offset, first = 0, min(own_start, self.reach.oldest or own_start)
+        self._record_loss(offset, first, is_certain)
+
+    def _record_loss(self, offset: int, first: int, is_certain: bool) -> None:
+        """Record a loss up to now. It takes in an earlier one, whose copies may be lost too."""
+        recorder, now = self._context.recorder, self._context.utc()
         if (earlier := self.record.loss) is not None:
             offset, first = min(offset, earlier.offset), min(first, earlier.first)
             is_certain |= earlier.is_certain
             self._resends().cancel(earlier.resend_id)
-        loss = self.record.loss = Loss(offset, min(first, now), now, is_certain)
+        lacking = [] if earlier is None else earlier.lacking
+        loss = self.record.loss = Loss(offset, min(first, now), now, is_certain, lacking=lacking)
         self._job, self._retry_at, self._fruitless = None, 0, 0
         if is_certain:
-            self._context.log.warning(f"{self._queue}: its database has lost the rows since {utc_text(loss.first)}")
+            self._context.log.warning(f"{self._queue}: its database lacks the rows since {utc_text(loss.first)}")
             if recorder is not None:
                 recorder.lost_rows.open(self._queue, loss.first, loss.last)
+        self._save()
+
+    def catch_up(self, former: Former, may_bypass_history: bool) -> None:
+        """Write what has arrived since a former output left this database, unless this one was already writing."""
+        recorder = self._context.recorder
+        if former.stored_until >= self.reach.since and former.left_at > self.reach.since:
+            return
+        has_gap_already = output_id(former.removed_as) == self._queue
+        offset = former.stored_offset if former.stored_offset <= self._port.next_offset() else 0
+        self._record_loss(offset, former.stored_until, is_certain=not has_gap_already)
+        self.reach.reach_back(former.stored_until)
+        if recorder is None or self.record.loss is None:
+            return
+        was_uncollected = self._port.kept_since([self._queue]) > former.left_at
+        if was_uncollected and (may_bypass_history or recorder.lost_rows.had_undeclared(former.left_at)):
+            self.record.loss.lacking.append((former.left_at, max(self.reach.since, former.left_at)))
+
+    def note_current_values(self, arrivals: set[int]) -> None:
+        """The output has been sent the values that are current now, which have arrived at these times.
+
+        A value that the database began with is lost for good if it is neither among them nor in the history.
+        """
+        reach, loss = self.reach, self.record.loss
+        if loss is not None and not loss.offset:
+            superseded = [period for period in reach.current_values if not arrivals.issuperset(period)]
+            loss.lacking += [period for period in superseded if self._port.coverage.lacks(*period)]
+        reach.add_current_values((arrived, arrived) for arrived in arrivals if 0 < arrived < reach.since)
         self._save()
 
     def advance(self, may_resend: bool, is_connected: bool) -> None:
@@ -94,7 +130,11 @@ class Repair:
         except CommandError as error:
             self._give_up(loss, str(error))
         if self._job is not None:
-            loss.resend_id = self._job.state["id"]
+            state = self._job.state
+            state["former_filters"] = dict(self.reach.former_filters)
+            if not loss.offset:
+                state["earlier_periods"] = [period for period in self.reach.current_values if period[0] < loss.first]
+            loss.resend_id = state["id"]
             self._save()
 
     def _take_result(self, loss: Loss, job: "Job") -> None:
@@ -121,14 +161,18 @@ class Repair:
             self._resends().cancel(loss.resend_id)
         if loss.is_certain:
             self._context.log.warning(f"{self._queue}: the lost rows are not written again: {why}")
-        loss.lacking, loss.copies = [(loss.first, loss.last)], 0
+        loss.lacking, loss.copies = [*loss.lacking, (loss.first, loss.last)], 0
         self._finish(loss)
 
     def _finish(self, loss: Loss) -> None:
         self.record.loss = self._job = None
-        if loss.is_certain and (recorder := self._context.recorder) is not None:
-            recorder.lost_rows.close(self._queue, loss.copies, loss.lacking)
-            recorder.on_operator_change()
+        if (recorder := self._context.recorder) is not None:
+            if loss.is_certain:
+                recorder.lost_rows.close(self._queue, loss.copies, loss.lacking)
+            if not loss.lacking:
+                recorder.lost_rows.fill_removals(self._queue, loss.first, loss.last, loss.copies)
+            if loss.is_certain or not loss.lacking:
+                recorder.on_operator_change()
         if loss.is_certain and loss.copies:
             rest = "; the report has a gap for what the history lacks" if loss.lacking else ""
             self._notice = f"{loss.copies} messages from {utc_text(loss.first)} to {utc_text(loss.last)}{rest}"

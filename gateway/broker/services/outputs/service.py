@@ -9,12 +9,15 @@ from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context, Request, await_commit
+from gateway.broker.services.outputs.databases import Databases
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
 from gateway.broker.services.outputs.record import ROW_PREFIX, Record, unpack_record
 from gateway.broker.services.outputs.repair import Repair
 from gateway.broker.services.supervisor import Child, Supervisor
+from gateway.common.base.destinations import output_name
+from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.output import OutputRow
-from gateway.common.settings.table import Settings
+from gateway.common.settings.table import Settings, queues_qos0
 from gateway.common.status.failures import OWN_PROCESS
 from gateway.common.status.outputs import (
     CONNECTED,
@@ -36,6 +39,7 @@ _HELD: Final[Writing] = {"state": FAILING, "error": "the gateway is in safe mode
 @final
 class _Output(Child[OutputRow]):
     writing = _STARTING
+    examined: frozenset[str] = frozenset()  # the former outputs that its process has looked for
 
     def is_starting(self) -> bool:
         return self.writing["state"] == STARTING
@@ -54,13 +58,39 @@ class Outputs(Supervisor[OutputRow, _Output]):
         self._repairs: dict[str, Repair] = {}  # by name
         self._stored_at: dict[str, int] = {}  # by name; monotonic ms
         self._saved = {key.removeprefix(ROW_PREFIX): data for key, data in context.take_rows(ROW_PREFIX).items()}
+        self._databases = Databases(context)
+        self._removed_at: dict[str, LogPosition] = {}  # by name: how far its queue was stored, until its process ends
+        context.note_resent, context.note_current_values = self._note_resent, self._note_current_values
 
     def configure(self, settings: Settings) -> None:
+        names = {row.name for row in settings.output}
         for row in settings.output:
+            self._removed_at.pop(row.name, None)
+            record = self._repairs[row.name].record if row.name in self._repairs else self._record_of(row)
+            reach = self._databases.reach_of(row, record)
             if row.name not in self._repairs:
                 save = functools.partial(self._save, row.name)
-                self._repairs[row.name] = Repair(self.context, row.client_id, self._record_of(row), save)
+                self._repairs[row.name] = Repair(self.context, row.client_id, record, reach, save)
+        for name in self._repairs.keys() - names - self._removed_at.keys():
+            self._removed_at[name] = self._repairs[name].position()  # its queue is deleted next
+        for name in () if self.context.held else self._saved.keys() - names - self._repairs.keys():
+            self._forget_stopped(name)
         super().configure(settings)
+
+    def _forget_stopped(self, name: str) -> None:
+        """An output was removed while the gateway was stopped."""
+        if (record := unpack_record(self._saved[name])) is not None:
+            _number, offset, utc = record.expected.get("last", (0, 0, 0))
+            self._databases.remove(name, record, LogPosition(offset, utc or self.context.utc()))
+        self._save(name)
+
+    def _note_resent(self, queue: str, arrived: int) -> None:
+        if (repair := self._repairs.get(output_name(queue))) is not None and repair.reach.reach_back(arrived):
+            self._databases.save()
+
+    def _note_current_values(self, queue: str, arrivals: set[int]) -> None:
+        if (repair := self._repairs.get(output_name(queue))) is not None:
+            repair.note_current_values(arrivals)
 
     def _record_of(self, row: OutputRow) -> Record:
         record, recorder = unpack_record(self._saved.get(row.name, b"")), self.context.recorder
@@ -77,9 +107,12 @@ class Outputs(Supervisor[OutputRow, _Output]):
             self.context.turn.router.port(StatePort).keep(ROW_PREFIX + name, data, self.context.turn.now())
         if data is not None:
             self._saved[name] = data
+        self._databases.save()
 
     async def finish(self) -> None:
         await super().finish()
+        for name in list(self._removed_at):
+            self.on_removed(name)
         for name in {*self._repairs, *self._saved}:
             self._save(name)
 
@@ -110,7 +143,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
     def on_removed(self, name: str) -> None:
         if any(row.name == name for row in self.settings.output):  # it is only held
             return
-        self._repairs.pop(name, None)
+        if (repair := self._repairs.pop(name, None)) is not None:
+            self._databases.remove(name, repair.record, self._removed_at.pop(name))
         self._stored_at.pop(name, None)
         self._save(name)
         with contextlib.suppress(OSError):
@@ -133,12 +167,16 @@ class Outputs(Supervisor[OutputRow, _Output]):
             return LastRun(
                 expected=record.expected,
                 is_moved=is_moved,
+                has_other_series=repair.reach.series != child.row.series_id,
                 crashed_at=record.crashed_at,
                 was_failing=record.was_failing,
             )
         if "wants_position" in request:
             offset, utc = repair.position()
-            return {"offset": offset, "utc": utc, "is_repairing": record.loss is not None}
+            formers = self._databases.formers(without=child.examined)
+            return {"offset": offset, "utc": utc, "is_repairing": record.loss is not None, "formers": formers}
+        if "examined" in request:
+            child.examined |= {request["examined"]}
         if "expected" in request:
             return self._take_expected(child.row, repair, request)
         row = self.context.turn.router.port(OutcomePort).last_tie_row()
@@ -147,12 +185,18 @@ class Outputs(Supervisor[OutputRow, _Output]):
     def _take_expected(self, row: OutputRow, repair: Repair, request: Request) -> "asyncio.Task[bool] | bool":
         """A loss is on disk before the answer, since the process then overwrites the mark that shows it."""
         record = repair.record
+        if "left_at" in request:
+            repair.reach = self._databases.move(row, record, LogPosition(*request["left_at"]))
+            record.expected, record.place = {}, row.place
         record.expected |= request["expected"]
         record.assurance = request.get("assurance", record.assurance)
         if request.get("is_compared"):
             record.place, record.crashed_at = row.place, 0
+            self._databases.confirm(row)
+        if request.get("inherits") and (former := self._databases.inherit(row.name, request["examined"])) is not None:
+            repair.catch_up(former, may_bypass_history=not queues_qos0(self.settings))
         if "lost_from" in request:
-            repair.begin(*request["lost_from"], request["is_certain"])
+            repair.begin(*request["lost_from"], request["is_certain"], request.get("has_lost_all", False))
             if request["is_certain"]:
                 self.context.send_current_values(row.client_id)
                 if (recorder := self.context.recorder) is not None:

@@ -33,6 +33,7 @@ class CurrentValues:
         self._port = context.turn.router.port(ResendPort)
         self._waits = Waits(context.turn, lambda: None)
         self._retained = [] if output is None else [self._port.retained_now(filter) for filter in topics.filters]
+        self._arrivals: set[int] = set()  # of the queued values, in UTC ms
         self._nodes = NodeValues(context, queue, topics, self._enqueue)
 
     async def send(self) -> None:
@@ -43,6 +44,7 @@ class CurrentValues:
             self._context.log.warning(f"{self._queue} lacks the values that have not changed: {error}")
         except Exception as error:
             self._context.log.defect("current values", error)
+        self._context.note_current_values(self._queue, self._arrivals)
 
     async def _send_retained(self) -> None:
         if self._output is None:
@@ -72,5 +74,5 @@ class CurrentValues:
 
         await self._waits.until_clear(obstacle, ROOM_MS)
         if (target := port.target(self._queue, topic)) is not None:
-            port.queue(target, original, copy, False, now())
+            self._arrivals.add(port.queue(target, original, copy, False, now()).arrived_utc)
             self._context.turn.touch()

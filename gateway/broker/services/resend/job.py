@@ -5,6 +5,7 @@ continues after a restart. After a crash, it repeats the last few seconds.
 """
 
 import json
+from bisect import bisect_right
 from collections import Counter, deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -158,6 +159,7 @@ class Job:
             await self._commit()
             if "first_offset" in state and (recorder := self._context.recorder) is not None:
                 self._former_filters = recorder.lost_rows.former_filters(state["queues"][0], state["from"])
+                self._former_filters += state.get("former_filters", {}).items()
             if self._context.revisions is not None and not state.get("original") and "folder" not in state:
                 self._rereading = Rereading(self._context.revisions, state)
                 if names_sources(reread := state.get("reread", [])):  # after a restart, it keeps its first choice
@@ -228,7 +230,8 @@ class Job:
 
         if first_offset := state.get("first_offset"):  # a step of the clock, or an uplink, can disorder the times
             return Selection(topics=is_subscribed, first=max(first_offset, self.next_offset()), end=end)
-        return Selection(state["from"], state["to"], is_subscribed, by_own_time=True, first=self.next_offset(), end=end)
+        since = min([state["from"], *(first for first, _ in state.get("earlier_periods", ()))])
+        return Selection(since, state["to"], is_subscribed, by_own_time=True, first=self.next_offset(), end=end)
 
     def _is_chosen(self, topic: str) -> bool:
         only_topics = self.state.get("only_topics")
@@ -314,6 +317,8 @@ class Job:
         topic = node_topic(name)
         if name.startswith(_STATES) or (topic is not None and topic.type in DEATHS) or not self._is_chosen(name):
             return
+        if self._lies_between_periods(stored.arrived):
+            return
         if self._foreign is not None and message.expires_at:  # it counts by that gateway's uptime
             message.expires_at = max(1, message.expires_at + self._foreign.clock.offset_ms - port.clock.offset_ms)
         for queue in self._queues_for(stored, name):
@@ -345,6 +350,14 @@ class Job:
                     self._date_if_foreign(copy, message, addressed_id)
                     self._mark_if_foreign(copy, target)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
+
+    def _lies_between_periods(self, arrived: int) -> bool:
+        """Before its own period, a repair takes only the current values with which the database began."""
+        earlier = self.state.get("earlier_periods")
+        if not earlier or arrived >= self.state["from"]:
+            return False
+        at = bisect_right(earlier, arrived, key=lambda period: period[0])
+        return at == 0 or arrived > earlier[at - 1][1]
 
     def _reread(self, target: Target, stored: StoredMessage, topic: str, will_be_sent: bool = True) -> None:
         if self._rereading is None or not (receiver := self._port.receiver_at(target)):
@@ -434,6 +447,8 @@ class Job:
             window.add(queued)
             self._deferred.append(_Deferred(self._position, queued))
         self.state["messages"] += 1
+        if "first_offset" not in self.state:  # a repair writes nothing that the database has not had
+            self._context.note_resent(queue, original.arrived)
         if (key := (queue, sources.of_topic(topic))) in self.copies or len(self.copies) < SOURCES_MAX:
             self.copies[key] += 1
             if becomes_gap and len(known := self.unnamed.setdefault(key, [])) < PERIODS_MAX:

@@ -80,6 +80,7 @@ class NewDestinations(Service):
         if not self._port.has_current_values():
             self._served[sid] = intake
             self._save()
+            self.context.note_current_values(queue, set())
             return
         from gateway.broker.services.resend.current_values import CurrentValues
 

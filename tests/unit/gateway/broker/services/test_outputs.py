@@ -54,6 +54,8 @@ async def outputs(monkeypatch, tmp_path):
     settings = SimpleNamespace(data_dir=tmp_path, control_socket=None, output=[output.Outputs().row(keys, "output")])
     context = Mock(held=False)
     context.take_rows.return_value = {}
+    context.recorder.lost_rows.waiting_since.return_value = 0
+    context.recorder.lost_rows.former_filters.return_value = []
     context.turn.router.port(ResendPort).next_offset.return_value = 100
     context.turn.router.port(ResendPort).progress_of.return_value.unsettled_from = 90
     context.service.return_value.job_of.return_value = None
@@ -217,6 +219,7 @@ def saved_records(outputs):
     return [
         saved.args[1] and unpack_record(saved.args[1])
         for saved in outputs.context.turn.router.port(StatePort).keep.mock_calls
+        if saved.args[0] == "output db"
     ]
 
 

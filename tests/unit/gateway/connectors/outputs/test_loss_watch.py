@@ -16,7 +16,8 @@ from gateway.connectors.outputs.database import (
     RefusedValuesError,
     UnavailableError,
 )
-from gateway.connectors.outputs.loss_watch import RECENT_MS, RESTORE_WAIT_S
+from gateway.connectors.outputs.loss_search import RECENT_MS
+from gateway.connectors.outputs.loss_watch import RESTORE_WAIT_S
 from tests.support.peers.memory_output import output as output
 
 

@@ -5,6 +5,7 @@ from unittest.mock import Mock, call
 import pytest
 
 from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.services.outputs.reach import Reach
 from gateway.broker.services.outputs.record import Loss, Record, unpack_record
 from gateway.broker.services.outputs.repair import NOTICE_MS, RETRY_MS, Repair
 
@@ -22,7 +23,7 @@ def context():
 
 
 def repair_of(context, loss=None):
-    return Repair(context, "db", Record("place", loss=loss), Mock())
+    return Repair(context, "db", Record("place", loss=loss), Reach("", "", []), Mock())
 
 
 def job_with(**result):
@@ -32,7 +33,7 @@ def job_with(**result):
 @pytest.mark.parametrize(
     ("found", "loss"),
     [
-        ((40, 0, True), Loss(40, 3, 9000, True)),
+        ((40, 0, True), Loss(0, 3, 9000, True)),
         ((100, 5, True), Loss(100, 5, 9000, True)),
         ((101, 5, False), Loss(0, 5, 9000, False)),
         ((89, 5, False), Loss(89, 5, 9000, False)),
