@@ -124,7 +124,7 @@ def foreign_sender(plant):
     router, queue = plant.b.router, refused_queue_of_sender("hub")
     message = Message(b"lathe/speed", b"1", 1, False)
     router.core.arrivals.date(message, plant.b.now)
-    router.core.kind_of(queue).keep(router.core, queue, Claim("lathe/#", "lathe", "lathe"), message, plant.b.now)
+    router.core.kind_of(queue).keep(router.core, queue, "hub", Claim("lathe/#", "lathe", "lathe"), message, plant.b.now)
     return lambda: router.discard(queue, plant.b.now)
 
 
