@@ -144,10 +144,11 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
     since = [birth for birth in known if birth.offset > record.since]
     if record.origin is Origin.EARLIER and (found := [birth for birth in since if birth.late][-1:] or then):
         (birth,) = found
+        if 0 < at < birth.at:  # it may be from a backlog that is older still
+            older = [other for other in dated if other.offset < birth.offset][-1:]
+            return [] if birth.late and forgets and not older else [birth, *older]
         if birth.late or not at:
             return found
-        if at < birth.at:  # it may be from a backlog that is older still
-            return [birth, *[other for other in dated if other.offset < birth.offset][-1:]]
         return [birth, *(other for other in since if birth.at < other.at <= at)]
     if not then and (forgets or record.origin is Origin.EARLIER):
         return []

@@ -108,6 +108,7 @@ def test_early_start_that_once_failed(seed):
         *(854, 2394, 2712, 4863),  # a device that returns with other aliases in a backlog
         *(945, 2566),  # births that were made offline
         1510,  # a crash right after a node was lost
+        764,  # a slow replay of a backlog that outlasts more births than a later backlog could need
     ],
 )
 def test_rare_histories(seed):
@@ -116,6 +117,10 @@ def test_rare_histories(seed):
 
 def test_an_undefined_alias_shows_that_an_unbroken_backlog_has_another_birth():
     ValuesWorld(1456).run()
+
+
+def test_a_late_birth_names_no_older_message_whose_own_birth_is_forgotten():
+    ValuesWorld(1241).run()
 
 
 def test_waiting_retransmission_keeps_the_birth_from_before_a_restart():

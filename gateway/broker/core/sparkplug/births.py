@@ -330,13 +330,16 @@ def prune(core: Core, now: i64) -> None:
     for source in core.nodes.superseded:
         births = source.births
         node = source.node
-        # A late backlog may need the last few births. If it waits for a birth, timestamps can point to any of them.
-        expects_late_data = node.last_late_offset >= lowest_needed or is_resuming(node, now)
+        # A late backlog that is still to come may need the last few births. One that is queued keeps all since its
+        # beginning, so that each reader names it alike. If it waits for a birth, timestamps can point to any of them.
+        has_queued_late_data = node.last_late_offset >= lowest_needed
+        expects_late_data = is_resuming(node, now)
         needed_after: i64 = node.late_sequence.since_offset
         if node.last_unseen_offset >= lowest_needed:
             needed_after = 0
         while len(births) > 1 and births[1].offset <= lowest_needed:
-            if expects_late_data and len(births) <= EARLIER_BIRTHS + 1 and births[1].offset > needed_after:
+            keeps_births = has_queued_late_data or (expects_late_data and len(births) <= EARLIER_BIRTHS + 1)
+            if keeps_births and births[1].offset > needed_after:
                 break
             delete_oldest(core, source, now)
         if len(births) > 1:

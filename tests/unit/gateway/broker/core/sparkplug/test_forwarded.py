@@ -101,7 +101,7 @@ async def test_each_resend_gives_the_points_of_the_first_delivery():
     for number in (1, 2):
         tiers.wait(5000)
         await Job(
-            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
             number,
             ["$uplink/up"],
             0,
