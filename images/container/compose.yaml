@@ -82,8 +82,13 @@ services:
           "templating": {"list": [
             {"name": "gateway", "type": "query", "datasource": {"uid": "plant"}, "refresh": 2,
              "query": "SELECT DISTINCT gateway FROM forebay_values_tags ORDER BY 1"},
-            {"name": "source", "type": "query", "datasource": {"uid": "plant"}, "refresh": 2,
-             "query": "SELECT DISTINCT CASE WHEN right(source, length(name) + 1) = '/' || name THEN left(source, -length(name) - 1) ELSE source END FROM forebay_values_tags WHERE gateway = $${gateway:sqlstring} ORDER BY 1"}
+            {"name": "machine", "type": "query", "datasource": {"uid": "plant"}, "refresh": 2,
+             "query": "SELECT DISTINCT concat_ws(' / ', machine_group, coalesce(label, source)) AS __text, coalesce(machine, source) AS __value FROM forebay_values_catalog WHERE gateway = $${gateway:sqlstring} ORDER BY 1"}
+          ]},
+          "annotations": {"list": [
+            {"name": "Gaps and interruptions", "enable": true, "iconColor": "red", "datasource": {"uid": "plant"},
+             "target": {"refId": "A", "format": "table", "editorMode": "code", "rawQuery": true, "rawSql":
+               "SELECT since AS time, coalesce(until, now()) AS timeend, kind || ': ' || cause AS text FROM forebay_values_gaps WHERE gateway = $${gateway:sqlstring} AND (machine IS NULL OR machine = $${machine:sqlstring}) AND NOT filled AND since <= $$__timeTo() AND coalesce(until, now()) >= $$__timeFrom() UNION ALL SELECT complete_until, now(), 'values may still be on their way' FROM forebay_values_complete WHERE gateway = $${gateway:sqlstring} AND complete_until < now() - interval '1 minute'"}}
           ]},
           "panels": [
             {"id": 1, "type": "timeseries", "title": "Numbers and states", "gridPos": {"x": 0, "y": 0, "w": 24, "h": 12},
@@ -91,11 +96,11 @@ services:
              "fieldConfig": {"defaults": {"custom": {"spanNulls": false, "lineInterpolation": "stepAfter"}}},
              "transformations": [{"id": "partitionByValues", "options": {"fields": ["metric"]}}],
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":
-               "SELECT $$__timeGroupAlias(time, $$__interval), name AS metric, CASE WHEN bool_and(quality = 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values WHERE gateway = $${gateway:sqlstring} AND source IN ($${source:sqlstring}, $${source:sqlstring} || '/' || name) AND $$__timeFilter(time) AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
+               "SELECT $$__timeGroupAlias(since, $$__interval), name AS metric, CASE WHEN bool_and(quality = 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values_catalog, forebay_values_durations(gateway, source, name, $$__timeFrom(), $$__timeTo()) WHERE gateway = $${gateway:sqlstring} AND coalesce(machine, source) = $${machine:sqlstring} AND since IS NOT NULL AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
             {"id": 2, "type": "table", "title": "Latest values", "gridPos": {"x": 0, "y": 12, "w": 24, "h": 12},
              "datasource": {"uid": "plant"},
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":
-               "SELECT name, coalesce(value_integer::text, value::text, value_bool::text, value_text) AS value, unit, quality, time FROM forebay_values_last WHERE gateway = $${gateway:sqlstring} AND source IN ($${source:sqlstring}, $${source:sqlstring} || '/' || name) ORDER BY name"}]}
+               "SELECT name, coalesce(value_integer::text, value::text, value_bool::text, value_text) AS value, unit, quality, time FROM forebay_values_last LEFT JOIN forebay_values_machines USING (gateway, source) WHERE gateway = $${gateway:sqlstring} AND coalesce(machine, source) = $${machine:sqlstring} ORDER BY name"}]}
           ]
         }
         END

@@ -106,6 +106,13 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         rows=("line gateway ",),
     ),
     Registration(
+        "facts",
+        "gateway.broker.services.facts.service:Facts",
+        lambda settings: False,
+        commands=(commands.output_facts,),
+        in_status=False,
+    ),
+    Registration(
         "resend",
         "gateway.broker.services.resend.service:Resends",
         lambda settings: False,

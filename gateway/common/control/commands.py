@@ -21,6 +21,7 @@ if TYPE_CHECKING:  # a short-lived command need not load every record
         Expectation,
         LiveRecords,
         OpenedProbe,
+        OutputFacts,
         OutputPosition,
         ProbeEvents,
         SessionsByRole,
@@ -479,6 +480,11 @@ def output_expected(*, name: str, **report: Unpack[Expectation]) -> bool:
 @form_of("output")
 def output_may_write(*, name: str) -> bool:
     """Wait until the ties of the received messages are on disk."""
+
+
+@command
+def output_facts(*, name: str, wants_everything: bool, is_repairing: bool) -> OutputFacts:
+    """Return the next message of facts for an output's database: machines, gaps, and how far it is complete."""
 
 
 # To the socket of an input

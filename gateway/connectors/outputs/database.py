@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, Protocol
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
+from gateway.common.status.facts import Complete, Gap, Sweep
 from gateway.common.util.masking import MASK
 
 REASON_CHARS_MAX: Final = 400
@@ -87,6 +88,32 @@ class Found(NamedTuple):
     can_read_rows: bool = True
 
 
+class FactsRefusedError(Exception):
+    """The database cannot take the facts, although it may take values."""
+
+
+class Source(NamedTuple):
+    gateway: str  # "" = the output's own
+    name: str
+
+
+class NamedSource(NamedTuple):
+    source: str
+    machine: str
+    label: str
+    group: str
+
+
+class FactBatch(NamedTuple):
+    """Facts of one gateway, which are stored in this order. Storing them again changes nothing."""
+
+    gateway: str  # "" = the output's own
+    sources: Sequence[NamedSource] = ()
+    gaps: Sequence[Gap] = ()
+    sweep: Sweep | None = None
+    complete: Complete | None = None
+
+
 class Database(Protocol):
     """One connection, which is opened when it is needed.
 
@@ -115,6 +142,21 @@ class Database(Protocol):
         """Raises RefusedValuesError."""
 
     def has_row(self, point: bytes) -> bool: ...
+
+    def prepare_facts(self) -> bool:
+        """Create what the facts need. Return False if there is no table of values yet. Raises FactsRefusedError."""
+
+    def stored_sources(self, gateway: str) -> Collection[str]:
+        """Return the sources that a gateway has values of, as far as that is cheap to find out."""
+
+    def take_new_sources(self) -> Collection[Source]:
+        """Return at least the sources that have got their first value since the last call. It does not block."""
+
+    def has_facts(self, last: Complete) -> bool:
+        """Return False if the output's own facts lack this one, which was stored. Raises FactsRefusedError."""
+
+    def write_facts(self, batch: FactBatch) -> None:
+        """Raises FactsRefusedError."""
 
     def maintain(self) -> str:
         """Do the hourly chores. Return what has failed, or ""."""

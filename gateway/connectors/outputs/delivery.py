@@ -19,6 +19,7 @@ from gateway.common.status.failures import Failure
 from gateway.common.status.outputs import CONNECTED, FAILING, STARTING, Writing
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesError
+from gateway.connectors.outputs.fact_writer import FactWriter
 from gateway.connectors.outputs.inbox import Inbox, Message
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.points import count_unreadable, name_of
@@ -67,11 +68,12 @@ class Delivery:
         connections: Sequence[Database],
         watch: LossWatch,
         repeatable: Callable[[], Awaitable[object]],
+        facts: FactWriter,
     ) -> None:
         self._inbox, self._watch, self._repeatable = inbox, watch, repeatable
         self._has_fields = row.has_fields
         self._has_exact_times = row.has_exact_times
-        self._writers = [Writer(database, watch) for database in connections]
+        self._writers = [Writer(database, watch, facts) for database in connections]
         self._batch_points = row.window // BATCHES_PER_WINDOW
         # A batch ends with a whole message, so it can be larger. Old rows may be harder to write than new ones.
         write_points_max = self._batch_points * 5 // 4
@@ -135,6 +137,9 @@ class Delivery:
         if batch := self._inbox.take_resent(points_max):
             await self._repeatable()
             await self._store(writer, batch)
+        for message in self._inbox.take_facts():
+            await writer.store_facts(message)
+            self._inbox.acknowledge([message])
         if self._held:
             await self._retry_held(writer)
         if self._locked:

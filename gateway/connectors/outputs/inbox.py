@@ -6,8 +6,9 @@ from collections import deque
 from typing import Final, NamedTuple, final
 
 from gateway.broker.net.small_client import SmallClient
-from gateway.common.base.output_notes import BACKLOG, LogPosition, original_of
-from gateway.connectors.outputs.points import points_of
+from gateway.common.base.output_notes import BACKLOG, LogPosition, arrival_of_facts, original_of, split_gateway
+from gateway.common.status.facts import Fact, unpack
+from gateway.connectors.outputs.points import of_gateway, points_of
 from gateway.mqtt.packets import PUBACK, Ack, Properties, Publish
 from gateway.mqtt.reasons import PAYLOAD_FORMAT_INVALID
 
@@ -15,6 +16,7 @@ BATCH_BYTES: Final = 3 << 19
 BYTES_MAX: Final = 4 << 20  # of the resent messages that are read ahead
 FILL_S: Final = 0.3  # the longest wait for a batch of a backlog to fill. The broker gathers live messages itself.
 PAUSE_S: Final = 0.05  # between two messages, which shows that the backlog has ended
+_USUAL_NOTES: Final = (BACKLOG, b"")
 
 
 class Message(NamedTuple):
@@ -34,6 +36,15 @@ class Message(NamedTuple):
     def after(self, losses: int) -> "Message":
         """Return the whole message if its stored points may have been lost."""
         return self if self.whole is None or self.losses == losses else self.whole
+
+
+class FactMessage(NamedTuple):
+    """The facts of another gateway."""
+
+    packet_id: int
+    gateway: str
+    arrived: int  # UTC ms
+    facts: list[Fact]
 
 
 @final
@@ -70,6 +81,11 @@ class Inbox:
         self._mqtt = mqtt
         self._live, self._resent = _Queue(), _Queue()
         self._is_backlog = False  # the last live message
+        self._facts: list[FactMessage] = []
+
+    def take_facts(self) -> list[FactMessage]:
+        taken, self._facts = self._facts, []
+        return taken
 
     def take_resent(self, points_max: int) -> list[Message]:
         return self._resent.take(points_max)
@@ -105,20 +121,26 @@ class Inbox:
 
     def _read(self, packet: Publish) -> None:
         """Answer at once if there is nothing to store."""
+        gateway, note = ("", packet.props) if packet.props in _USUAL_NOTES else split_gateway(packet.props)
         try:
+            if gateway and (arrived := arrival_of_facts(note)) is not None:
+                self._facts.append(FactMessage(packet.packet_id, gateway, arrived, unpack(packet.payload)))
+                return
             points = points_of(packet.payload)
         except ValueError as error:
             self.reject(packet.packet_id, str(error))
             return
+        if gateway:
+            points = of_gateway(points, gateway)
         if not points:
             self._mqtt.acknowledge(packet)
-        elif packet.props and (original := original_of(packet.props)):
+        elif note not in _USUAL_NOTES and (original := original_of(note)):
             self._resent.add(Message(packet.packet_id, points, len(packet.frame), original))
         else:
-            self._is_backlog = packet.props == BACKLOG
+            self._is_backlog = note == BACKLOG
             self._live.add(Message(packet.packet_id, points, len(packet.frame), None, self._is_backlog))
 
-    def acknowledge(self, messages: list[Message]) -> None:
+    def acknowledge(self, messages: list[Message] | list[FactMessage]) -> None:
         self._mqtt.acknowledge_all([message.packet_id for message in messages])
 
     def reject(self, packet_id: int, reason: str) -> None:

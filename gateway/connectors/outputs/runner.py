@@ -13,6 +13,7 @@ from gateway.common.settings.groups.output import OutputRow
 from gateway.common.system import process_load
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.delivery import Delivery
+from gateway.connectors.outputs.fact_writer import FactWriter
 from gateway.connectors.outputs.inbox import Inbox
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.mqtt.packets import V5, Connect, Properties
@@ -33,8 +34,9 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     properties.session_expiry_interval = NEVER
     properties.receive_maximum = row.window
     await mqtt.connect(Connect(V5, row.client_id, False, KEEP_ALIVE_S, row.client_id, properties=properties))
+    facts = FactWriter(row.name, control, connections, watch)
     delivery = Delivery(
-        row, Inbox(mqtt), connections, watch, lambda: control.ask(commands.output_may_write.call(name=row.name))
+        row, Inbox(mqtt), connections, watch, lambda: control.ask(commands.output_may_write.call(name=row.name)), facts
     )
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(delivery.run())

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar, final
 
 from gateway.common.status import failures
+from gateway.common.status.facts import Complete
 from gateway.common.status.failures import Failure
 from gateway.common.util.backoff import backoff, longest_pause_s
 from gateway.connectors.outputs.batch_size import BatchSize
@@ -18,6 +19,8 @@ from gateway.connectors.outputs.database import (
     UnavailableError,
     UnreachableError,
 )
+from gateway.connectors.outputs.fact_writer import FactWriter
+from gateway.connectors.outputs.inbox import FactMessage
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.refusal_search import RefusalSearch
 
@@ -45,9 +48,9 @@ def _pause_s(error: UnavailableError, attempts: int, failing_s: float) -> float:
 
 @final
 class Writer:
-    def __init__(self, database: Database, watch: LossWatch) -> None:
+    def __init__(self, database: Database, watch: LossWatch, facts: FactWriter) -> None:
         self.failure: Failure | None = None  # why the present request is being repeated
-        self._database, self._watch = database, watch
+        self._database, self._watch, self._facts = database, watch, facts
         self._search = RefusalSearch()
         self._has_failed = False  # the last write
 
@@ -55,6 +58,16 @@ class Writer:
         """Let the watch use this connection. Return when the database can be written to."""
         if self._watch.seconds_to_check() <= 0:
             await self._until_answered(lambda: self._watch.check(self._database))
+            await self._facts.store_own(self._database)
+
+    async def store_facts(self, message: FactMessage) -> None:
+        async def attempt() -> None:
+            await self._watch.before_write(self._database)
+            await self._facts.store_foreign(self._database, message)
+
+        if any(not isinstance(fact, Complete) for fact in message.facts):
+            await self._until_answered(attempt)
+        self._facts.hold_complete(message)
 
     async def accepts_others(self) -> bool:
         point = self._watch.stored_point()

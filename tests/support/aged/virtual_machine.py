@@ -19,6 +19,7 @@ from gateway.broker.services import tie_snapshots
 from gateway.broker.services.alarms import channels, survey
 from gateway.broker.services.alarms import service as alarm_service
 from gateway.broker.services.backlog import service as backlog_service
+from gateway.broker.services.facts import feed
 from gateway.broker.services.resend import history_source, rescue
 from gateway.broker.services.series import service as series_service
 from gateway.broker.services.uplink import connect, saved_state
@@ -50,6 +51,7 @@ class VirtualMachine(contextlib.ExitStack):
             (time, "monotonic", lambda: self.uptime_ms / 1000),
             (time, "time_ns", lambda: self.utc_ms * 1_000_000),
             (time, "time", lambda: self.utc_ms / 1000),
+            (time, "thread_time", lambda: 0.0),  # work takes no virtual time
             (time, "sleep", self.sleep),
             (clock, "boot_id", lambda: boot_id),
             (clock, "ntp_synchronised", lambda: self.is_synchronised),
@@ -58,6 +60,7 @@ class VirtualMachine(contextlib.ExitStack):
             (status, "ntp_synchronised", lambda: self.is_synchronised),
             (backlog_service, "in_thread", _at_once),
             (certificate_watch, "in_thread", _at_once),
+            (feed, "in_thread", _at_once),
             (keeper, "in_thread", _at_once),
             (history_source, "in_thread", _at_once),
             (rescue, "in_thread", _at_once),

@@ -64,7 +64,7 @@ class Influx3Mock(ThreadingHTTPServer):
     def _first_version_of(self, line):
         series, _, time = line.split()
         first = self._first_lines.setdefault((series, time, *_KEY.findall(line)), line)
-        self.overwrites += first != line
+        self.overwrites += first != line and not line.startswith(b"forebay_gaps,")  # the manual names that limit
         return first
 
 

@@ -9,8 +9,9 @@ import pytest
 
 from gateway.common.base.output_notes import resent_note
 from gateway.common.settings.groups.output import Outputs
+from gateway.common.status.facts import Complete, pack
 from gateway.connectors.outputs import runner
-from gateway.connectors.outputs.database import Found, RefusedValuesError, UnavailableError
+from gateway.connectors.outputs.database import FactsRefusedError, Found, RefusedValuesError, UnavailableError
 from gateway.connectors.outputs.points import name_of
 from gateway.mqtt.packets import Publish
 from tests.property.uplinks.memory import VirtualLoop
@@ -31,6 +32,7 @@ class Broker:
             "was_failing": False,
         }
         self.losses, self.saves, self.writing, self.assurance = [], 0, None, None
+        self.facts, self.complete_until = [], 0
         self.commits = None  # a list makes each batch wait for a future in it
         self.receive, self.connect, self.ping = self.queue.get, mock.AsyncMock(), mock.Mock()
         self.utc = lambda: T0 + int(1000 * loop.time())
@@ -45,6 +47,10 @@ class Broker:
     async def ask(self, call):
         request = json.loads(json.dumps(call))
         del request["cmd"], request["name"]
+        if "wants_everything" in request:
+            complete = Complete("output:db", self.utc(), self.complete_until, "output:db")
+            facts = [*self.facts, complete] if request["wants_everything"] else [complete]
+            return {"message": pack(facts)[0].decode(), "has_more": False}
         self.last_run["expected"] |= request.get("expected", {})
         self.writing, self.assurance = request.get("writing", self.writing), request.get("assurance", self.assurance)
         self.saves += request.get("must_save", 0)
@@ -84,6 +90,7 @@ class Database:
         self.rows, self.marks, self.receipts, self.table = {}, {}, {}, "first"
         self.outage, self.refuses, self.writes, self.no_mark_reason = "", ("bad", "old"), [], ""
         self.on_write = lambda points, is_resent: None
+        self.facts, self.refuses_facts = [], False
 
     @property
     def names(self):
@@ -130,6 +137,24 @@ class Database:
 
     def has_row(self, point):
         return point in self.rows
+
+    def prepare_facts(self):
+        if self.refuses_facts:
+            raise FactsRefusedError("no rights")
+        return bool(self.table)
+
+    def stored_sources(self, gateway):
+        return ["t"]
+
+    def take_new_sources(self):
+        return []
+
+    def has_facts(self, last):
+        return any(batch.complete == last for batch in self.facts)
+
+    def write_facts(self, batch):
+        self.check()
+        self.facts.append(batch)
 
     def maintain(self):
         return ""

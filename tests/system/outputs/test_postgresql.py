@@ -7,7 +7,16 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from gateway.connectors.outputs.database import LOCKED, Mark, Receipt, RefusedValuesError, UnavailableError
+from gateway.common.status.facts import GAP, Gap
+from gateway.connectors.outputs.database import (
+    LOCKED,
+    FactBatch,
+    Mark,
+    NamedSource,
+    Receipt,
+    RefusedValuesError,
+    UnavailableError,
+)
 from gateway.connectors.outputs.expected import BEGINNING
 from gateway.connectors.outputs.postgresql import schema
 from gateway.connectors.outputs.postgresql.client import PostgreSql
@@ -268,11 +277,16 @@ def test_the_compose_dashboard_works_with_its_read_only_login(postgresql, connec
     steady = point(NOW - 30 * DAY, name="setpoint")
     connect().write([steady, point(), point(NOW + 10**9, "quality=0i"), point(NOW, FIELDS[4], "on")])
     connect("south").write([point()])
+    client = connect()
+    client.prepare_facts()
+    gap = Gap("output:db", 1, 1, GAP, "press", "line/ü", ".*", NOW // 10**6 - 5000, None, "crash", None, False, False)
+    client.write_facts(FactBatch("", [NamedSource("line/ü", "press", "Press 1", "Press shop")], [gap]))
     macros = {
         "${gateway:sqlstring}": "'north'",
-        "${source:sqlstring}": "'line/ü'",
-        "$__timeFilter(time)": "time > now() - interval '1 day'",
-        "$__timeGroupAlias(time, $__interval)": "time",
+        "${machine:sqlstring}": "'press'",
+        "$__timeFrom()": "now() - interval '1 day'",
+        "$__timeTo()": "now() + interval '1 minute'",
+        "$__timeGroupAlias(since, $__interval)": "since",
     }
     found = []
     with postgresql.connect() as grafana:
@@ -282,9 +296,10 @@ def test_the_compose_dashboard_works_with_its_read_only_login(postgresql, connec
                 query = query.replace(macro, text)
             found.append(grafana.execute(query).fetchall())
         assert grafana.execute("SELECT has_table_privilege('forebay_values', 'DELETE')").fetchone() == (False,)
-    gateways, sources, plotted, latest = found
-    assert (gateways, sources) == ([("north",), ("south",)], [("line/ü",)])
-    assert {row[1:] for row in plotted} == {("on", 1), ("speed", 1.5), ("speed", None)}
+    gateways, machines, marks, plotted, latest = found
+    assert (gateways, machines) == ([("north",), ("south",)], [("Press shop / Press 1", "press")])
+    assert [mark[2] for mark in marks] == ["gap: crash"]
+    assert {row[1:] for row in plotted} == {("on", 1), ("setpoint", 1.5), ("speed", 1.5), ("speed", None)}
     assert [row[0] for row in latest] == ["on", "setpoint", "speed"]
 
 

@@ -133,7 +133,7 @@ data.time, tag.gateway, tag.source, tag.name, data.value,
 def test_a_number_in_quotes_has_its_text_and_its_number(postgresql, monkeypatch, layout):
     with monkeypatch.context() as earlier:
         if layout == "old views":
-            earlier.setattr(schema, "_VIEW_COLUMNS", OLD_COLUMNS)
+            earlier.setattr(schema, "VIEW_COLUMNS", OLD_COLUMNS)
         store(postgresql, [point(NOW, QUOTED)], partitioned=layout not in ("single", "moved"))
     if layout == "moved":
         postgresql.query(schema.move_to_partitions(row_of(postgresql)))

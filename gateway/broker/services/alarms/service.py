@@ -16,6 +16,7 @@ from gateway.broker.features.foreign_messages import ForeignPort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.machines.identity import Machines
+from gateway.broker.machines.records import Records
 from gateway.broker.machines.retired_topics import RetiredTopics
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.alarms import collector_queues, faults, foreign_senders, value_marks
@@ -99,6 +100,7 @@ class Alarms(Service):
             context.recorder and self._sources and AddedSources(context, context.recorder, self._sources.takers)
         )
         context.retired_topics = lambda: RetiredTopics(self._added.known.values() if self._added else [])
+        context.machine_records = lambda: self._added.records() if self._added else Records(self._settings.machines, {})
         samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
         self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes, self._machines)
         self._saved_at = self._started_at = turn.now()

@@ -17,19 +17,26 @@ from urllib.parse import urlencode
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
+from gateway.common.status.facts import Complete
 from gateway.connectors.outputs.database import (
     Database,
+    FactBatch,
+    FactsRefusedError,
     Found,
     Mark,
     NoDatabaseError,
     Receipt,
     RefusedValuesError,
+    Source,
     TooLargeError,
     UnavailableError,
     printable_reason,
 )
+from gateway.connectors.outputs.influxdb import facts
 from gateway.connectors.outputs.influxdb.http_requests import Answer, Http
-from gateway.connectors.outputs.points import column_of, time_of
+from gateway.connectors.outputs.new_sources import NewSources
+from gateway.connectors.outputs.points import GATEWAY_TAG, column_of, time_of, unescaped
+from gateway.values.forms import escaped
 
 PROGRESS: Final = "forebay_progress"
 PERIOD_NS: Final = 1800 * 10**9  # for which a dated mark keeps its time; the shortest retention is an hour
@@ -61,11 +68,14 @@ class InfluxDb:
         self._queried_name = row.database  # differs if that is a bucket's id
         self._measurement = row.measurement_name
         self._tags = _common_tags(row.tags, gateway if row.gateway_tag else "")
-        self._start = re.sub(r"[ ,]", r"\\\g<0>", self._measurement).encode() + self._tags
+        self._tags_without_gateway = _common_tags([tag for tag in row.tags if not tag.startswith("gateway=")], "")
+        self._start = re.sub(r"[ ,]", r"\\\g<0>", self._measurement).encode()
+        self._new_sources = NewSources()
         self._is_v3 = row.api_version == 3  # which accepts points beyond its retention, and then hides them
         self._knows_version = self._is_v3
         self._is_dated = self._is_v3
         self._is_cloud = False
+        self._returns_facts = False  # at the last look
 
     def check(self) -> None:
         self._api, self._knows_version = self._row.api_version, self._row.api == 3  # it may be another server now
@@ -93,7 +103,8 @@ class InfluxDb:
         self._http.close()
 
     def write(self, points: Sequence[bytes], receipt: Receipt | None = None, is_resent: bool = False) -> None:
-        lines = self._start.join([b"", *points])
+        lines = self._lines_of(points)
+        self._new_sources.note(self._series_in(points))
         if receipt is None:
             self._post(lines, len(points))
             return
@@ -110,6 +121,20 @@ class InfluxDb:
                 raise
             self._post(lines, 1)
             self.write([], receipt)
+
+    def _lines_of(self, points: Sequence[bytes]) -> bytes:
+        start = self._start + self._tags
+        lines = start.join([b"", *points])
+        if start + GATEWAY_TAG in lines:
+            return b"".join([self._start + self._tags_for(point) + point for point in points])
+        return lines
+
+    def _tags_for(self, point: bytes) -> bytes:
+        return self._tags_without_gateway if point.startswith(GATEWAY_TAG) else self._tags
+
+    def _series_in(self, points: Sequence[bytes]) -> set[bytes]:
+        beginnings = points if self._row.has_fields else {point.partition(b",metric=")[0] + b" " for point in points}
+        return {column_of(beginning)[1] for beginning in beginnings}
 
     def accepts_others(self, stored_point: bytes) -> bool:
         try:
@@ -182,6 +207,62 @@ class InfluxDb:
         if self._is_v3 and self._row.api is None and not self._row.retention_policy:  # a policy needs API 1
             self._api = 3
 
+    # The facts
+
+    def prepare_facts(self) -> bool:
+        return True
+
+    def has_facts(self, last: Complete) -> bool:
+        """A server that has never returned the point may be unable to."""
+        conditions = _conditions_for(f"{self._tags.decode()},writer={escaped(last.writer)}")
+        is_found = bool(self._query_if_possible(facts.stored_complete(conditions, last)))
+        had_returned, self._returns_facts = self._returns_facts, is_found
+        return is_found or not had_returned
+
+    def take_new_sources(self) -> Collection[Source]:
+        return self._new_sources.take()
+
+    def _tags_of_gateway(self, gateway: str) -> str:
+        return f"{self._tags_without_gateway.decode()},gateway={escaped(gateway)}" if gateway else self._tags.decode()
+
+    def _query_if_possible(self, text: str) -> list[dict[str, Any]]:
+        """The facts are written for a login that may not read, too. In the cloud, each query has a price."""
+        with contextlib.suppress(_UnreadableError):
+            return [] if self._is_cloud else self._query(text)
+        return []
+
+    def stored_sources(self, gateway: str) -> Collection[str]:
+        measurement = self._measurement.replace('"', '\\"')
+        conditions = " AND ".join(_conditions_for(self._tags_of_gateway(gateway)))
+        query = f'SHOW TAG VALUES FROM "{measurement}" WITH KEY = topic' + (
+            f" WHERE {conditions}" if conditions else ""
+        )
+        return [unescaped(row["value"]) for row in self._query_if_possible(query) if isinstance(row.get("value"), str)]
+
+    def write_facts(self, batch: FactBatch) -> None:
+        tags, now_ns = self._tags_of_gateway(batch.gateway), time.time_ns()
+        lines = [facts.machine_line(tags, named, now_ns) for named in batch.sources]
+        lines += [facts.gap_line(tags, gap) for gap in batch.gaps]
+        if (sweep := batch.sweep) is not None:
+            self._post_facts(lines)
+            conditions = _conditions_for(f"{tags},writer={escaped(sweep.writer)}")
+            outdated = self._query_if_possible(facts.outdated_gaps(conditions, sweep, not batch.gateway))
+            lines = [facts.swept_line(tags, sweep, stored) for stored in outdated]
+        self._post_facts(lines)
+        if batch.complete is not None:
+            self._post_facts([facts.complete_line(tags, batch.complete, can_replace=not self._is_v3)])
+
+    def _post_facts(self, lines: list[str]) -> None:
+        """A gap may be older than the retention. Some servers then refuse the other lines too."""
+        try:
+            if lines:
+                self._post("".join(lines).encode(errors="replace"), len(lines))
+        except RefusedValuesError as error:
+            if not error.is_too_old:
+                raise FactsRefusedError(str(error)) from None
+            if not error.count:
+                self._post_facts([line for at, line in enumerate(lines) if error.named and at not in error.named])
+
     # The progress mark
 
     def write_mark(self, writer: str, mark: Mark) -> None:
@@ -238,10 +319,7 @@ class InfluxDb:
 
     def has_row(self, point: bytes) -> bool:
         first_field, tags = column_of(point)
-        conditions = [f"time = {time_of(point)}"]
-        for key, escaped in _TAG.findall((self._tags + tags).decode()):
-            value = escaped.replace("\\", "").replace("'", "\\'")  # a tag has no backslash of its own
-            conditions.append(f"\"{key}\" = '{value}'")
+        conditions = [f"time = {time_of(point)}", *_conditions_for((self._tags_for(point) + tags).decode())]
         measurement = self._measurement.replace('"', '\\"')
         fields = '"' + first_field.decode().replace("\\", "") + '"' if self._row.has_fields else "quality, error"
         return bool(self._query(f'SELECT {fields} FROM "{measurement}" WHERE {" AND ".join(conditions)} LIMIT 1'))
@@ -299,6 +377,14 @@ def _write_path(row: OutputRow, api: int) -> str:
         return "/api/v2/write?" + urlencode({**organisation, "bucket": row.database, "precision": "ns"})
     policy = {"rp": row.retention_policy} if row.retention_policy else {}
     return "/write?" + urlencode({"db": row.database, **policy})
+
+
+def _conditions_for(tags: str) -> list[str]:
+    conditions = []
+    for key, written in _TAG.findall(tags):
+        value = written.replace("\\", "").replace("'", "\\'")  # a tag has no backslash of its own
+        conditions.append(f"\"{key}\" = '{value}'")
+    return conditions
 
 
 def _common_tags(fixed_tags: Sequence[str], gateway: str) -> bytes:

@@ -10,19 +10,25 @@ import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
+from gateway.common.status.facts import Complete
 from gateway.connectors.outputs.database import (
     LOCKED,
     Database,
+    FactBatch,
     Found,
     Mark,
     Receipt,
     RefusedValuesError,
+    Source,
     UnavailableError,
     printable_reason,
 )
+from gateway.connectors.outputs.new_sources import NewSources
 from gateway.connectors.outputs.points import time_of
 from gateway.connectors.outputs.postgresql import schema
 from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session, Statement
+from gateway.connectors.outputs.postgresql.facts import FactTables
+from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import DAY_MS, Rows
 from gateway.connectors.outputs.postgresql.statements import ABOUT_VALUES, LOCK_NOT_AVAILABLE, TYPES, Statements
 
@@ -86,8 +92,10 @@ class PostgreSql:
 
     def __init__(self, row: OutputRow, gateway: str) -> None:
         self._row, self._gateway = row, gateway
-        self._session, self._names = Session(row), schema.Names(row.table)
+        self._session, self._names = Session(row), Names(row.table)
         self._statements = Statements(self._names, row.partitioned)
+        self._facts = FactTables(self._session, self._names, gateway, self._advice())
+        self._new_sources = NewSources()
         self._identity = ""
         self._inspected_server = ""  # its start time
         self._tells_timeline = True
@@ -312,6 +320,8 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     def _run_with_tags(self, rows: Rows, *statements: Statement) -> None:
         """Send the tags only if one is missing. The server decides that, so a restore outdates no cache."""
         [(is_stored,)] = self._session.run(SHORT_LOCK_WAIT, *statements)
+        if not is_stored or not self._statements.is_partitioned:
+            self._new_sources.note(rows.series())
         if not is_stored:
             [(is_stored,)] = self._session.run(*self._tags_of(rows), SHORT_LOCK_WAIT, *statements)
         if not is_stored:
@@ -319,9 +329,10 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
 
     def _write_one_by_one(self, rows: Rows, receipt: Receipt | None) -> list[str | None]:
         """Return why each row was refused, or None."""
-        given = "SELECT set_config('forebay.gateway', %s, true) = set_config('forebay.rows', %s, true)"
+        self._new_sources.note(rows.series())
+        given = "SELECT set_config('forebay.rows', %s, true) IS NULL"
         [(reasons,)] = self._session.run(
-            (given, [self._gateway, rows.each_encoded(TYPES)]),
+            (given, [rows.each_encoded(TYPES)]),
             self._write_of(Rows([], self._gateway), receipt),  # first, to wait for a lock on the whole table
             (self._statements.write_each(), None),
             ("SELECT current_setting('forebay.reasons')::text[]", None),
@@ -344,7 +355,7 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
                 return True
 
     def _parameters(self, rows: Rows) -> dict[str, object]:
-        return {"gateway": self._gateway, "count": len(rows), **rows.arrays(self._statements.columns)}
+        return {"count": len(rows), **rows.arrays(self._statements.columns)}
 
     def _write_of(self, rows: Rows, receipt: Receipt | None, may_exist: bool = True) -> Statement:
         parameters = self._parameters(rows)
@@ -355,12 +366,33 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     def _tags_of(self, rows: Rows) -> list[Statement]:
         if not self._statements.is_partitioned:
             return []
-        return [(self._statements.add_tags(), {"gateway": self._gateway, **rows.tag_arrays()})]
+        return [(self._statements.add_tags(), rows.tag_arrays())]
 
     def _find_of(self, rows: Rows, must_be_equal: bool) -> Statement:
         times = rows.times_ms()
         period = {"first": _moment(min(times)), "last": _moment(max(times))}
         return self._statements.find(must_be_equal), self._parameters(rows) | period
+
+    # The facts
+
+    def prepare_facts(self) -> bool:
+        with self._connected():
+            return self._facts.prepare()
+
+    def stored_sources(self, gateway: str) -> Collection[str]:
+        with self._connected():
+            return self._facts.sources(gateway, bool(self._read_catalogue().is_partitioned))
+
+    def take_new_sources(self) -> Collection[Source]:
+        return self._new_sources.take()
+
+    def has_facts(self, last: Complete) -> bool:
+        with self._connected():
+            return self._facts.has(last)
+
+    def write_facts(self, batch: FactBatch) -> None:
+        with self._connected():
+            self._facts.write(batch)
 
     # The progress mark
 

@@ -129,6 +129,9 @@ class Session:
             self._connection.close()
         self._connection = None
 
+    def is_broken(self) -> bool:
+        return self._connection is None or self._connection.closed
+
     def reason_of(self, error: psycopg.Error) -> str:
         return printable_reason(error.diag.message_primary or str(error), self._row)
 

@@ -7,48 +7,20 @@ the name and the columns of the single table. The view takes INSERT, UPDATE and 
 ``part`` numbers the pieces of a long text from 1, and is otherwise 0.
 """
 
-import zlib
-from typing import Final, final
+from typing import Final
 
 from gateway.common.settings.groups.output import OutputRow
+from gateway.connectors.outputs.postgresql.fact_schema import add_facts, grant_facts
+from gateway.connectors.outputs.postgresql.names import Names, quoted, quoted_table
+from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, VIEW_COLUMNS
 
 KEY: Final = "source, name, time, tie, part, gateway"  # a hypertable's unique key must include the time
 CROWDED_ROWS: Final = 2**14  # so many give any month a partition of its own
 PARTITIONS_MAX: Final = 300  # from then on, only recent months get one
-_STEM_CHARS_MAX: Final = 48  # PostgreSQL cuts a name off after 63
-_VIEW_COLUMNS: Final = """\
-data.time, tag.gateway, tag.source, tag.name, data.value,
-    CASE WHEN data.value IS NOT NULL AND left(data.value_text, 1) <> ' ' THEN data.value_text::numeric END
-        AS value_integer, data.value_bool,
-    CASE WHEN data.value IS NULL THEN data.value_text
-        WHEN left(data.value_text, 1) = ' ' THEN substr(data.value_text, 2) END AS value_text, data.quality,
-    CASE WHEN data.quality IS NOT NULL THEN nullif(coalesce(data.note, tag.unit), '') END AS unit,
-    CASE WHEN data.quality IS NULL THEN data.note END AS error, data.tie, tag.part"""
-_VIEW_COLUMN_COUNT: Final = 13
-
-
-@final
-class Names:
-    """The quoted names of all that belongs to the table ``[SCHEMA.]TABLE``."""
-
-    def __init__(self, table: str) -> None:
-        schema, dot, self.stem = table.rpartition(".")
-        if len(self.stem) > _STEM_CHARS_MAX:
-            self.stem = f"{self.stem[: _STEM_CHARS_MAX - 8]}{zlib.crc32(self.stem.encode()):08x}"
-        self._prefix = schema + dot + self.stem
-        self.values = quoted_table(table)
-        self.tags, self.data, self.last = self._own("tags"), self._own("data"), self._own("last")
-        self.other = self._own("data_other")  # the partition for times that have no month of their own
-        self.progress, self.old = self._own("progress"), self._own("old")
-        self.add_month, self.expire = self._own("add_month"), self._own("expire")
-        self.write_row = self._own("write_row")  # the function of the view's trigger
-
-    def _own(self, suffix: str) -> str:
-        return quoted_table(f"{self._prefix}_{suffix}")
 
 
 def create_table(table: str) -> str:
-    index = _quoted(table.rpartition(".")[2][:58] + "_time")
+    index = quoted(table.rpartition(".")[2][:58] + "_time")
     return f"""\
 CREATE TABLE IF NOT EXISTS {quoted_table(table)} (
     time          timestamptz NOT NULL,
@@ -154,13 +126,13 @@ EXECUTE (SELECT format('ALTER TABLE %s REPLICA IDENTITY USING INDEX %I', indreli
 def _views(names: Names) -> str:
     return f"""\
 CREATE OR REPLACE VIEW {names.values} AS
-SELECT {_VIEW_COLUMNS}
+SELECT {VIEW_COLUMNS}
 FROM {names.data} AS data JOIN {names.tags} AS tag ON tag.id = data.tag_id;
 -- Older partitions are read only for a tag without a recent value. A time in the future would stay the last for ever.
 -- Each part of a long text is a tag, so the rank leaves out the parts of earlier texts.
 CREATE OR REPLACE VIEW {names.last} AS
 SELECT time, gateway, source, name, value, value_integer, value_bool, value_text, quality, unit, error, tie, part FROM (
-SELECT {_VIEW_COLUMNS},
+SELECT {VIEW_COLUMNS},
     rank() OVER (PARTITION BY gateway, source, name ORDER BY time > now() + interval '1 day', time DESC, tie DESC)
 FROM {names.tags} AS tag, LATERAL (
     (SELECT * FROM {names.data} WHERE tag_id = tag.id
@@ -184,7 +156,7 @@ CREATE OR REPLACE RULE delete_rows AS ON DELETE TO {names.values} DO INSTEAD
 DELETE FROM {names.data} AS data USING {names.tags} AS tag
 WHERE (tag.gateway, tag.source, tag.name, tag.part) = (old.gateway, old.source, old.name, old.part)
     AND (data.tag_id, data.time, data.tie) = (tag.id, old.time, old.tie)
-RETURNING {_VIEW_COLUMNS};
+RETURNING {VIEW_COLUMNS};
 DO $$ DECLARE
     home text := (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = '{names.data}'::regclass);
     owner text := (SELECT relowner::regrole FROM pg_class WHERE oid = '{names.values}'::regclass);
@@ -250,7 +222,7 @@ def upgrade_view(names: Names) -> str:
 
     The login must own the views. Those to which somebody has added a trigger, a rule or a column are left as they are.
     """
-    is_unchanged = f"""relkind = 'v' AND relnatts = {_VIEW_COLUMN_COUNT}
+    is_unchanged = f"""relkind = 'v' AND relnatts = {len(VALUE_COLUMNS)}
         AND pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'CREATE')
         AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = named.oid AND tgname <> 'write_row')
         AND NOT EXISTS (SELECT FROM pg_rewrite
@@ -330,7 +302,7 @@ REVOKE ALL ON FUNCTION {names.add_month}, {names.expire} FROM PUBLIC;
 
 
 def _grants(names: Names, row: OutputRow) -> str:
-    login = _quoted(row.login)
+    login = quoted(row.login)
     functions = f"{names.add_month}, {names.expire}" if row.retention else names.add_month
     return f"""\
 GRANT SELECT, INSERT, UPDATE ON {names.tags}, {names.data} TO {login};
@@ -340,24 +312,25 @@ GRANT EXECUTE ON FUNCTION {functions} TO {login};
 
 
 def _progress_with_grant(names: Names, row: OutputRow) -> str:
-    login, schema = _quoted(row.login), row.table.rpartition(".")[0]
-    usage = f"GRANT USAGE ON SCHEMA {_quoted(schema)} TO {login};\n" if schema else ""
+    login, schema = quoted(row.login), row.table.rpartition(".")[0]
+    usage = f"GRANT USAGE ON SCHEMA {quoted(schema)} TO {login};\n" if schema else ""
     return f"{create_progress(names)}GRANT SELECT, INSERT, UPDATE ON {names.progress} TO {login};\n{usage}"
 
 
 def for_administrator(row: OutputRow) -> str:
     """Return the SQL that prepares the database for a user who may not create tables. It keeps an existing table."""
     names = Names(row.table)
-    grant = f"GRANT SELECT, INSERT, UPDATE ON {names.values} TO {_quoted(row.login)};\n"
+    grant = f"GRANT SELECT, INSERT, UPDATE ON {names.values} TO {quoted(row.login)};\n"
+    facts = add_facts(names) + grant_facts(names, quoted(row.login))
     if not row.partitioned:
-        return create_table(row.table) + grant + _progress_with_grant(names, row)
+        return create_table(row.table) + grant + _progress_with_grant(names, row) + facts
     return f"""\
 DO $layout$ BEGIN
 IF (SELECT relkind <> 'v' FROM pg_class WHERE oid = to_regclass('{names.values}')) THEN
     {grant}    RETURN;
 END IF;
 {create_partitioned(names)}{_grants(names, row)}END $layout$;
-{_progress_with_grant(names, row)}"""
+{_progress_with_grant(names, row)}{facts}"""
 
 
 def move_to_partitions(row: OutputRow) -> str:
@@ -387,7 +360,7 @@ DO $$ DECLARE login text; privilege text; BEGIN
     LOOP
         EXECUTE format('GRANT %s ON {names.values} TO %s', privilege, login);
         IF privilege = 'SELECT' THEN
-            EXECUTE format('GRANT SELECT ON {names.last} TO %s', login);
+            EXECUTE format('GRANT SELECT ON {names.last}, {names.tags}, {names.data} TO %s', login);
         END IF;
     END LOOP;
 END $$;
@@ -402,7 +375,8 @@ FROM {names.old} AS old GROUP BY gateway, source, name, part;
 INSERT INTO {names.data}
 SELECT time, tag.id, value, tie, quality, value_bool, {text_of("old")}, {note_of("old")}
 FROM {names.old} AS old JOIN {names.tags} AS tag USING (gateway, source, name, part);
-COMMIT;
+RESET ROLE;
+{add_facts(names)}{grant_facts(names, quoted(row.login))}COMMIT;
 ANALYZE {names.tags}, {names.data};
 """
 
@@ -424,11 +398,3 @@ def text_of(given: str) -> str:
 def note_of(given: str) -> str:
     """Return the expression for the column ``note``, from a row with a unit and an error, and its ``tag``."""
     return f"coalesce({given}.error, nullif(coalesce({given}.unit, ''), coalesce(tag.unit, '')))"
-
-
-def quoted_table(table: str) -> str:
-    return ".".join(map(_quoted, table.split(".")))
-
-
-def _quoted(identifier: str) -> str:
-    return '"' + identifier.replace('"', '""') + '"'

@@ -3,12 +3,14 @@
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.connectors.outputs.postgresql.schema import KEY, Names, note_of, text_of
+from gateway.connectors.outputs.postgresql.names import Names
+from gateway.connectors.outputs.postgresql.schema import KEY, note_of, text_of
 
 LOCK_NOT_AVAILABLE: Final = "55P03"  # this SQLSTATE stands in place of the reason of a row that has met a lock
 TYPES: Final = {
     "ns": "bigint",
     "tag_id": "bigint",
+    "gateway": "text",
     "source": "text",
     "name": "text",
     "part": "integer",
@@ -23,7 +25,7 @@ TYPES: Final = {
 # Classes of SQLSTATE: data exceptions, constraints, a view's check option, limits of a row, and errors from triggers
 ABOUT_VALUES: Final = ("22", "23", "44", "54", "P0")
 _READING: Final = ("value", "value_integer", "value_bool", "value_text", "quality", "unit", "error")
-_TAG: Final = ("tag_id", "source", "name", "part", "unit")
+_TAG: Final = ("tag_id", "gateway", "source", "name", "part", "unit")
 _TIME: Final = "timestamptz 'epoch' + ns / 1000000 * interval '1 millisecond' AS time, mod(ns, 1000000)::integer AS tie"
 
 
@@ -38,7 +40,7 @@ def _of(table: str, columns: str) -> str:
 
 @final
 class Statements:
-    """Each takes the parameter ``gateway``, and one array for each of ``columns``."""
+    """Each takes one array for each of ``columns``."""
 
     def __init__(self, names: Names, is_partitioned: bool) -> None:
         self.is_partitioned = is_partitioned
@@ -49,14 +51,14 @@ class Statements:
             self._table, self._key = names.data, "tag_id, time, tie"
             self._reading = "value, quality, value_bool, value_text, note"
         else:
-            self.columns = ("ns", "source", "name", "part", *_READING)
+            self.columns = ("ns", "gateway", "source", "name", "part", *_READING)
             self._table, self._key, self._reading = names.values, KEY, ", ".join(_READING)
         self._given = _unnest(self.columns)
 
-    def _rows(self, given: str, gateway: str = "%(gateway)s::text", more: str = "") -> str:
+    def _rows(self, given: str, more: str = "") -> str:
         """Select the rows as the table stores them. One whose tag is not stored yet is left out."""
         if not self.is_partitioned:
-            return f"SELECT {_TIME}, {gateway} AS gateway, source, name, part, {self._reading}{more} FROM {given}"
+            return f"SELECT {_TIME}, gateway, source, name, part, {self._reading}{more} FROM {given}"
         return f"""\
 SELECT {_TIME}, tag_id, value, quality, value_bool,
     {text_of("given")} AS value_text, {note_of("given")} AS note{more}
@@ -87,11 +89,11 @@ WITH batch AS ({self._rows(self._given)}), whole AS (SELECT count(*) = %(count)s
 written AS ({self._insert("batch WHERE (TABLE whole)", may_exist)}){receipt if has_receipt else ""}
 TABLE whole"""
 
-    def add_tags(self, given: str = _unnest(_TAG), gateway: str = "%(gateway)s::text") -> str:
+    def add_tags(self, given: str = _unnest(_TAG)) -> str:
         """The order keeps two connections from waiting for each other."""
         return f"""\
 INSERT INTO {self._names.tags} (id, gateway, source, name, part, unit)
-SELECT tag_id, {gateway}, source, name, part, unit FROM {given} ORDER BY tag_id ON CONFLICT (id) DO NOTHING"""
+SELECT tag_id, gateway, source, name, part, unit FROM {given} ORDER BY tag_id ON CONFLICT (id) DO NOTHING"""
 
     def find(self, must_be_equal: bool) -> str:
         """Return the indexes of the stored rows. The times ``first`` and ``last`` keep other partitions out of it.
@@ -111,12 +113,12 @@ FROM ({self._rows(given, more=", index")} OFFSET 0) AS batch, LATERAL (
     def write_each(self) -> str:
         """Store the rows one by one. The errors are caught on the server, so none reaches its log.
 
-        A block has no parameters, so it reads the settings ``forebay.gateway`` and ``forebay.rows``, which has all of
-        TYPES. It sets ``forebay.reasons`` to an array with a null for each stored row. After a row has met
+        A block has no parameters, so it reads the setting ``forebay.rows``, which has all of TYPES.
+        It sets ``forebay.reasons`` to an array with a null for each stored row. After a row has met
         a lock, the others of its day are not tried, since each would wait too.
         """
         cells = ", ".join(f"cells[{at}]::{kind} AS {name}" for at, (name, kind) in enumerate(TYPES.items(), 1))
-        given, gateway = f"(SELECT {cells}) AS given", "current_setting('forebay.gateway')"
+        given = f"(SELECT {cells}) AS given"
         return f"""\
 DO $$ #variable_conflict use_variable
 DECLARE encoded text; cells text[]; reasons text[] := '{{}}'; day bigint; locked_days bigint[] := '{{}}';
@@ -131,8 +133,8 @@ BEGIN
                 reasons := array_append(reasons, '{LOCK_NOT_AVAILABLE}');
                 CONTINUE;
             END IF;
-            {self.add_tags(given, gateway) if self.is_partitioned else "NULL"};
-            {self._insert(f"({self._rows(given, gateway)}) AS batch")};
+            {self.add_tags(given) if self.is_partitioned else "NULL"};
+            {self._insert(f"({self._rows(given)}) AS batch")};
             reasons := array_append(reasons, NULL);
         EXCEPTION WHEN lock_not_available THEN
             locked_days := array_append(locked_days, day);

@@ -21,7 +21,9 @@ def database(monkeypatch):
 
 
 def writer_of(database):
-    return Writer(database, Mock(before_write=AsyncMock(), receipt=lambda: contextlib.nullcontext("receipt")))
+    return Writer(
+        database, Mock(before_write=AsyncMock(), receipt=lambda: contextlib.nullcontext("receipt")), AsyncMock()
+    )
 
 
 @pytest.mark.parametrize(("has_stored_others", "again"), [(True, []), (False, [call([b"c"], None, True)])])

@@ -28,13 +28,13 @@ def test_names_survive_and_all_fields_are_known(topic, name, reading, unit):
     value = value_of(name, reading, T, GOOD, unit)
     first, second = points_of(as_lines(topic, [value, value], 1))
     assert first == second
-    assert series_of(FIELDS.fullmatch(first)["tags"]) == (topic, value.name, 0)
+    assert series_of(FIELDS.fullmatch(first)["tags"]) == (topic, value.name, 0, "")
     assert "\0" not in "".join(arrays_of([first, second]))
 
 
 def test_a_long_or_unreadable_payload_has_a_row_for_each_part():
     points = points_of(forms.unread_lines("t", b"x" * (forms.PART_CHARS + 1), 'no "JSON"', T, 7))
-    times, _, sources, names, parts, *_, errors = arrays_of(points)
+    times, _, _, sources, names, parts, *_, errors = arrays_of(points)
     assert (times, sources, names, parts) == (f"{{{T}000007,{T}000007}}", '{"t","t"}', '{"",""}', "{1,2}")
     assert errors == r'{"no \"JSON\"","no \"JSON\""}'
 

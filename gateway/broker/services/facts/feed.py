@@ -1,0 +1,126 @@
+"""The facts for one destination, as changes since it last asked."""
+
+import base64
+import time
+from collections.abc import Awaitable, Callable
+from typing import Final, final
+
+from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.report.ledger import Ledger
+from gateway.broker.report.ledger_writer import KEEP_MS
+from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.recorder import Recorder
+from gateway.broker.report.state import Destination
+from gateway.broker.report.summary import summarize
+from gateway.broker.services.base import Context
+from gateway.broker.services.facts import gaps, waiting
+from gateway.common.settings.table import Settings
+from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep
+from gateway.common.status.report import Report
+from gateway.common.util.threads import in_thread
+
+PERIOD_MS: Final = KEEP_MS - 86_400_000  # a longer one would have a gap for the records that have expired
+REPORT_AGE_MS: Final = 60_000  # after which the report is built again, even if no record seems to have changed
+REPORT_SHARE: Final = 0.02  # of the time, at most, for building it
+MACHINES_AGE_MS: Final = 3_600_000  # after which all are told again, since a retention may delete them
+
+
+def _fingerprint(ledger: Ledger, destination: Destination) -> int:
+    """Return a number that changes with the gaps and interruptions, but not with each delivered message."""
+    state, archive = ledger.state, ledger.archive
+    recorded = ([row.number for row in archive.rows], archive.recent.intervals, ledger.pending.intervals)
+    lasting = (state.lapses, state.offline, ledger.port.state.cut_off, state.stops, destination.missing)
+    return hash(repr((recorded, lasting, ledger.closures.rows())))
+
+
+def _timed_report(stored: Stored, query: Query) -> tuple[Report, float]:
+    """Also return the CPU time that it took, in ms."""
+    began = time.thread_time()
+    return summarize(stored, query), 1000 * (time.thread_time() - began)
+
+
+@final
+class Feed:
+    """``writer`` is the client id of the destination's queue. One task at a time may call ``changes``."""
+
+    def __init__(
+        self,
+        context: Context,
+        writer: str,
+        settings: Callable[[], Settings],
+        machines: Callable[[], Awaitable[dict[str, Machine]]],
+    ) -> None:
+        self._context, self._writer, self._settings, self._machines = context, writer, settings, machines
+        self._told_machines: dict[str, Machine] = {}
+        self._told_gaps: set[Gap] | None = None
+        self._fingerprint: tuple[int, int] | None = None  # of the records and the machines behind the told gaps
+        self._until = self._as_of = 0  # as last told
+        self._machines_due = self._report_due = self._report_allowed = 0  # monotonic ms
+
+    def restart(self) -> None:
+        """Tell everything again, because the receiver may lack some of it."""
+        self._told_gaps = self._fingerprint = None
+        self._machines_due = self._report_allowed = 0
+
+    async def changes(self, lost_since: int | None = None) -> list[Fact]:
+        """The last fact is a ``Complete``. ``lost_since`` is the beginning of rows that are being repaired."""
+        machines, recorder = await self._machines(), self._context.recorder
+        facts: list[Fact] = [*self._changed_machines(machines)]
+        if recorder is None:
+            return facts
+        known = recorder.ledger.destinations.by_sid.values()
+        destination = next((one for one in known if one.name == self._writer), None)
+        if destination is None:
+            return facts
+        query = self._query()
+        # The queue is read before the records, so a message that leaves it for a gap is in one of the two.
+        resends = self._context.turn.router.port(ResendPort)
+        until = waiting.delivered_until(recorder, resends, destination, query)
+        recorder.collect()
+        self._as_of = max(self._context.utc(), 1) + (self._context.utc() == self._as_of)
+        fingerprint, now = (_fingerprint(recorder.ledger, destination), id(machines)), self._context.turn.now()
+        if fingerprint != self._fingerprint or now >= self._report_due:
+            if now >= self._report_allowed:
+                facts += await self._changed_gaps(recorder, query)
+                self._fingerprint = fingerprint
+            else:
+                until = min(until, self._until)
+        self._until = until if lost_since is None else min(until, max(lost_since - 1, 0))
+        settings = self._settings()
+        writers = {self._writer, *(row.client_id for row in settings.output)}
+        writers.update(one.name for one in known if one.declared)
+        return [*facts, Complete(self._writer, self._as_of, self._until, "\n".join(sorted(writers)))]
+
+    def _changed_machines(self, machines: dict[str, Machine]) -> list[Machine]:
+        told, self._told_machines = self._told_machines, machines
+        now = self._context.turn.now()
+        is_all_due = now >= self._machines_due
+        if is_all_due:
+            self._machines_due = now + MACHINES_AGE_MS
+        elif told is machines:
+            return []
+        withdrawn = [Machine(filter, "", "", "") for filter in told.keys() - machines.keys()]
+        return withdrawn + [
+            machine for machine in machines.values() if is_all_due or told.get(machine.filter) != machine
+        ]
+
+    def _query(self) -> Query:
+        settings = self._settings()
+        inputs = settings.machines.inputs()
+        return Query(
+            first=max(self._context.utc() - PERIOD_MS, 0),
+            destination=self._writer,
+            decoded_prefix=settings.decoded_prefix,
+            clip=True,
+            working_hours=tuple((row.topic, row.source.hours) for row in inputs if row.source.hours is not None),
+        )
+
+    async def _changed_gaps(self, recorder: Recorder, query: Query) -> list[Gap | Sweep]:
+        live = recorder.snapshot()
+        stored = Stored({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
+        report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
+        now = self._context.turn.now()
+        self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
+        found = gaps.gaps_in(report, self._writer, self._context.machine_records(), query.decoded_prefix)
+        told, self._told_gaps = self._told_gaps, found
+        return gaps.changes(told, found, Sweep(self._writer, self._as_of, report["from"], report["from"]))

@@ -1,0 +1,94 @@
+"""The gaps and interruptions of one destination as facts, and what has changed among them."""
+
+import zlib
+from collections import Counter
+from collections.abc import Iterator
+from functools import cache
+from typing import Final
+
+from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
+from gateway.broker.machines.records import Records
+from gateway.broker.machines.sources import ANY, of_node
+from gateway.broker.report.period_records import PADDING_MS
+from gateway.broker.services.facts.stored_sources import pattern_for
+from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep
+from gateway.common.status.report import FilledRow, GapRow, InterruptionRow, Report
+
+MACHINES_MAX: Final = 50  # a gap of more has one row, without a machine
+
+
+def gaps_in(report: Report, writer: str, records: Records, decoded_prefix: str) -> set[Gap]:
+    """Return them without ``as_of``, so that they can be compared with earlier ones. A gap that grows keeps its id."""
+    found = set()
+    alike: Counter[object] = Counter()
+    for gap in _without_ids(report, writer, records, decoded_prefix):
+        key = (gap.kind, gap.machine, gap.topic, gap.since, gap.cause, gap.is_filled)
+        alike[key] += 1
+        found.add(gap._replace(id=zlib.crc32(repr((key, alike[key])).encode())))
+    return found
+
+
+def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: str) -> Iterator[Gap]:
+    common_names = records.common_names()
+    moved_parts = [owned.part for owned in records.owned_around(ANY) if owned.part.series]
+
+    @cache
+    def machines_of(source: str) -> list[str]:
+        is_node = records.names.has_node(of_node(source))
+        names = {
+            common_names.get(name, name) for name in records.names.names_of(of_node(source) if is_node else source)
+        }
+        return sorted(names) if 0 < len(names) <= MACHINES_MAX else [""]
+
+    @cache
+    def pattern_of(source: str) -> str:
+        if source.startswith(UNKNOWN_TOPIC):
+            return pattern_for([ANY], (), decoded_prefix)
+        may_be_node = source.count("/") == 1 and "#" not in source and "+" not in source  # shown as GROUP/NODE
+        return pattern_for([source, of_node(source)] if may_be_node else [source], moved_parts, decoded_prefix)
+
+    def for_each_machine(row: GapRow | FilledRow | InterruptionRow, kind: str, has_ended: bool) -> Iterator[Gap]:
+        is_of_service = row.get("destination") not in (None, writer)  # which publishes other topics than it reads
+        for machine in machines_of(row["source"]):
+            yield Gap(
+                writer=writer,
+                as_of=0,
+                id=0,
+                kind=kind,
+                machine=machine,
+                topic=row["source"],
+                source_pattern=pattern_of(ANY if is_of_service else row["source"]),
+                since=row["from"],
+                until=row["to"] if has_ended else None,
+                cause=row["cause"],
+                messages=None,
+                is_filled=False,
+                is_planned=bool(row.get("planned")),
+            )
+
+    for gap in report["gaps"]:
+        lasts = gap["messages"] is None and gap["to"] - PADDING_MS == report["to"]
+        yield from (fact._replace(messages=gap["messages"]) for fact in for_each_machine(gap, GAP, not lasts))
+    for filled in report.get("filled", ()):
+        facts = for_each_machine(filled, GAP, has_ended=True)
+        yield from (fact._replace(messages=filled["messages"], is_filled=True) for fact in facts)
+    for interruption in report["interruptions"]:
+        yield from for_each_machine(interruption, INTERRUPTION, not interruption["ongoing"])
+
+
+def changes(told: set[Gap] | None, gaps: set[Gap], everything: Sweep) -> list[Gap | Sweep]:
+    """Return what turns ``told`` into ``gaps``. ``everything`` begins where the records do; older gaps stay stored."""
+
+    def end_of(gap: Gap) -> int:
+        return everything.as_of if gap.until is None else gap.until
+
+    if told is None:
+        sweep: Sweep | None = everything
+    else:
+        ends = [end_of(gap) for gap in told - gaps if end_of(gap) >= everything.since]
+        sweep = everything._replace(since=min(ends)) if ends else None
+    due = gaps - (told or set())
+    if sweep is not None:
+        due |= {gap for gap in gaps if end_of(gap) >= sweep.since}
+    dated = [gap._replace(as_of=everything.as_of) for gap in sorted(due, key=lambda gap: gap.since)]
+    return [*dated, sweep] if sweep is not None else [*dated]

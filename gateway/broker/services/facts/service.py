@@ -1,0 +1,80 @@
+"""Keep a feed of facts for each destination, and answer the processes of the outputs."""
+
+import asyncio
+from collections import deque
+from typing import Final, final
+
+from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.machines.records import Records
+from gateway.broker.net.control import CommandError
+from gateway.broker.services.base import Context, Request, Service
+from gateway.broker.services.facts.feed import Feed
+from gateway.broker.services.facts.plant import machines_by_filter
+from gateway.common.base.destinations import output_id
+from gateway.common.control.results import OutputFacts
+from gateway.common.settings.table import Settings
+from gateway.common.status.facts import Machine, pack
+from gateway.common.status.outputs import OutputStatus
+
+_NO_FACTS: Final[OutputFacts] = {"message": "[]", "has_more": False}
+
+
+@final
+class Facts(Service):
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        self._settings = settings
+        self._feeds: dict[str, Feed] = {}  # by the client id of the queue
+        self._unsent: dict[str, deque[bytes]] = {}  # likewise; the rest of a long answer
+        self._machines: dict[str, Machine] = {}
+        self._records: Records | None = None  # from which those were taken
+
+    def configure(self, settings: Settings) -> None:
+        self._settings, self._records = settings, None
+        for writer in [
+            writer for writer in self._feeds if not self.context.turn.router.port(ResendPort).has_queue(writer)
+        ]:
+            del self._feeds[writer]
+            self._unsent.pop(writer, None)
+
+    def feed(self, writer: str) -> Feed:
+        if writer not in self._feeds:
+            self._feeds[writer] = Feed(self.context, writer, lambda: self._settings, self._present_machines)
+        return self._feeds[writer]
+
+    async def _present_machines(self) -> dict[str, Machine]:
+        """Return the same object for as long as nothing changes."""
+        records = self.context.machine_records()
+        if records is not self._records:
+            found = await machines_by_filter(records, self._settings.decoded_prefix)
+            self._records = records
+            if found != self._machines:
+                self._machines = found
+        return self._machines
+
+    def command(self, name: str, request: Request) -> "asyncio.Task[OutputFacts]":
+        if all(row.name != request.get("name") for row in self._settings.output):
+            raise CommandError(f"{name}: there is no such output")
+        return asyncio.create_task(self._next_message(request))
+
+    async def _next_message(self, request: Request) -> OutputFacts:
+        writer = output_id(request["name"])
+        feed, unsent = self.feed(writer), self._unsent.setdefault(writer, deque())
+        if request.get("wants_everything"):
+            feed.restart()
+            unsent.clear()
+        if not unsent:
+            try:
+                unsent += pack(await feed.changes(self._lost_since(request)))
+            except Exception as error:  # the values must not wait for the facts
+                self.context.log.defect("facts", error)
+                feed.restart()
+        if not unsent:
+            return _NO_FACTS
+        return {"message": unsent.popleft().decode(), "has_more": bool(unsent)}
+
+    def _lost_since(self, request: Request) -> int | None:
+        """Return from when an output's database lacks rows that a repair writes again; 0 = that is not known."""
+        outputs: list[OutputStatus] = self.context.service_status("outputs")
+        since = next((row.get("repairing_since") for row in outputs if row["name"] == request["name"]), None)
+        return 0 if since is None and request.get("is_repairing") else since

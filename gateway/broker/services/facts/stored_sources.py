@@ -1,0 +1,31 @@
+"""Translate the topics that machines publish into the sources under which a database has their values."""
+
+import re
+from collections.abc import Iterable
+
+from gateway.broker.machines.sources import ANY, SPARKPLUG
+from gateway.common.base.topics import overlap
+from gateway.common.settings.groups.source_parts import Part
+
+
+def with_decoded(filter: str, decoded_prefix: str) -> list[str]:
+    """Add the decoded topics to a Sparkplug filter. A payload that could not be read keeps its own topic."""
+    if not filter.startswith(SPARKPLUG):
+        return [filter]
+    _namespace, group, _kind, node, *_ = [*filter.replace("#", "+").split("/"), "+", "+"]
+    return [filter, f"{decoded_prefix}/{group}/{node}/#"]
+
+
+def pattern_for(filters: list[str], parts: Iterable[Part], decoded_prefix: str) -> str:
+    """Return a regular expression for the sources of these topics. PostgreSQL and InfluxDB read it alike."""
+    if ANY in filters:
+        return ".*"
+    moved = [part.stored_filter for part in parts if any(overlap(part.filter, filter) for filter in filters)]
+    stored = {source for filter in (*filters, *moved) for source in with_decoded(filter, decoded_prefix)}
+    return "^(" + "|".join(map(_expression_of, sorted(stored))) + ")$"
+
+
+def _expression_of(filter: str) -> str:
+    levels = filter.removesuffix("/#").split("/")
+    escaped = ["[^/]*" if level == "+" else re.sub(r"[][\\.^$*+?(){}|]", r"\\\g<0>", level) for level in levels]
+    return "/".join(escaped) + ("(/.*)?" if filter.endswith("/#") else "")

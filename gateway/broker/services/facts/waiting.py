@@ -1,0 +1,40 @@
+"""Find the time before which a destination waits for no message."""
+
+from typing import Final
+
+from gateway.broker.core.model.outcomes import LATE_MS
+from gateway.broker.features.queue_ages import LIVE_MS, OUTPUT_LIVE_MS
+from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.report.attribution import Attribution, reads_any
+from gateway.broker.report.period_records import PADDING_MS
+from gateway.broker.report.query import Query
+from gateway.broker.report.queues import QueueReader
+from gateway.broker.report.recorder import Recorder
+from gateway.broker.report.state import Destination
+from gateway.common.base.destinations import SERVICE
+
+IN_TRANSIT_MS: Final = (
+    LIVE_MS + OUTPUT_LIVE_MS
+)  # for which live traffic may be in a service's queue and then in its own
+
+
+def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destination, query: Query) -> int:
+    """Return a UTC time in ms before the arrival of each message that is queued, inflight or held back for it."""
+    ledger = recorder.ledger
+    now, ages = ledger.utc(), ledger.port.queues
+    attribution = Attribution(query, ledger.destinations.by_id)
+    feeders = [
+        other.sid
+        for other in attribution.upstream
+        if (
+            reads_any(destination, attribution.outputs(other)) if other.kind == SERVICE else destination.may_read_engine
+        )
+    ]
+    reader = QueueReader(ledger, recorder.replays.get)
+    times = [now - IN_TRANSIT_MS, *(first for first, _, _ in ages.paused(ledger.now()))]
+    for queue in reader.describe([destination.sid, *feeders], False, ages.delayed(ledger.now())):
+        # The ranges of live traffic are much too wide, but an old message can be among it.
+        times += [first for first, last, count in queue.waiting if queue.backlog or (count and last < now - LATE_MS)]
+    if (copied := resends.oldest_copy(destination.name)) is not None:
+        times.append(copied)
+    return max(min(times) - PADDING_MS, 0)

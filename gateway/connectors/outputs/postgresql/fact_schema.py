@@ -1,0 +1,175 @@
+"""The SQL that adds the facts to a database: machines, gaps and completeness, with the views and the function on them.
+
+It changes nothing that exists, so it needs only the right to create. The views read the values through functions,
+which PostgreSQL inlines. So they do not keep ``pg_restore --clean`` from dropping the values, and they show a reader
+only what the reader may select anyway. ``HOME`` stands for the schema of the values.
+"""
+
+from typing import Final
+
+from gateway.common.status.report import FAILING_TAGS, MISSED_POLLS, PAUSED
+from gateway.connectors.outputs.postgresql.names import HOME, Names
+from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, readings_of_tag
+
+_KEEP_VALUES: Final = (
+    FAILING_TAGS,
+    MISSED_POLLS,
+    PAUSED,
+)  # the values that arrive in such a period are as good as ever
+_NAMES: Final = {"machine": "text", "label": "text", "machine_group": "text"}
+_TAG_COLUMNS: Final = {"gateway": "text", "source": "text", "name": "text", "unit": "text"}
+_IN_KEYS: Final = ("gateway", "source", "name")  # an index serves only a condition with its collation
+
+
+def add_facts(names: Names) -> str:
+    """Return one statement. It finds out by itself whether the values are a single table."""
+    home = names.at_home()
+    return f"""\
+DO $facts$ DECLARE
+    home text := (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = '{names.values}'::regclass);
+    data regclass := (SELECT to_regclass('{names.data}') FROM pg_class
+        WHERE oid = '{names.values}'::regclass AND relkind = 'v');
+    is_new boolean := to_regclass('{names.gaps}') IS NULL;
+    login text;
+    may_write boolean;
+BEGIN
+    EXECUTE replace($sql$
+{_tables(home)}{_named_view(home)}$sql$ || CASE WHEN data IS NULL THEN $sql$
+{_catalog(home, _tags_of_single_table(home))}{_durations(home, is_partitioned=False)}$sql$ ELSE $sql$
+{_catalog(home, f"SELECT * FROM {home.tags} WHERE part <= 1")}{_durations(home, is_partitioned=True)}$sql$ END,
+        '{HOME}', home);
+    -- Whoever can read or write all rows can do the same with the facts.
+    FOR login, may_write IN
+        SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, bool_or(privilege_type = 'INSERT')
+        FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
+        WHERE oid = coalesce(data, '{names.values}'::regclass) AND is_new AND NOT relrowsecurity
+        GROUP BY grantee HAVING bool_or(privilege_type = 'SELECT')
+    LOOP
+        EXECUTE replace('GRANT SELECT ON {home.machines}, {home.gaps}, {home.writers},
+            {home.complete}, {home.named}, {home.catalog} TO ', '{HOME}', home) || login;
+        IF may_write THEN
+            EXECUTE replace('GRANT INSERT, UPDATE, DELETE ON {home.machines}, {home.gaps},
+                {home.writers} TO ', '{HOME}', home) || login;
+        END IF;
+    END LOOP;
+END $facts$;
+"""
+
+
+def grant_facts(names: Names, login: str) -> str:
+    return f"""\
+GRANT SELECT, INSERT, UPDATE, DELETE ON {names.machines}, {names.gaps}, {names.writers} TO {login};
+GRANT SELECT ON {names.complete}, {names.named}, {names.catalog} TO {login};
+"""
+
+
+def _tables(names: Names) -> str:
+    return f"""\
+CREATE TABLE IF NOT EXISTS {names.machines} (
+    gateway       text COLLATE "C" NOT NULL,
+    source        text COLLATE "C" NOT NULL,
+    machine       text NOT NULL,
+    label         text NOT NULL,
+    machine_group text,
+    PRIMARY KEY (source, gateway)
+);
+CREATE TABLE IF NOT EXISTS {names.gaps} (
+    gateway        text COLLATE "C" NOT NULL,
+    kind           text NOT NULL,
+    machine        text,
+    topic          text NOT NULL,
+    since          timestamptz NOT NULL,
+    until          timestamptz, -- null while it lasts
+    cause          text NOT NULL,
+    messages       bigint,
+    filled         boolean NOT NULL,
+    planned        boolean NOT NULL,
+    source_pattern text NOT NULL,
+    writer         text COLLATE "C" NOT NULL,
+    id             bigint NOT NULL,
+    as_of          timestamptz NOT NULL,
+    PRIMARY KEY (gateway, writer, since, id)
+);
+CREATE INDEX IF NOT EXISTS "{names.stem}_gaps_end" ON {names.gaps} (gateway, coalesce(until, 'infinity'), since);
+CREATE TABLE IF NOT EXISTS {names.writers} (
+    gateway        text COLLATE "C" NOT NULL,
+    writer         text COLLATE "C" NOT NULL,
+    via            text COLLATE "C" NOT NULL, -- the gateway that has the output
+    complete_until timestamptz,
+    as_of          timestamptz NOT NULL,
+    PRIMARY KEY (gateway, writer)
+) WITH (fillfactor = 50);
+CREATE OR REPLACE VIEW {names.complete} AS
+SELECT gateway, CASE WHEN count(complete_until) = count(*) THEN min(complete_until) END AS complete_until
+FROM {names.writers} GROUP BY gateway;
+"""
+
+
+def _view_with_names(view: str, function: str, columns: dict[str, str], rows: str, machines: str) -> str:
+    declared = ", ".join(f'"{name}" {kind}' for name, kind in (columns | _NAMES).items())
+    selected = ", ".join(f"given.{name}::{kind}" for name, kind in columns.items())
+    shown = ", ".join(f'{name} COLLATE "C" AS {name}' if name in _IN_KEYS else name for name in columns | _NAMES)
+    return f"""\
+CREATE OR REPLACE FUNCTION {function}()
+RETURNS TABLE ({declared})
+LANGUAGE sql STABLE PARALLEL SAFE AS $body$
+SELECT {selected}, known.machine, known.label, known.machine_group
+FROM {rows} AS given LEFT JOIN {machines} AS known USING (gateway, source) $body$;
+GRANT EXECUTE ON FUNCTION {function} TO PUBLIC;
+CREATE OR REPLACE VIEW {view} AS
+SELECT {shown} FROM {function}();
+"""
+
+
+def _named_view(names: Names) -> str:
+    return _view_with_names(names.named, names.named_rows, VALUE_COLUMNS, names.values, names.machines)
+
+
+def _tags_of_single_table(names: Names) -> str:
+    return f"SELECT gateway, source, name, unit FROM {names.values}"
+
+
+def _catalog(names: Names, tags: str) -> str:
+    rows = f"""(SELECT gateway, source, name, max(unit) AS unit FROM ({tags}) AS tags
+    WHERE name <> '' GROUP BY gateway, source, name)"""
+    return _view_with_names(names.catalog, names.catalog_rows, _TAG_COLUMNS, rows, names.machines)
+
+
+def _durations(names: Names, is_partitioned: bool) -> str:
+    """The report widens each gap by a second at both ends, which the function takes off again.
+
+    Nothing arrives during an interruption, so a value from its last second is the first one after it.
+    """
+    return f"""\
+CREATE OR REPLACE FUNCTION {names.durations}(
+    tag_gateway text, tag_source text, tag_name text, period_start timestamptz, period_end timestamptz)
+RETURNS TABLE ("time" timestamptz, tie integer, since timestamptz, seconds double precision, value double precision,
+    value_bool boolean, value_text text, quality integer, complete boolean)
+LANGUAGE sql STABLE PARALLEL SAFE AS $body$
+WITH readings AS MATERIALIZED (
+    SELECT * FROM (SELECT *, lead(time) OVER (ORDER BY time, tie) AS next FROM (
+{readings_of_tag(names, is_partitioned)}
+    ) AS found) AS ordered WHERE next IS NULL OR next > $4
+), holes AS MATERIALIZED (
+    SELECT since, since + interval '1 second' AS first, CASE kind
+        WHEN 'gap' THEN coalesce(until, 'infinity') - interval '1 second'
+        ELSE greatest(coalesce(until, 'infinity') - interval '2 seconds', since + interval '1 second') END AS last
+    FROM {names.gaps}
+    WHERE gateway = ANY (ARRAY(SELECT via FROM {names.writers} WHERE gateway = $1) || $1)
+        AND (gateway = $1 OR kind = 'gap') AND NOT filled AND cause NOT IN {_KEEP_VALUES}
+        AND since <= $5 AND coalesce(until, 'infinity') >= (SELECT min(time) FROM readings) AND $2 ~ source_pattern
+), judged AS MATERIALIZED (
+    SELECT *, quality = 192 AS is_good, greatest(time, $4) AS start,
+        (SELECT min(first) FROM holes WHERE time <= last AND holes.since <= least(next, $5)) AS cut
+    FROM readings
+)
+SELECT time, tie, start, CASE WHEN is_good
+        THEN greatest(date_part('epoch', least(next, cut, $5, complete_until, now()) - start), 0) ELSE 0 END,
+    CASE WHEN is_good THEN value END, CASE WHEN is_good THEN value_bool END, CASE WHEN is_good THEN value_text END,
+    quality, ($5 <= complete_until
+        AND (SELECT bool_and(is_good IS TRUE AND cut IS NULL) AND min(time) <= $4 FROM judged)) IS TRUE
+FROM (SELECT min(complete_until) AS complete_until FROM {names.complete} WHERE gateway = $1) AS arrived
+    LEFT JOIN judged ON true
+ORDER BY time, tie $body$;
+GRANT EXECUTE ON FUNCTION {names.durations} TO PUBLIC;
+"""
