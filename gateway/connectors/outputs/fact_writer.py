@@ -98,6 +98,7 @@ class FactWriter:
 
     async def store_foreign(self, database: Database, message: FactMessage) -> None:
         """Store all but a ``Complete``. Raises UnavailableError. Facts that are refused must not hold up the queue."""
+        self._names_of(message.gateway)
         async with self._writing:
             try:
                 await asyncio.to_thread(database.prepare_facts)
