@@ -9,6 +9,7 @@ from gateway.common.errors import ForbiddenError
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.groups.output import SECRETS, OutputRow
 from gateway.common.settings.groups.uplink import FIELDS, UplinkRow
+from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
 from gateway.common.util.masking import MASK, mask_urls
 from gateway.manage.gateway import Gateway
@@ -34,6 +35,10 @@ def unmasked(gateway: Gateway, name: str, value: Any, missing: list[str]) -> Any
             return own
         missing.append(name)
         return value.replace(MASK, "missing")
+    kind = TABLE[name].kind
+    if isinstance(kind, Rows) and kind.unique == "name" and isinstance(value, list):
+        by_name = {row.name: row for row in own}
+        value = [_with_own_texts(kind, row, by_name) if isinstance(row, dict) else row for row in value]
     if name not in ("uplink", "input", "output") or not isinstance(value, list):
         return _url(value, [own] if isinstance(own, str) else [], name, missing)
     rows = {row.name: row for row in own}
@@ -44,6 +49,17 @@ def unmasked(gateway: Gateway, name: str, value: Any, missing: list[str]) -> Any
     }
     restore = restorers[name]
     return [restore(row, rows.get(str(row.get("name"))), missing) if isinstance(row, dict) else row for row in value]
+
+
+def _with_own_texts(kind: Rows[Any], row: dict[str, Any], own_rows: dict[str, Any]) -> dict[str, Any]:
+    """A text that is no secret, such as a label, is masked too if it has an address with a login or a query."""
+    own, texts = own_rows.get(str(row.get("name"))), {}
+    for name, key in kind.keys.items():
+        text = getattr(own, key.field or name, None)
+        is_masked_form = isinstance(text, str) and row.get(name) == mask_urls(text)
+        if is_masked_form and not key.secret and has_mask(row[name]):
+            texts[name] = text
+    return row | texts
 
 
 def with_input_password(row: dict[str, Any], own: InputRow | None, missing: list[str]) -> dict[str, Any]:

@@ -189,6 +189,8 @@ def test_export_that_is_applied_again_changes_nothing(forebay: Forebay, line: Pa
         csv.writer(tags).writerow([name, "holding:2", "int16", ""])
     assert forebay("config", "apply", "plant.toml", "--vars", "lines.csv", "--yes").code == 0
     assert forebay("config", "set", f"alarms.smtp_user={name}", "alarms.smtp_password=hush").code == 0
+    source = 'source=[{ name = "lathe", topic = "lathe/#", label = "see http://wiki.example/page?id=1" }]'
+    assert forebay("config", "set", source).code == 0
     assert forebay("config", "export", "--out", "export.toml").code == 0
     assert tomllib.loads((tmp_path / "export.toml").read_text())["alarms"]["smtp_user"] == name
     before = line.read_text()
