@@ -1,10 +1,13 @@
 """A message has the same rows with its births, with its own definitions, and as historical data."""
 
+import random
+
 import pytest
 
 from gateway.broker.core.model.recent_births import RecentBirths
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.services.nodes.declarations import Declarations
 from gateway.broker.services.nodes.interpreter import NO_METRICS, Interpreter
 from gateway.broker.services.nodes.parsed_births import BirthCache
 from gateway.common.base.carried_decisions import definitions_in, with_definitions
@@ -12,6 +15,7 @@ from gateway.common.base.ingest_properties import EARLIER, FOREIGN, UNKNOWN, UNS
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PropertySet, PropertyValue, Template
 from sparkplug.payload import encode
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.support.sparkplug.messages import T0, data, dbirth, metric, nbirth, topic
 
 KELVIN = PropertySet({"engUnit": PropertyValue(DataType.String, "K")})
@@ -137,3 +141,36 @@ def test_an_unreadable_birth_from_a_backlog_does_not_replace_the_current_one():
 
 def test_an_empty_birth_is_a_fault():
     assert Interpreter().rows(message((OLD[0], b""))).fault == "the birth is empty"
+
+
+def node_data(*metrics):
+    return topic("NDATA"), encode(Payload(T0 + 1, list(metrics), 1))
+
+
+def test_a_used_interpreter_gives_the_excerpts_of_a_fresh_one():
+    chance, used = random.Random(1), Interpreter()
+    metrics = [metric(None, 1), metric(None, 2), metric(None, 3), metric("same"), metric("same", 9), metric("own")]
+    for _ in range(1000):
+        sent = node_data(*chance.choices(metrics, k=chance.randrange(4)))
+        births = chance.choice([[OLD], [NEW], [OLD, NEW], []])
+        one = message(sent, births, chance.choice([UNKNOWN, UNKNOWN, EARLIER, UNSURE]))
+        assert used.definitions(one) == Interpreter().definitions(one)
+
+
+def test_metrics_of_different_messages_are_put_together():
+    declarations = Declarations()
+    for alias in (1, 2):
+        single = message(node_data(metric(None, alias)), [OLD])
+        declarations.learn(single, Pb.FromString(Interpreter().definitions(single).payload))
+    both = message(node_data(metric(None, 2), metric(None, 1)), [OLD])
+    assert declarations.excerpt_for(both) == Interpreter().definitions(both).payload
+    assert declarations.excerpt_for(message(node_data(metric(None, 1)), [NEW])) is None
+
+
+def test_the_declarations_of_many_births_stay_within_the_limit():
+    declarations = Declarations(bytes_max=5000)
+    for number in range(200):
+        one = message(node_data(metric(None, 1)), [nbirth(metrics=[metric(f"m{number}", 1)])])
+        declarations.learn(one, Pb.FromString(Interpreter().definitions(one).payload))
+        assert declarations.excerpt_for(one) is not None
+    assert declarations.size < 6000
