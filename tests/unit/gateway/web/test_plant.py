@@ -9,9 +9,10 @@ def plant_with(folder, answer):
     async def ask(command, made):
         return made(answer)
 
-    return plant.Plant(
-        Mock(last_valid=AsyncMock(return_value=Settings(data_dir=folder))), Mock(), ask, AsyncMock(return_value={})
-    )
+    async def lacking():
+        return {}
+
+    return plant.Plant(Mock(last_valid=AsyncMock(return_value=Settings(data_dir=folder))), Mock(), ask, lacking)
 
 
 async def test_rate_of_a_queue_is_that_of_its_acknowledgements(tmp_path, monkeypatch):
