@@ -3,8 +3,9 @@
 The contestants take turns, each with a new database, and each rate is the median of its rounds. A drain is timed from
 the moment that its writer has connected to the broker, until the database has the last value.
 
-"prepared" writes the same rows with the output's own statement or request, over two connections, from batches that
-are already encoded. It needs an idle machine: other load slows "prepared" most, and so flatters the output's share.
+"prepared" writes the same values as narrow rows or points, with the output's own statement or request, over two
+connections, from batches that are already encoded.
+It needs an idle machine: other load slows "prepared" most, and so flatters the output's share.
 """
 
 import argparse
@@ -103,8 +104,8 @@ def prepared(database, count):
         statements, rows = Statements(names, True), [Rows(batch, "bench") for batch in batches]
         batches = [{"count": len(some), **some.arrays(statements.columns)} for some in rows]
         with database.connect() as connection:
-            connection.execute(schema.create_partitioned(names))
-            connection.execute(statements.add_tags(), {"gateway": "bench", **rows[0].tag_arrays()})
+            connection.execute(schema.create_partitioned(names, with_sets=False))
+            connection.execute(statements.add_tags(), rows[0].tag_arrays())
 
         def write(own):
             with database.connect() as connection:
@@ -154,9 +155,9 @@ def output(database, count, build=None, messages=json_messages, has_fields=False
         return Drain(values / seconds, peak_kb * 1024 / 1e6, live_s, broker_s / values * 1e6, output_s / values * 1e6)
 
 
-def through_telegraf(database, count):
+def through_telegraf(database, count, messages=json_messages):
     with PeerStack(database) as peer:
-        publish(peer.broker.port, json_messages(count))
+        publish(peer.broker.port, messages(count))
         written = peer.message_counter()
         peer.start_telegraf(f"metric_batch_size = {BATCH_POINTS}\nmetric_buffer_limit = 2000000")
         began = moment_of(peer.is_connected)

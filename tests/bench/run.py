@@ -229,13 +229,14 @@ def gateway_rows(chosen: argparse.Namespace) -> int:
         restart_time,
         running_line,
         small_board,
+        tag_sets,
         tag_tables,
     )
 
     rounds = ["--rounds", str(chosen.rounds or 3)]
     statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
     statuses += [tag_tables.main(rounds), small_board.main([]), general_broker.main(rounds), growth.main([])]
-    statuses += [restart_time.main(rounds)]
+    statuses += [restart_time.main(rounds), tag_sets.main(rounds)]
     return max(statuses) if chosen.check else 0
 
 

@@ -159,7 +159,8 @@ def show(
     name: NameArgument,
     sql: Annotated[bool, typer.Option("--sql", help="Print only the SQL that creates its PostgreSQL table.")] = False,
     move_sql: Annotated[
-        bool, typer.Option("--move-sql", help="Print only the SQL that copies a single table into partitions.")
+        bool,
+        typer.Option("--move-sql", help="Print only the SQL that converts existing tables to the smallest layout."),
     ] = False,
 ) -> None:
     """Show a database's state and settings."""

@@ -257,11 +257,15 @@ def _document(
         "board": board.name,
         **dataclasses.asdict(sized),
         "busiest_process": processor.busiest,
-        "postgresql_bytes_day": values_per_day * growth.PARTITIONED_BYTES,
+        "postgresql_bytes_day": values_per_day * _postgresql_bytes(load, values_per_s),
         "influxdb_bytes_day": values_per_day * TYPES[INFLUXDB].value_bytes,
         "longest_s": round(sized.longest_s),
         "warnings": warnings,
     }
+
+
+def _postgresql_bytes(load: Load, values_per_s: float) -> int:
+    return growth.postgresql_bytes(round(values_per_s / load.rate, 6) if load.rate else 1)
 
 
 def _drain_rate(given: float | None, load: Load, processor: ProcessorUse) -> float:
@@ -513,7 +517,7 @@ def _lines(
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
         ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {units.figure(load.drain, 4)} messages/s"),
-        ("PostgreSQL grows", growth.growth_text(growth.PARTITIONED_BYTES, values_per_s)),
+        ("PostgreSQL grows", growth.growth_text(_postgresql_bytes(load, values_per_s), values_per_s)),
         ("InfluxDB grows", growth.growth_text(TYPES[INFLUXDB].value_bytes, values_per_s)),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
         ("fits", yes if sized.fits else "no: needs a larger disk or board, a shorter outage or fewer messages"),

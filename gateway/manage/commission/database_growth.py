@@ -1,13 +1,27 @@
 """The layout of an output's database, and how fast it grows. docs/reference/outputs.md gives the method."""
 
+import math
 from typing import Final
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.util.units import figure
 
-PARTITIONED_BYTES: Final = 131  # of a number, with its indexes
+# Sizes in PostgreSQL, with the indexes
+NARROW_ROW_BYTES: Final = 131
+SET_ROW_BYTES: Final = 140  # without its numbers
+CELL_BYTES: Final = 9
+SET_TAGS_MIN, SET_TAGS_MAX = 4, 60
+USUAL_TAGS: Final = 8  # in a message, where that is not known
 PAYLOAD_BYTES_PER_VALUE: Final = 25  # assumed for an estimate
 DAY_S: Final = 86_400
+
+
+def postgresql_bytes(tags_per_message: float) -> int:
+    """Return the size of a number in new tables, if the values of a message share their time."""
+    if tags_per_message < SET_TAGS_MIN:
+        return NARROW_ROW_BYTES
+    rows = math.ceil(tags_per_message / SET_TAGS_MAX)
+    return math.ceil(CELL_BYTES + rows * SET_ROW_BYTES / tags_per_message)
 
 
 def growth_text(bytes_per_value: int, values_per_s: float) -> str:
@@ -18,7 +32,9 @@ def growth_text(bytes_per_value: int, values_per_s: float) -> str:
 
 
 def growth_of(row: OutputRow) -> str:
-    growth = growth_text(PARTITIONED_BYTES if row.is_partitioned else row.database_type.value_bytes, 1000)
+    growth = growth_text(postgresql_bytes(USUAL_TAGS) if row.is_partitioned else row.database_type.value_bytes, 1000)
+    if row.is_partitioned:
+        growth += f" with {USUAL_TAGS} in a message, or {NARROW_ROW_BYTES} bytes for single values"
     if not row.offers("retention"):
         return f"the database grows by {growth}, within its own retention"
     kept = (

@@ -45,6 +45,7 @@ INSERT INTO forebay_values (time, gateway, source, name, value, quality, tie, pa
 SELECT now() - interval '1 year', 'north', 'line4/press', name, 0, 192, 0, 0 FROM unnest(ARRAY{names}) AS name;
 SELECT forebay_values_add_month(now() - back * interval '1 month') FROM generate_series(0, 12) AS back;
 DROP INDEX forebay_values_data_key;
+SET forebay.is_sorted = on;
 INSERT INTO forebay_values_data (time, tag_id, value, value_bool, tie, quality)
 SELECT now() - back * interval '{STEP_S} s', unnest(ARRAY(SELECT id FROM forebay_values_tags)),
     back, back % 2 = 0, 0, 192

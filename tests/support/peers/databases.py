@@ -302,6 +302,7 @@ class Postgres(Database):
 
         self.query(f"SET ROLE {USER}; {create_partitioned(Names('forebay_values'))}")
         self.query("ALTER TABLE forebay_values_data ADD CONSTRAINT no_booleans CHECK (value_bool IS NULL)")
+        self.query("ALTER TABLE forebay_values_sets ADD CONSTRAINT no_booleans CHECK (value_bool IS NULL)")
 
 
 class Standby(Postgres):

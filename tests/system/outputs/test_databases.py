@@ -92,7 +92,8 @@ def test_the_queue_waits_while_nothing_is_accepted(site, database):
         database.query("DROP MEASUREMENT history_values")
         site.run(f"queue requeue '{DEAD_LETTERS}'")  # the queue's id works as well as the output's name
     else:
-        database.query("ALTER TABLE forebay_values_data DROP CONSTRAINT no_booleans")
+        for table in ("forebay_values_data", "forebay_values_sets"):
+            database.query(f"ALTER TABLE {table} DROP CONSTRAINT no_booleans")
         site.run("queue requeue history")
     site.until(lambda: Row("plant/a", "running", T, True) in database.rows(), "the dead letter is stored")
     site.drains()

@@ -4,7 +4,6 @@ import contextlib
 import re
 from pathlib import Path
 
-import psycopg
 import pytest
 
 from gateway.common.status.facts import GAP, Gap
@@ -143,8 +142,8 @@ def test_a_move_keeps_the_owner_and_the_readers_and_is_not_repeated(postgresql, 
     postgresql.query(move + "DROP TABLE forebay_values_old")
     assert connect(retention="90d").maintain() == ""
     assert postgresql.query("SELECT has_table_privilege('Reader', 'forebay_values', 'SELECT')") == [(True,)]
-    with pytest.raises(psycopg.Error, match="moved already"):
-        postgresql.query(move)
+    postgresql.query(move)
+    assert (count(postgresql), postgresql.query("SELECT to_regclass('forebay_values_old')")) == (1, [(None,)])
 
 
 def test_the_sql_for_an_administrator_is_enough_in_another_schema(postgresql, connect):

@@ -2,6 +2,7 @@
 
 import contextlib
 import time
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple, final
@@ -26,16 +27,21 @@ from gateway.connectors.outputs.database import (
 from gateway.connectors.outputs.new_sources import NewSources
 from gateway.connectors.outputs.points import time_of
 from gateway.connectors.outputs.postgresql import schema
+from gateway.connectors.outputs.postgresql.cells import SetRow
 from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session, Statement
 from gateway.connectors.outputs.postgresql.facts import FactTables
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import DAY_MS, Rows
+from gateway.connectors.outputs.postgresql.sets import IS_SORTED, Sets
 from gateway.connectors.outputs.postgresql.statements import ABOUT_VALUES, LOCK_NOT_AVAILABLE, TYPES, Statements
+from gateway.connectors.outputs.postgresql.tag_book import TagBook
 
 LAYOUT_S: Final = 5.0  # for which a write relies on the layout that was last seen
 PLAIN_ROWS_MIN: Final = 1000  # a batch of so many first tries a plain INSERT, which is much faster
 PLAIN_PAUSE_S: Final = 300.0  # after that has met a stored row
 ONE_BY_ONE_S: Final = 10.0  # after a refusal, so that the next ones stay out of the server's log
+SORTINGS_MAX: Final = 3  # of one batch, while other writers change the sets
+_STORED: Final = [(True,)]
 TOO_OLD: Final = "values beyond retention: check the device's clock, and the destination's retention"
 _INTERRUPTED: Final = ("08", "53", "57")  # classes of SQLSTATE: connection, resources, shutdown or timeout
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
@@ -44,7 +50,8 @@ _TRIAL_POINT: Final = b",topic=forebay,metric=trial value=0,quality=192i 0\n"
 _BY_KEY: Final[Statement] = ("SELECT set_config('enable_bitmapscan', 'off', true)", None)
 _CATALOGUE: Final = """\
 WITH RECURSIVE tables (id) AS ( -- with their partitions, or the chunks of a hypertable
-    SELECT unnest(ARRAY[to_regclass(%(values)s), to_regclass(%(data)s), to_regclass(%(tags)s)])::oid
+    SELECT unnest(ARRAY[to_regclass(%(values)s), to_regclass(%(data)s), to_regclass(%(tags)s),
+        to_regclass(%(sets)s), to_regclass(%(days)s)])::oid
     UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = id)
 SELECT named.oid IS NOT NULL, data.oid IS NOT NULL AND named.relkind = 'v', data.oid IS NOT NULL,
     concat_ws(' ', named.oid, named.relfilenode, data.oid, data.relfilenode,
@@ -58,7 +65,8 @@ SELECT named.oid IS NOT NULL, data.oid IS NOT NULL AND named.relkind = 'v', data
     current_setting('timescaledb.restoring', true) = 'on' OR named.oid IS NULL AND EXISTS (
         SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'),
     current_schema() IS NULL AND EXISTS (SELECT FROM pg_class WHERE relname = %(table)s),
-    extract(epoch FROM now())::bigint, extract(epoch FROM pg_postmaster_start_time())::text
+    extract(epoch FROM now())::bigint, extract(epoch FROM pg_postmaster_start_time())::text,
+    EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%(tags)s) AND attname = 'set_id')
 FROM to_regclass(%(progress)s) AS progress
     LEFT JOIN pg_class AS named ON named.oid = to_regclass(%(values)s)
     LEFT JOIN pg_class AS data ON data.oid = to_regclass(%(data)s)"""
@@ -76,10 +84,19 @@ class _Catalogue(NamedTuple):
     is_hidden: bool  # the search path silently skips a schema that the user may not use
     now_s: int
     server_start: str
+    has_sets: bool = False
+
+
+class _OutdatedSetsError(Exception):
+    """The stored tags have other sets than the points were sorted for."""
 
 
 def _moment(utc_ms: int) -> datetime:
     return _EPOCH + timedelta(milliseconds=utc_ms)
+
+
+def _receipt_parameters(receipt: Receipt) -> dict[str, object]:
+    return {"writer": receipt.writer, "slot": receipt.slot, "number": receipt.number}
 
 
 def _is_about_values(error: psycopg.Error) -> bool:
@@ -90,12 +107,14 @@ def _is_about_values(error: psycopg.Error) -> bool:
 class PostgreSql:
     """The ``Database`` for PostgreSQL. ``gateway`` is the name in each row's key."""
 
-    def __init__(self, row: OutputRow, gateway: str) -> None:
+    def __init__(self, row: OutputRow, gateway: str, book: TagBook | None = None) -> None:
         self._row, self._gateway = row, gateway
         self._session, self._names = Session(row), Names(row.table)
         self._statements = Statements(self._names, row.partitioned)
         self._facts = FactTables(self._session, self._names, gateway, self._advice())
         self._new_sources = NewSources()
+        self._book = book or TagBook()
+        self._sets = Sets(self._session, self._names, gateway, self._book, self._new_sources)
         self._identity = ""
         self._inspected_server = ""  # its start time
         self._tells_timeline = True
@@ -114,6 +133,7 @@ class PostgreSql:
         except UnavailableError:
             self._session.close()  # a change of the database's settings, as after a restore, reaches only new sessions
             self._layout_until = 0
+            self._book.forget()
             self._tells_timeline = True  # the next server may
             raise
 
@@ -150,10 +170,14 @@ class PostgreSql:
                 failures.LACKS_RIGHT,
             )
         if found.identity != self._identity:
+            if self._identity:
+                self._book.forget()
             self._identity, self._rows_by_month = found.identity, {}
         has_retention = self._row.retention and found.is_partitioned
         self._expired_before_ns = (found.now_s - self._row.retention) * 10**9 if has_retention else 0
-        self._statements = Statements(self._names, bool(found.is_partitioned))
+        self._statements = Statements(
+            self._names, bool(found.is_partitioned), bool(found.is_partitioned and found.has_sets)
+        )
         self._layout_until = time.monotonic() + LAYOUT_S if found.has_table else 0
         return found
 
@@ -187,7 +211,8 @@ class PostgreSql:
         """That needs the same rights and keys. A restore adds the keys after the rows, so the output waits for it."""
         rows = Rows([], self._gateway)
         try:
-            self._session.run(*self._tags_of(rows), self._write_of(rows, None))
+            sets = [self._sets.write_of([])] if self._statements.has_sets else []
+            self._session.run(*self._tags_of(rows), self._write_of(rows, None), *sets)
         except psycopg.errors.InvalidColumnReference as error:
             reason = self._session.reason_of(error)
             raise UnavailableError(
@@ -216,12 +241,12 @@ class PostgreSql:
                 failures.append(f"it cannot {what}: {error}")
         return "; ".join(failures)
 
-    def _add_months(self, rows: Rows) -> None:
+    def _add_months(self, rows_by_day: Counter[int]) -> None:
         """The last year by the server's clock gets partitions. Other months share one, until they have many rows.
 
         The shared one must stay small, since each new partition searches it while all rows are locked.
         """
-        if not (months := self._count_months(rows)):
+        if not (months := self._count_months(rows_by_day)):
             return
         statement = f"""\
 SELECT {self._names.add_month}(month) FROM unnest(%s::timestamptz[], %s::bigint[]) AS given (month, written)
@@ -234,10 +259,10 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
             if not error.sqlstate:  # otherwise the shared partition takes the rows
                 raise
 
-    def _count_months(self, rows: Rows) -> list[datetime]:
+    def _count_months(self, rows_by_day: Counter[int]) -> list[datetime]:
         """Return the months to ask a partition for: new ones, and crowded ones each time that their rows double."""
         due = set()
-        for day, count in rows.count_by_day().items():
+        for day, count in rows_by_day.items():
             month = _moment(day * DAY_MS).replace(day=1)
             before = self._rows_by_month.get(month, 0)
             after = self._rows_by_month[month] = before + count
@@ -248,43 +273,59 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     # Rows
 
     def write(self, points: Sequence[bytes], receipt: Receipt | None = None, is_resent: bool = False) -> None:
-        try:
-            rows = Rows(points, self._gateway)
-        except ValueError as error:
-            raise RefusedValuesError(str(error)) from None
         with self._connected():
             if time.monotonic() >= self._layout_until:
                 self._read_catalogue()
             self._refuse_expired(points)
-            wanted = self._to_resend(rows) if is_resent and points else range(len(points))
-            if len(wanted) < len(points):
-                rows.keep(wanted)
-            if self._statements.is_partitioned:
-                self._add_months(rows)
-            if not wanted or time.monotonic() >= self._one_by_one_until:
-                try:
-                    self._write_together(rows, receipt)
-                    return
-                except psycopg.Error as error:
-                    is_locked = isinstance(error, psycopg.errors.LockNotAvailable)
-                    if not is_locked and not (wanted and _is_about_values(error)):
-                        raise
-            reasons = self._write_one_by_one(Rows([points[index] for index in wanted], self._gateway), receipt)
-        named: dict[int, str] = {}
-        locked = []
-        for index, reason in zip(wanted, reasons, strict=True):
-            if reason == LOCK_NOT_AVAILABLE:
-                named[index] = LOCKED
-                locked.append(index)
-            elif reason is not None:
-                named[index] = printable_reason(reason, self._row)
-        if named:
+            for _ in range(SORTINGS_MAX):
+                with contextlib.suppress(_OutdatedSetsError):
+                    reasons = self._write_sorted(list(points), receipt, is_resent)
+                    break
+            else:
+                raise UnavailableError(f"the table {self._names.tags} does not keep new tags")
+        if reasons:
             self._one_by_one_until = time.monotonic() + ONE_BY_ONE_S
+            locked = [index for index, reason in reasons.items() if reason == LOCK_NOT_AVAILABLE]
+            named = {index: printable_reason(reason, self._row) for index, reason in reasons.items()}
+            named |= dict.fromkeys(locked, LOCKED)
             raise RefusedValuesError(
                 next(iter(named.values())) or "refused", named=named, locked=locked, has_stored_others=True
             )
-        if len(wanted) >= PLAIN_ROWS_MIN:
+
+    def _write_sorted(self, points: list[bytes], receipt: Receipt | None, is_resent: bool) -> dict[int, str]:
+        """Return the reasons for the refused points, by their indexes."""
+        found = self._sets.sort(points, self._statements) if self._statements.has_sets else None
+        set_rows, wanted = (found.rows, found.narrow) if found else ([], list(range(len(points))))
+        rows = self._rows_of(points, wanted)
+        if is_resent and wanted:
+            differing = self._to_resend(rows)
+            rows.keep(differing)
+            wanted = [wanted[index] for index in differing]
+        if self._statements.is_partitioned:
+            self._add_months(rows.count_by_day() + self._sets.cover(set_rows, is_resent))
+        count = len(wanted) + (len(points) - len(found.narrow) if found else 0)
+        if not count or time.monotonic() >= self._one_by_one_until:
+            try:
+                self._write_together(rows, set_rows, receipt, count >= PLAIN_ROWS_MIN and not (is_resent and set_rows))
+                return {}
+            except psycopg.Error as error:
+                is_locked = isinstance(error, psycopg.errors.LockNotAvailable)
+                if not is_locked and not (count and _is_about_values(error)):
+                    raise
+        if found and set_rows:  # the values of a refused row go as narrow rows, which the server moves into their cells
+            failed = self._sets.write_each(set_rows)
+            wanted = sorted(wanted + [index for index, row in enumerate(found.row_of) if row in failed])
+        reasons = self._write_one_by_one(self._rows_of(points, wanted), receipt)
+        refused = {index: reason for index, reason in zip(wanted, reasons, strict=True) if reason is not None}
+        if not refused and count >= PLAIN_ROWS_MIN:
             self._one_by_one_until = 0
+        return refused
+
+    def _rows_of(self, points: list[bytes], indexes: list[int]) -> Rows:
+        try:
+            return Rows(points if len(indexes) == len(points) else [points[index] for index in indexes], self._gateway)
+        except ValueError as error:
+            raise RefusedValuesError(str(error)) from None
 
     def _to_resend(self, rows: Rows) -> list[int]:
         """Leave out the equal rows, which even an upsert would lock or decompress."""
@@ -304,28 +345,40 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
         if expired:
             raise RefusedValuesError(TOO_OLD, is_too_old=True, named=expired)
 
-    def _write_together(self, rows: Rows, receipt: Receipt | None) -> None:
-        if len(rows) >= PLAIN_ROWS_MIN and time.monotonic() >= self._plain_from:
-            # The empty upsert fails while the key is missing, when a plain INSERT would double rows.
-            needs_key = self._write_of(Rows([], self._gateway), None)
+    def _write_together(self, rows: Rows, set_rows: list[SetRow], receipt: Receipt | None, is_likely_new: bool) -> None:
+        if is_likely_new and time.monotonic() >= self._plain_from:
             try:
-                self._run_with_tags(rows, needs_key, self._write_of(rows, receipt, may_exist=False))
+                self._run_with_tags(rows, set_rows, receipt, may_exist=False)
                 return
             except psycopg.errors.UniqueViolation:
                 self._plain_from = time.monotonic() + PLAIN_PAUSE_S
         if len(distinct := rows.last_of_each_key()) < len(rows):  # a statement may not change a row twice
             rows.keep(distinct)
-        self._run_with_tags(rows, self._write_of(rows, receipt))
+        self._run_with_tags(rows, set_rows, receipt, may_exist=True)
 
-    def _run_with_tags(self, rows: Rows, *statements: Statement) -> None:
-        """Send the tags only if one is missing. The server decides that, so a restore outdates no cache."""
-        [(is_stored,)] = self._session.run(SHORT_LOCK_WAIT, *statements)
-        if not is_stored or not self._statements.is_partitioned:
+    def _run_with_tags(self, rows: Rows, set_rows: list[SetRow], receipt: Receipt | None, may_exist: bool) -> None:
+        """Send the tags only if one is missing. The server decides that, so a restore outdates no cache.
+
+        An empty upsert precedes a plain INSERT. It fails while the key is missing, when the INSERT would double rows.
+        """
+        narrow: list[Statement] = [IS_SORTED] if self._statements.has_sets and rows else []
+        if rows or not set_rows:
+            narrow += [] if may_exist else [self._write_of(Rows([], self._gateway), None)]
+            narrow.append(self._write_of(rows, receipt, may_exist))
+        elif receipt is not None:
+            narrow.append((self._statements.receipt() + " RETURNING true", _receipt_parameters(receipt)))
+        sets = [self._sets.needs_key()] if set_rows and not may_exist else []
+        sets += [self._sets.write_of(set_rows, may_exist)] if set_rows else []
+        results = self._session.run_each(SHORT_LOCK_WAIT, *sets, *narrow)
+        if sets and results[len(sets)] != _STORED:
+            self._book.forget()
+            raise _OutdatedSetsError
+        if results[-1] != _STORED or not self._statements.is_partitioned:
             self._new_sources.note(rows.series())
-        if not is_stored:
-            [(is_stored,)] = self._session.run(*self._tags_of(rows), SHORT_LOCK_WAIT, *statements)
-        if not is_stored:
-            raise UnavailableError(f"the table {self._names.tags} does not keep new tags")
+        if results[-1] != _STORED and self._session.run(*self._tags_of(rows), SHORT_LOCK_WAIT, *narrow) != _STORED:
+            if self._statements.has_sets:
+                self._sets.look_up(rows.series())
+            raise _OutdatedSetsError
 
     def _write_one_by_one(self, rows: Rows, receipt: Receipt | None) -> list[str | None]:
         """Return why each row was refused, or None."""
@@ -349,8 +402,14 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     def has_row(self, point: bytes) -> bool:
         with self._connected():
             try:
-                find = self._find_of(Rows([point], self._gateway), must_be_equal=False)
-                return bool(self._session.run(SHORT_LOCK_WAIT, _BY_KEY, find)[0][0])
+                rows = Rows([point], self._gateway)
+                if time.monotonic() >= self._layout_until:
+                    self._read_catalogue()
+                # In this order, a row that is being moved into its cell is found.
+                if self._session.run(SHORT_LOCK_WAIT, _BY_KEY, self._find_of(rows, must_be_equal=False))[0][0]:
+                    return True
+                cell = self._sets.cell_of(rows, _moment(min(rows.times_ms())))
+                return self._statements.has_sets and bool(self._session.run(SHORT_LOCK_WAIT, _BY_KEY, cell))
             except psycopg.errors.LockNotAvailable:  # maintenance of its partition must not stop the output
                 return True
 
@@ -360,7 +419,7 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
     def _write_of(self, rows: Rows, receipt: Receipt | None, may_exist: bool = True) -> Statement:
         parameters = self._parameters(rows)
         if receipt is not None:
-            parameters |= {"writer": receipt.writer, "slot": receipt.slot, "number": receipt.number}
+            parameters |= _receipt_parameters(receipt)
         return self._statements.write(receipt is not None, may_exist), parameters
 
     def _tags_of(self, rows: Rows) -> list[Statement]:
@@ -450,4 +509,5 @@ RETURNING true"""
 
 
 def open_connections(row: OutputRow, gateway_name: str) -> list[Database]:
-    return [PostgreSql(row, gateway_name) for _ in range(row.connections)]
+    book = TagBook()
+    return [PostgreSql(row, gateway_name, book) for _ in range(row.connections)]

@@ -105,15 +105,16 @@ class Session:
 
     def run(self, *statements: Statement) -> list[tuple[Any, ...]]:
         """Run statements as one transaction, in one round trip. Return the rows of the last."""
+        return self.run_each(*statements)[-1]
+
+    def run_each(self, *statements: Statement) -> list[list[tuple[Any, ...]]]:
+        """Like ``run``, with the rows of each statement."""
         connection = self._connection
         assert connection is not None
         with connection.pipeline():
-            cursor = connection.execute(
-                _SETTINGS, [str(self._row.timeout), str(int(self._row.timeout * LOCK_WAIT_SHARE))]
-            )
-            for text, parameters in statements:
-                cursor = connection.execute(text.encode(), parameters)
-        return cursor.fetchall() if cursor.description else []
+            connection.execute(_SETTINGS, [str(self._row.timeout), str(int(self._row.timeout * LOCK_WAIT_SHARE))])
+            cursors = [connection.execute(text.encode(), parameters) for text, parameters in statements]
+        return [cursor.fetchall() if cursor.description else [] for cursor in cursors]
 
     def run_script(self, script: str) -> None:
         assert self._connection is not None

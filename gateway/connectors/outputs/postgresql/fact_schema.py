@@ -10,6 +10,7 @@ from typing import Final
 from gateway.common.status.report import FAILING_TAGS, MISSED_POLLS, PAUSED
 from gateway.connectors.outputs.postgresql.names import HOME, Names
 from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, readings_of_tag
+from gateway.connectors.outputs.postgresql.set_schema import has_sets
 
 _KEEP_VALUES: Final = (
     FAILING_TAGS,
@@ -22,8 +23,10 @@ _IN_KEYS: Final = ("gateway", "source", "name")  # an index serves only a condit
 
 
 def add_facts(names: Names) -> str:
-    """Return one statement. It finds out by itself whether the values are a single table."""
+    """Return one statement. It finds out by itself which layout the values have."""
     home = names.at_home()
+    slow_catalog = _catalog(home, f"SELECT gateway, source, name, unit FROM {home.values}")
+    catalog = _catalog(home, f"SELECT * FROM {home.tags} WHERE part <= 1")
     return f"""\
 DO $facts$ DECLARE
     home text := (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = '{names.values}'::regclass);
@@ -33,11 +36,14 @@ DO $facts$ DECLARE
     login text;
     may_write boolean;
 BEGIN
-    EXECUTE replace($sql$
-{_tables(home)}{_named_view(home)}$sql$ || CASE WHEN data IS NULL THEN $sql$
-{_catalog(home, _tags_of_single_table(home))}{_durations(home, is_partitioned=False)}$sql$ ELSE $sql$
-{_catalog(home, f"SELECT * FROM {home.tags} WHERE part <= 1")}{_durations(home, is_partitioned=True)}$sql$ END,
-        '{HOME}', home);
+{names.executed_at_home(_tables(home) + _named_view(home))}\
+IF data IS NULL THEN
+{names.executed_at_home(slow_catalog + _durations(home, readings_of_tag(home, False, False)))}\
+ELSIF {has_sets(names)} THEN
+{names.executed_at_home(catalog + _durations(home, readings_of_tag(home, True, True)))}\
+ELSE
+{names.executed_at_home(catalog + _durations(home, readings_of_tag(home, True, False)))}\
+END IF;
     -- Whoever can read or write all rows can do the same with the facts.
     FOR login, may_write IN
         SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, bool_or(privilege_type = 'INSERT')
@@ -125,17 +131,13 @@ def _named_view(names: Names) -> str:
     return _view_with_names(names.named, names.named_rows, VALUE_COLUMNS, names.values, names.machines)
 
 
-def _tags_of_single_table(names: Names) -> str:
-    return f"SELECT gateway, source, name, unit FROM {names.values}"
-
-
 def _catalog(names: Names, tags: str) -> str:
     rows = f"""(SELECT gateway, source, name, max(unit) AS unit FROM ({tags}) AS tags
     WHERE name <> '' GROUP BY gateway, source, name)"""
     return _view_with_names(names.catalog, names.catalog_rows, _TAG_COLUMNS, rows, names.machines)
 
 
-def _durations(names: Names, is_partitioned: bool) -> str:
+def _durations(names: Names, readings: str) -> str:
     """The report widens each gap by a second at both ends, which the function takes off again.
 
     Nothing arrives during an interruption, so a value from its last second is the first one after it.
@@ -148,7 +150,7 @@ RETURNS TABLE ("time" timestamptz, tie integer, since timestamptz, seconds doubl
 LANGUAGE sql STABLE PARALLEL SAFE AS $body$
 WITH readings AS MATERIALIZED (
     SELECT * FROM (SELECT *, lead(time) OVER (ORDER BY time, tie) AS next FROM (
-{readings_of_tag(names, is_partitioned)}
+{readings}
     ) AS found) AS ordered WHERE next IS NULL OR next > $4
 ), holes AS MATERIALIZED (
     SELECT since, since + interval '1 second' AS first, CASE kind

@@ -23,6 +23,9 @@ class Names:
         self.progress, self.old = self._own("progress"), self._own("old")
         self.add_month, self.expire = self._own("add_month"), self._own("expire")
         self.write_row = self._own("write_row")  # the function of the view's trigger
+        self.sets, self.other_sets, self.days = self._own("sets"), self._own("sets_other"), self._own("days")
+        self.make_set, self.fold, self.merged = self._own("make_set"), self._own("fold"), self._own("merged")
+        self.follow_data = self._own("follow_data")  # the function of the triggers on the narrow rows
         self.machines, self.gaps, self.writers = self._own("machines"), self._own("gaps"), self._own("writers")
         self.complete, self.durations = self._own("complete"), self._own("durations")
         self.named, self.named_rows = self._own("named"), self._own("named_rows")
@@ -34,6 +37,11 @@ class Names:
     def at_home(self) -> "Names":
         """Return the names with HOME as their schema, for the body of a function."""
         return Names(HOME.strip('"') + "." + self._table)
+
+    def executed_at_home(self, statements: str) -> str:
+        """Return a statement of PL/pgSQL that runs these, with the schema of the values in place of HOME."""
+        home = f"(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = '{self.values}'::regclass)"
+        return f"EXECUTE replace($sql$\n{statements}$sql$, '{HOME}',\n    {home});\n"
 
 
 def quoted_table(table: str) -> str:

@@ -26,7 +26,9 @@ TYPES: Final = {
 ABOUT_VALUES: Final = ("22", "23", "44", "54", "P0")
 _READING: Final = ("value", "value_integer", "value_bool", "value_text", "quality", "unit", "error")
 _TAG: Final = ("tag_id", "gateway", "source", "name", "part", "unit")
-_TIME: Final = "timestamptz 'epoch' + ns / 1000000 * interval '1 millisecond' AS time, mod(ns, 1000000)::integer AS tie"
+TIME_AND_TIE: Final = (
+    "timestamptz 'epoch' + ns / 1000000 * interval '1 millisecond' AS time, mod(ns, 1000000)::integer AS tie"
+)
 
 
 def _unnest(columns: Iterable[str]) -> str:
@@ -42,8 +44,8 @@ def _of(table: str, columns: str) -> str:
 class Statements:
     """Each takes one array for each of ``columns``."""
 
-    def __init__(self, names: Names, is_partitioned: bool) -> None:
-        self.is_partitioned = is_partitioned
+    def __init__(self, names: Names, is_partitioned: bool, has_sets: bool = False) -> None:
+        self.is_partitioned, self.has_sets = is_partitioned, has_sets
         self._names = names
         self.columns: tuple[str, ...]
         if is_partitioned:
@@ -58,9 +60,9 @@ class Statements:
     def _rows(self, given: str, more: str = "") -> str:
         """Select the rows as the table stores them. One whose tag is not stored yet is left out."""
         if not self.is_partitioned:
-            return f"SELECT {_TIME}, gateway, source, name, part, {self._reading}{more} FROM {given}"
+            return f"SELECT {TIME_AND_TIE}, gateway, source, name, part, {self._reading}{more} FROM {given}"
         return f"""\
-SELECT {_TIME}, tag_id, value, quality, value_bool,
+SELECT {TIME_AND_TIE}, tag_id, value, quality, value_bool,
     {text_of("given")} AS value_text, {note_of("given")} AS note{more}
 FROM {given} JOIN {self._names.tags} AS tag ON tag.id = tag_id"""
 
@@ -77,17 +79,19 @@ WHERE ({_of("stored", self._reading)}) IS DISTINCT FROM ({_of("excluded", self._
     def write(self, has_receipt: bool, may_exist: bool = True) -> str:
         """Store ``count`` rows, with the receipt of ``writer``, ``slot`` and ``number``, and return true.
 
-        If a tag is missing, store nothing, and return false.
+        If a tag is missing or has a set, store nothing, and return false.
         """
-        receipt = f""", receipt AS (
-    INSERT INTO {self._names.progress} (writer, slot, number)
-    SELECT %(writer)s, %(slot)s, %(number)s WHERE (TABLE whole)
-    ON CONFLICT (writer, slot) DO UPDATE SET number = excluded.number
-)"""
+        receipt = f", receipt AS ({self.receipt('(TABLE whole)')})" if has_receipt else ""
+        rows = self._rows(self._given) + (" WHERE tag.set_id IS NULL" if self.has_sets else "")
         return f"""\
-WITH batch AS ({self._rows(self._given)}), whole AS (SELECT count(*) = %(count)s FROM batch),
-written AS ({self._insert("batch WHERE (TABLE whole)", may_exist)}){receipt if has_receipt else ""}
+WITH batch AS ({rows}), whole AS (SELECT count(*) = %(count)s FROM batch),
+written AS ({self._insert("batch WHERE (TABLE whole)", may_exist)}){receipt}
 TABLE whole"""
+
+    def receipt(self, condition: str = "true") -> str:
+        return f"""\
+INSERT INTO {self._names.progress} (writer, slot, number) SELECT %(writer)s, %(slot)s, %(number)s WHERE {condition}
+ON CONFLICT (writer, slot) DO UPDATE SET number = excluded.number"""
 
     def add_tags(self, given: str = _unnest(_TAG)) -> str:
         """The order keeps two connections from waiting for each other."""

@@ -78,7 +78,7 @@ class Real(contextlib.ExitStack):
             self._server.query(f"DELETE FROM history_values WHERE time >= {first_ms}ms AND time < {last_ms + 1}ms")
         else:
             period = f"to_timestamp({first_ms / 1000}) AND to_timestamp({last_ms / 1000})"
-            self._server.query(f"DELETE FROM forebay_values_data WHERE time BETWEEN {period}")
+            self._server.query(f"DELETE FROM forebay_values WHERE time BETWEEN {period}")
 
     def read(self) -> list[Row]:
         numbers = (row for row in self._server.rows() if isinstance(row.value, int | float))

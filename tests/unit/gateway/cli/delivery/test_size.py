@@ -62,7 +62,7 @@ def test_number_of_tags_gives_the_payload_and_the_growth_of_the_database(forebay
     assert estimate("--sparkplug")["load"]["payload"] == 200 * 40
     given = estimate("--payload", "3000")
     assert given["load"]["payload"] == 3000
-    assert given["postgresql_bytes_day"] == estimate()["postgresql_bytes_day"] == 2000 * 86_400 * 131
+    assert given["postgresql_bytes_day"] == estimate()["postgresql_bytes_day"] == 2000 * 86_400 * 12
 
 
 def test_guessed_number_of_tags_is_marked(forebay: Forebay) -> None:

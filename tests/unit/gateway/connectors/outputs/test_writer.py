@@ -8,6 +8,7 @@ import pytest
 
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import RefusedValuesError, TooLargeError, UnavailableError
+from gateway.connectors.outputs.fact_writer import FactWriter
 from gateway.connectors.outputs.writer import Writer
 from tests.unit.gateway.connectors.inputs.virtual_time import in_virtual_time
 
@@ -22,7 +23,9 @@ def database(monkeypatch):
 
 def writer_of(database):
     return Writer(
-        database, Mock(before_write=AsyncMock(), receipt=lambda: contextlib.nullcontext("receipt")), AsyncMock()
+        database,
+        Mock(before_write=AsyncMock(), receipt=lambda: contextlib.nullcontext("receipt")),
+        create_autospec(FactWriter, instance=True),
     )
 
 

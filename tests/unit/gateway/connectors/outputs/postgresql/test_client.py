@@ -22,6 +22,9 @@ class Server:
     def close(self):
         pass
 
+    def run_each(self, *statements):
+        return [self.run(*statements)]
+
     def run(self, *statements):
         text, parameters = statements[-1]
         if "to_regclass" in text:
