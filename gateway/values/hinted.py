@@ -30,6 +30,16 @@ def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) ->
         _mark_words(result.values, set(hints.words))
     if hints.ended:
         _end_series(result, hints.ended, arrived)
+    if hints.waited and arrived:
+        _backdate(result.values, arrived, hints.waited)
+
+
+def _backdate(values: list[Value], arrived: int, waited: int) -> None:
+    """Only the sender's word tells when a value without a time of its own was taken."""
+    for value in values:
+        if not value.time:
+            value.time = max(arrived - waited, 1)
+            value.lower(UNCERTAIN, "it has waited at a gateway that is not admitted")
 
 
 def redated(time: int, newest: int, arrived: int, late: int) -> int:

@@ -17,6 +17,7 @@ from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug import stored_commands
 from gateway.broker.core.sparkplug.ingest import command_deadline
 from gateway.broker.core.sparkplug.publishers import restore_clients, rival_clients
+from gateway.broker.features.conversion.from_gateways import are_kept_apart
 from gateway.broker.features.conversion.sparkplug_births import add_births, note_birth
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.state_port import StatePort
@@ -81,7 +82,8 @@ class BridgePort:
 
     def rival_clients(self, node: Node) -> list[str]:
         """Return the ids of two connected clients that both publish as this node, or none."""
-        return rival_clients(self._core, node)
+        rivals = rival_clients(self._core, node)
+        return [] if rivals and are_kept_apart(self._core, node, rivals) else rivals
 
     def publish(self, topic: str, payload: bytes, qos: int, retain: bool, now: int) -> bool:
         """Publish as the gateway; return False if no subscriber matched."""

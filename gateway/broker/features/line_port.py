@@ -3,7 +3,7 @@
 from typing import final
 
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.line_contacts import LineContact, LineContacts
+from gateway.broker.core.model.line_contacts import LineContact, LineContacts, LineFacts
 
 
 @final
@@ -14,6 +14,11 @@ class LinePort:
     def contact(self, login: str) -> LineContact | None:
         """Return None if the login has not connected since the start, or since it was admitted."""
         return self._contacts.by_login.get(login)
+
+    def facts(self) -> dict[str, LineFacts]:
+        """Return what the lines have sent, by their names."""
+        contacts = self._contacts.by_login
+        return {login: contact.facts for login, contact in contacts.items() if contact.is_gateway}
 
     def forget(self, login: str) -> None:
         self._contacts.by_login.pop(login, None)

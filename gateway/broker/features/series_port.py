@@ -13,10 +13,11 @@ from gateway.broker.core.routing.history_intake import note_unqueued
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.lives import current_births
 from gateway.broker.features.conversion.array_elements import Vanished
-from gateway.broker.features.conversion.receivers import receiver_of_values
+from gateway.broker.features.conversion.receivers import leads_to_gateway, receiver_of_own_rows
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.tied_series import tie_source
-from gateway.common.base.carried_decisions import encode_hints
+from gateway.broker.features.uplink.state import uplinks_of
+from gateway.common.base.carried_decisions import encode_hints, encode_line
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.values.model import Value
 
@@ -72,6 +73,12 @@ class SeriesPort:
                 deaths.append(Life(f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}", False, births, utc_ms, node_ms))
         return deaths
 
+    def uplinks_to_gateways(self) -> list[str]:
+        """Return the client ids of the uplinks that take the gateway's own rows along."""
+        core = self._core
+        sessions = [core.sessions.get(uplink.client_id) for uplink in uplinks_of(core).configured.values()]
+        return [session.client_id for session in sessions if session is not None and leads_to_gateway(core, session)]
+
     def has_birth(self, birth_topic: str) -> bool:
         source = self._core.nodes.sources.get(birth_topic)
         return source is not None and len(source.births) > 0
@@ -96,12 +103,17 @@ class SeriesPort:
         self._keep(message)
 
     def publish_to_values(self, topic: str, payload: bytes, props: bytes, receivers: list[str], now: int) -> None:
-        """Queue a message only for those of the ``receivers`` that take this topic as values."""
+        """Queue a message only for those of the ``receivers`` that take this topic as values, or pass it on."""
         core = self._core
+        allowed, line = conversion_of(core).line_series.own_rows(topic, receivers)
+        if receivers and not allowed:
+            return
+        if line is not None:
+            props += encode_line(line.pack())
         whole = route_of(core, topic)
         route = Route(whole.topic, topic, whole.generation)
         route.durable_targets = [
-            target for target in whole.durable_targets if receiver_of_values(target, topic) in receivers
+            target for target in whole.durable_targets if receiver_of_own_rows(core, target, topic) in allowed
         ]
         route.packed_targets = pack_targets(route.durable_targets)
         message = self._own_message(route, payload, props, now)

@@ -6,9 +6,12 @@ from typing import Final, final
 
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import SYNCHRONISED, Message
+from gateway.broker.core.model.unnamed import bare_topic
+from gateway.broker.features.conversion.plain_values import has_metrics
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.index import NUMBER_MAX
-from gateway.common.base.carried_decisions import hints_in
+from gateway.broker.history.revisions.line_rules import rules_of_line
+from gateway.common.base.carried_decisions import hints_in, rules_in
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
@@ -43,7 +46,7 @@ class OwnTimes:
 
     def of(self, message: Message) -> set[int]:
         """Return UTC ms. A value without a time of its own adds none."""
-        if message.topic.startswith(b"spBv1.0/") and not message.topic.startswith(b"spBv1.0/STATE/"):
+        if has_metrics(message) and not bare_topic(message).startswith(("spBv1.0/STATE/", "STATE/")):
             return {time for time in _of_sparkplug(message.payload) if 0 < time < NUMBER_MAX}
         payload = message.payload
         has_no_date = _FLAT_OBJECT.fullmatch(payload) and not _PART_OF_DATE.search(payload)
@@ -54,7 +57,8 @@ class OwnTimes:
     def _options_for(self, message: Message) -> Options:
         topic = message.topic.decode(errors="replace")
         if self._rules_of is None:
-            options = self.options_of(topic)
+            line_rules = rules_in(message.props)
+            options = rules_of_line(line_rules, topic).options if line_rules else self.options_of(topic)
         else:
             options = self._rules_of(topic, place_of(message, message.arrived_utc)).options
         return with_hints(options, hints_in(message.props))

@@ -4,7 +4,7 @@ While the gateway resends them, the gap is a closure that waits. Only what the h
 earlier repair can never close a later loss of the same period.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Final, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
@@ -48,6 +48,12 @@ class LostRows:
         """Return a time at or before the arrival of the oldest queued message."""
         queues = self._queues.describe([destination.sid for destination in self._named(client_id)], True)
         return min((first for queue in queues for first, _, _ in queue.waiting), default=self._ledger.utc())
+
+    def oldest_queued(self, client_id: str, besides: Container[int]) -> int:
+        """Return the earliest arrival of a queued message or copy, apart from single ones at these times, or 0."""
+        queues = self._queues.describe([destination.sid for destination in self._named(client_id)], True)
+        ranges = [(first, last) for queue in queues for first, last, _ in queue.waiting]
+        return min((first for first, last in ranges if first != last or first not in besides), default=0)
 
     def open(self, client_id: str, first: int, last: int) -> None:
         """It replaces an earlier gap that is still being repaired."""

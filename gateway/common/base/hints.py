@@ -37,10 +37,11 @@ class Hints:
         self.late: int | None = None  # the newest reading was taken so many ms before the arrival
         self.is_time_unsure: bool = False
         self.is_will: bool = False
+        self.waited: int = 0  # ms in the queue of a gateway that is not admitted
 
     def pack(self) -> bytes:
         """Return b"" if there is no hint."""
-        has_doubts = self.unsure_label != "" or self.is_time_unsure
+        has_doubts = self.unsure_label != "" or self.is_time_unsure or self.waited > 0
         has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) + len(self.ended) > 0
         if has_doubts or has_lists or len(self.counts) > 0 or self.late is not None or self.is_will:
             return json.dumps(self._as_record(), separators=(",", ":")).encode()
@@ -60,6 +61,7 @@ class Hints:
             "ended": self.ended,
             "when": self.is_time_unsure,
             "will": self.is_will,
+            "waited": self.waited,
         }
         record = {key: content for key, content in record.items() if content}
         if self.late is not None:
@@ -70,7 +72,7 @@ class Hints:
         """This is much faster than packing both."""
         has_same_names = self.apart_by == other.apart_by and self.login == other.login
         has_same_doubts = self.unsure_label == other.unsure_label and self.is_time_unsure == other.is_time_unsure
-        has_same_time = self.late == other.late and self.is_will == other.is_will
+        has_same_time = self.late == other.late and self.is_will == other.is_will and self.waited == other.waited
         has_same_codes = self.code_fields == other.code_fields and self.hex_codes == other.hex_codes
         has_same_failures = self.words == other.words and self.ended == other.ended and self.counts == other.counts
         return has_same_names and has_same_doubts and has_same_time and has_same_codes and has_same_failures
@@ -108,6 +110,12 @@ def without_lateness(packed: bytes) -> bytes:
     return rest
 
 
+def with_waiting(packed: bytes, waited: int) -> bytes:
+    hints = _parsed(packed)
+    hints.waited = waited
+    return hints.pack()
+
+
 def _parsed(packed: bytes) -> Hints:
     hints = Hints()
     try:
@@ -126,6 +134,9 @@ def _parsed(packed: bytes) -> Hints:
     hints.ended = _names(record.get("ended"))
     hints.is_time_unsure = record.get("when") is True
     hints.is_will = record.get("will") is True
+    waited = record.get("waited")
+    if type(waited) is int and 0 < waited < _LATE_MS_MAX:
+        hints.waited = waited
     late = record.get("late")
     if type(late) is int and 0 <= late < _LATE_MS_MAX:
         hints.late = late

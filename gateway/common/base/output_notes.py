@@ -7,7 +7,6 @@ from gateway.mqtt.user_properties import encode_pair, find_value
 BACKLOG: Final = encode_pair(b"backlog", b"")  # it is on disk, so nobody waits for it, and more may follow
 _RESENT_KEY: Final = b"resent"
 _GATEWAY_KEY: Final = b"gateway"
-_FACTS_KEY: Final = b"facts"
 _RESENT_HEAD_BYTES: Final = len(encode_pair(_RESENT_KEY, b""))
 
 
@@ -30,7 +29,7 @@ def original_of(note: bytes) -> LogPosition | None:
 
 
 def gateway_note(name: str) -> bytes:
-    """Say that the values or the facts are those of another gateway. Any other note follows this one."""
+    """Say that the values are those of another gateway. Any other note follows this one."""
     return encode_pair(_GATEWAY_KEY, name.encode())
 
 
@@ -38,14 +37,3 @@ def split_gateway(note: bytes) -> tuple[str, bytes]:
     """Return the name from ``gateway_note`` or "", and the note that follows it."""
     start, end = find_value(note, _GATEWAY_KEY)
     return note[start:end].decode(), note[end:]
-
-
-def facts_note(arrived: int) -> bytes:
-    """Say that the payload is a message of facts, which has reached this gateway at that UTC time."""
-    return encode_pair(_FACTS_KEY, str(arrived).encode())
-
-
-def arrival_of_facts(note: bytes) -> int | None:
-    """Return the argument of ``facts_note``, or None for any other note."""
-    start, end = find_value(note, _FACTS_KEY)
-    return int(note[start:end]) if end else None

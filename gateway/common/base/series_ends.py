@@ -28,6 +28,15 @@ def pack_ends(stored_topic: str, names: dict[str, str]) -> bytes:
     return json.dumps([stored_topic, names], separators=(",", ":")).encode()
 
 
+def is_valid_mark(packed: bytes) -> bool:
+    """Check a mark that another gateway has sent."""
+    try:
+        tags_of_ends(packed)
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        return False
+    return True
+
+
 def tags_of_ends(packed: bytes) -> TopicTags:
     stored_topic, names = json.loads(packed)
     rules = {

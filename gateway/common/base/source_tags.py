@@ -49,6 +49,10 @@ class TagRule:
         self._summand: float = _whole(offset_numerator * scale_denominator)
         self._divisor: float = _whole(scale_denominator * offset_denominator)
 
+    def cells(self) -> list[str]:
+        """Return what another gateway needs to apply this row."""
+        return [self.name, self.address, str(self._scale), str(self._offset), self.unit, str(int(self.is_stored))]
+
     def for_part(self, address: str) -> "TagRule":
         """Return what this row for all parts says of one of them."""
         name = self.name[:-1] + address[len(self.address) - 1 :]

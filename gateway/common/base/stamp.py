@@ -77,6 +77,11 @@ def is_sparkplug(topic: bytes) -> bool:
     return topic.startswith(b"spBv1.0/") or topic.find(b"/spBv1.0/") >= 0 or topic.startswith(b"STATE/")
 
 
+def sparkplug_prefix(topic: str) -> str:
+    """Return the levels before a Sparkplug topic, such as "line-1/". Any other topic has none."""
+    return "" if topic.startswith("spBv1.0/") else topic[: topic.find("/spBv1.0/") + 1]
+
+
 def with_time(payload: bytes, stamp: Stamp, utc_ms: i64) -> bytes | None:
     """Return the payload with the time. An empty or binary one, and an object that has the field, stay as they are.
 

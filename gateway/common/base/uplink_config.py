@@ -21,10 +21,14 @@ AUTO_WINDOW: Final = -1  # as ``Uplink.window``: as wide as the remote broker al
 STATUS: Final = "status"
 HEARTBEAT: Final = "heartbeat"
 HEARTBEAT_PREFIX: Final = "forebay/heartbeat/"  # of its usual topic, to which the uplink also subscribes
+STATE_TOPIC: Final = "forebay-state-topic"  # a user property of CONNECT: the topic of the heartbeat, or of the status
 # A line's summary is this user property of an empty message on the heartbeat topic. An empty message makes no row at a
 # central gateway that does not know the property.
 SUMMARY: Final = b"forebay-summary"
 SUMMARY_BYTES_MAX: Final = 1024
+# A message with only this user property has a line's facts. The value is its number in the round, from 0.
+FACTS: Final = b"forebay-facts"
+COMPLETE_SUFFIX: Final = b" complete"  # follows the number if the message says up to when the line has delivered all
 
 # kinds of events
 CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag

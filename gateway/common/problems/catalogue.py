@@ -751,7 +751,7 @@ GATEWAY_UNTRUSTED: Final = _surveyed(
     begins="another gateway's uplink sends to a destination that gets this gateway's arrival times",
     ends="when it is [admitted](values.md#chains-of-gateways), or disconnects",
     link=Link("Admit it", "/uplinks/admit", "Admit the user of that gateway, which must use MQTT 5.", needs_admin=True),
-    diagnosis=Diagnosis("after an outage, its undated values are dated by their delivery, and repeats double rows"),
+    diagnosis=Diagnosis("after an outage, its undated values are stored as uncertain, and repeats double rows"),
 )
 DUPLICATE_CLIENT_ID: Final = _surveyed(
     name="duplicate_client_id",

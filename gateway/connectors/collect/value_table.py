@@ -13,6 +13,7 @@ from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Ru
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN
+from gateway.common.base.line_marks import unpack_mark
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
@@ -65,6 +66,12 @@ class Entry(NamedTuple):
     stored: Unnamed | None = None  # the message from the store, with its births; no others then apply
     place: Place = Place(BY_TIME, BY_TIME, 0)  # of a stored message, which chooses its reading options and tags
     hints: bytes | None = b""  # None for a live message whose hints the gateway has not decided
+
+    @property
+    def line(self) -> str:
+        """The name of the admitted line that has sent it, or ""."""
+        mark = unpack_mark(self.place.line)
+        return "" if mark is None else mark.name
 
 
 class Decoded(NamedTuple):
@@ -132,7 +139,7 @@ class ValueTable:
 
     def values(self, entry: Entry) -> list[Values]:
         """Return the rows of the next message: at least one, unless it is a repeated birth or its tags store none."""
-        topic = node_topic(entry.topic)
+        topic = node_topic(entry.topic if entry.stored is None else entry.stored.topic)  # the latter has no prefix
         if topic is None:
             return self._read(entry)
         values, error = self.decoded(topic, entry)
@@ -291,6 +298,12 @@ def lines_of(entry: Entry, rows: Iterable[Values]) -> list[bytes]:
         note_cell = csv_cell(note) if note else ""
         lines.append(encoded_line(f"{place_cells},{before},{csv_cell(value)},{after},{about_message},{note_cell}"))
     return lines
+
+
+def with_gateway(lines: Iterable[bytes], name: str) -> list[bytes]:
+    """Add the cell that the export of a central gateway has."""
+    ending = encoded_line(f",{csv_cell(name)}")
+    return [line.removesuffix(b"\r\n") + ending for line in lines]
 
 
 def _cells_around(name: Cell, *description: Cell) -> tuple[str, str]:

@@ -137,9 +137,6 @@ class Delivery:
         if batch := self._inbox.take_resent(points_max):
             await self._repeatable()
             await self._store(writer, batch)
-        for message in self._inbox.take_facts():
-            await writer.store_facts(message)
-            self._inbox.acknowledge([message])
         if self._held:
             await self._retry_held(writer)
         if self._locked:

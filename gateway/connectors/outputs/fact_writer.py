@@ -1,20 +1,20 @@
 """Store the facts beside the values: the machines, the gaps, and up to when the database is complete.
 
 The gateway's own facts are asked for and stored right after a check of the loss watch. So a database that has lost
-rows is not called complete. Other gateways' facts arrive through the queue. Their values can still be in
-that queue, so their ``Complete`` waits until the output's own has passed its arrival.
+rows is not called complete. The facts of admitted lines come with them. A line's values can still be
+in the output's queue, so its ``Complete`` waits until the output's own has passed its arrival.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.broker.net.control_stream import ControlStream
 from gateway.common.control import commands
+from gateway.common.control.results import OutputFacts
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep, unpack
 from gateway.connectors.outputs.database import Database, FactBatch, FactsRefusedError, UnavailableError
-from gateway.connectors.outputs.inbox import FactMessage
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.source_names import SourceNames
 
@@ -24,6 +24,14 @@ REFUSED_PAUSE_S: Final = 20.0
 ROWS_AT_ONCE: Final = 2000
 HELD_MAX: Final = 64  # of one gateway's ``Complete``
 GATEWAYS_MAX: Final = 2000  # the facts of further ones are left out
+
+
+class FactMessage(NamedTuple):
+    """Some facts of an admitted line."""
+
+    gateway: str
+    arrived: int  # UTC ms
+    facts: list[Fact]
 
 
 @final
@@ -65,12 +73,14 @@ class FactWriter:
         last, self._stored = self._stored, None
         has_lost_rows, self._losses = self._losses != self._watch.losses, self._watch.losses
         has_earlier = last is not None and not has_lost_rows and await asyncio.to_thread(database.has_facts, last)
-        facts = await self._ask(wants_everything=not has_earlier)
+        facts, of_lines = await self._ask(wants_everything=not has_earlier)
         for connection in set(self._connections):
             for gateway, source in connection.take_new_sources():
                 self._names_of(gateway).add_sources([source])
         complete = next((fact for fact in facts if isinstance(fact, Complete)), None)
         await self._store(database, OWN, facts, complete)
+        for message in of_lines:
+            await self._store_foreign(database, message)
         self._stored = complete
         for gateway in [gateway for gateway in self._names if gateway != OWN]:
             await self._store(database, gateway, [], self._released(gateway, complete.until if complete else 0))
@@ -78,47 +88,57 @@ class FactWriter:
             self._watch.assurance["warning"] = None
         self._warning = ""
 
-    async def _ask(self, wants_everything: bool) -> list[Fact]:
+    async def _ask(self, wants_everything: bool) -> tuple[list[Fact], list[FactMessage]]:
         if wants_everything:
             for names in self._names.values():
                 names.forget_writes()
         facts: list[Fact] = []
+        of_lines: list[FactMessage] = []
         while True:
             answer = await self._control.ask(
                 commands.output_facts.call(
                     name=self._name, wants_everything=wants_everything, is_repairing=self._watch.is_repairing
                 )
             )
-            facts += unpack(answer["message"].encode())
+            if answer["gateway"] == OWN:
+                facts += unpack(answer["message"].encode())
+            else:
+                of_lines.append(self._read_foreign(answer))
             if not answer["has_more"]:
-                return facts
+                return facts, of_lines
             wants_everything = False
 
     # Other gateways' facts
 
-    async def store_foreign(self, database: Database, message: FactMessage) -> None:
-        """Store all but a ``Complete``. Raises UnavailableError. Facts that are refused must not hold up the queue."""
-        self._names_of(message.gateway)
-        async with self._writing:
-            try:
-                await asyncio.to_thread(database.prepare_facts)
-                await self._store(database, message.gateway, message.facts, None)
-            except FactsRefusedError:
-                # Without its gaps, the gateway must not be called complete. They come again at its next connection.
-                if message.gateway in self._names and any(isinstance(fact, Gap) for fact in message.facts):
-                    self._lacks_gaps.add(message.gateway)
-                return
-            if any(isinstance(fact, Sweep) and fact.since == fact.records_from for fact in message.facts):
-                self._lacks_gaps.discard(message.gateway)
+    def _read_foreign(self, answer: OutputFacts) -> FactMessage:
+        try:
+            return FactMessage(answer["gateway"], answer["arrived"], unpack(answer["message"].encode()))
+        except ValueError:
+            self._lacks_gaps.add(answer["gateway"])
+            return FactMessage(answer["gateway"], 0, [])
 
-    def hold_complete(self, message: FactMessage) -> None:
+    async def _store_foreign(self, database: Database, message: FactMessage) -> None:
+        """Store all but a ``Complete``. Raises UnavailableError. Facts that are refused must not hold up any others."""
+        self._names_of(message.gateway)
+        try:
+            await self._store(database, message.gateway, message.facts, None)
+        except FactsRefusedError:
+            # Without its gaps, the gateway must not be called complete. They come again with its next round.
+            if message.gateway in self._names and any(isinstance(fact, Gap) for fact in message.facts):
+                self._lacks_gaps.add(message.gateway)
+            return
+        if any(isinstance(fact, Sweep) and fact.since == fact.records_from for fact in message.facts):
+            self._lacks_gaps.discard(message.gateway)
+        self._hold_complete(message)
+
+    def _hold_complete(self, message: FactMessage) -> None:
         self._names_of(message.gateway)
         for fact in message.facts:
             if isinstance(fact, Complete) and message.gateway in self._names.keys() - self._lacks_gaps:
                 held = self._held.setdefault(message.gateway, deque())
                 if len(held) >= HELD_MAX:
                     held.pop()  # the oldest stay, since they are released first
-                held.append((message.arrived, fact))
+                held.append((max(message.arrived, fact.until), fact))  # the line's clock may be ahead
 
     def _released(self, gateway: str, own_until: int) -> Complete | None:
         held = self._held.get(gateway, deque())

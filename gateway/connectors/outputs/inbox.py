@@ -6,8 +6,7 @@ from collections import deque
 from typing import Final, NamedTuple, final
 
 from gateway.broker.net.small_client import SmallClient
-from gateway.common.base.output_notes import BACKLOG, LogPosition, arrival_of_facts, original_of, split_gateway
-from gateway.common.status.facts import Fact, unpack
+from gateway.common.base.output_notes import BACKLOG, LogPosition, original_of, split_gateway
 from gateway.connectors.outputs.points import of_gateway, points_of
 from gateway.mqtt.packets import PUBACK, Ack, Properties, Publish
 from gateway.mqtt.reasons import PAYLOAD_FORMAT_INVALID
@@ -36,15 +35,6 @@ class Message(NamedTuple):
     def after(self, losses: int) -> "Message":
         """Return the whole message if its stored points may have been lost."""
         return self if self.whole is None or self.losses == losses else self.whole
-
-
-class FactMessage(NamedTuple):
-    """The facts of another gateway."""
-
-    packet_id: int
-    gateway: str
-    arrived: int  # UTC ms
-    facts: list[Fact]
 
 
 @final
@@ -81,11 +71,6 @@ class Inbox:
         self._mqtt = mqtt
         self._live, self._resent = _Queue(), _Queue()
         self._is_backlog = False  # the last live message
-        self._facts: list[FactMessage] = []
-
-    def take_facts(self) -> list[FactMessage]:
-        taken, self._facts = self._facts, []
-        return taken
 
     def take_resent(self, points_max: int) -> list[Message]:
         return self._resent.take(points_max)
@@ -123,9 +108,6 @@ class Inbox:
         """Answer at once if there is nothing to store."""
         gateway, note = ("", packet.props) if packet.props in _USUAL_NOTES else split_gateway(packet.props)
         try:
-            if gateway and (arrived := arrival_of_facts(note)) is not None:
-                self._facts.append(FactMessage(packet.packet_id, gateway, arrived, unpack(packet.payload)))
-                return
             points = points_of(packet.payload)
         except ValueError as error:
             self.reject(packet.packet_id, str(error))
@@ -140,7 +122,7 @@ class Inbox:
             self._is_backlog = note == BACKLOG
             self._live.add(Message(packet.packet_id, points, len(packet.frame), None, self._is_backlog))
 
-    def acknowledge(self, messages: list[Message] | list[FactMessage]) -> None:
+    def acknowledge(self, messages: list[Message]) -> None:
         self._mqtt.acknowledge_all([message.packet_id for message in messages])
 
     def reject(self, packet_id: int, reason: str) -> None:

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar, final
 
 from gateway.common.status import failures
-from gateway.common.status.facts import Complete
 from gateway.common.status.failures import Failure
 from gateway.common.util.backoff import backoff, longest_pause_s
 from gateway.connectors.outputs.batch_size import BatchSize
@@ -20,7 +19,6 @@ from gateway.connectors.outputs.database import (
     UnreachableError,
 )
 from gateway.connectors.outputs.fact_writer import FactWriter
-from gateway.connectors.outputs.inbox import FactMessage
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.refusal_search import RefusalSearch
 
@@ -59,15 +57,6 @@ class Writer:
         if self._watch.seconds_to_check() <= 0:
             await self._until_answered(lambda: self._watch.check(self._database))
             await self._facts.store_own(self._database)
-
-    async def store_facts(self, message: FactMessage) -> None:
-        async def attempt() -> None:
-            await self._watch.before_write(self._database)
-            await self._facts.store_foreign(self._database, message)
-
-        if any(not isinstance(fact, Complete) for fact in message.facts):
-            await self._until_answered(attempt)
-        self._facts.hold_complete(message)
 
     async def accepts_others(self) -> bool:
         point = self._watch.stored_point()

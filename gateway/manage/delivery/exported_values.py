@@ -8,7 +8,7 @@ from collections import defaultdict
 from typing import Final, final
 
 from gateway.broker.core.model.message import Message
-from gateway.common.base.carried_decisions import ties_in
+from gateway.common.base.carried_decisions import line_in, ties_in
 from gateway.connectors.collect.value_table import Entry, Values
 
 REMEMBERED: Final = 200_000  # at least so many of the latest moments, and at most twice as many
@@ -26,7 +26,7 @@ class ExportedValues:
         original = message.original()
         if not original.offset:
             return False
-        key = hash((message.topic, arrived, message.serial(), ties_in(message.props)))
+        key = hash((line_in(message.props), message.topic, arrived, message.serial(), ties_in(message.props)))
         content = hash(message.payload)
         is_known = self._last_hash(key) == content
         self._remember({key: content})
@@ -59,4 +59,4 @@ class ExportedValues:
 def _moment_of(value: Values, entry: Entry, ties: bytes) -> int | None:
     """Return None for a value that is dated by its arrival, which only its whole message can repeat."""
     time = value.get("timestamp")
-    return None if time in (None, entry.time) else hash((entry.topic, value.get("name"), time, ties))
+    return None if time in (None, entry.time) else hash((entry.place.line, entry.topic, value.get("name"), time, ties))

@@ -29,6 +29,7 @@ class QueuedRow(MessageRow):
     position: int
     arrived: NotRequired[int | None]  # UTC ms; None if unknown
     clock: NotRequired[str | None]
+    gateway: NotRequired[str]  # the admitted line that has sent it
 
 
 def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Properties) -> MessageRow:

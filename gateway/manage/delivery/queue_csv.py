@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
-from gateway.broker.core.model.unnamed import unnamed_of
+from gateway.broker.core.model.unnamed import bare_topic, unnamed_of
 from gateway.broker.features.conversion.rules_in_force import Place, Rules, place_of
 from gateway.broker.history.logged_births import LoggedBirths
 from gateway.broker.history.revisions.stored import stored_revisions
@@ -14,6 +14,7 @@ from gateway.broker.store.admin.queue_reader import Waiting, queue_users
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.limits import Limits
+from gateway.common.base.line_marks import mark_for
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.value_options import DEFAULTS, Options, combined
@@ -38,7 +39,10 @@ def table_for_queue(gateway: Gateway, client_id: str, asked: Options | None) -> 
 
     def rules_of(topic: str, place: Place) -> Rules:
         """A reading option reaches queued messages, and a change of tags does not."""
-        return Rules(limits.source_options.for_topic(topic, own), as_sent(topic, place).tags)
+        sent, line = as_sent(topic, place), mark_for(place.line, stamp.receiver)
+        if line is not None and line.sends_rules:
+            return Rules(combined(own, sent.options), sent.tags)
+        return Rules(limits.source_options.for_topic(topic, own), sent.tags)
 
     return ValueTable(asked, exact_times=True, rules_of=rules_of)
 
@@ -77,7 +81,7 @@ def with_births(queue: Iterable[Waiting], database: Path) -> Iterator[Named]:
 def entry_of_message(found: Waiting, births: list[KnownBirth]) -> Entry:
     message, arrived = found.message, found.arrived if found.clock else None
     topic = message.topic.decode("utf-8", "replace")
-    stored = unnamed_of(message, found.arrived, births) if topic.startswith("spBv1.0/") else None
+    stored = unnamed_of(message, found.arrived, births) if bare_topic(message).startswith("spBv1.0/") else None
     place = place_of(message, arrived or 0)
     entry = Entry(topic, message.payload, arrived, arrived, found.clock or None, str(message.offset))
     return entry._replace(stored=stored, place=place, hints=hints_in(message.props))

@@ -65,7 +65,8 @@ def export(
     messages = _messages(gateway, reading, is_running)
     values = _values_in(selection, rules_of)
     if format == "csv":
-        lines: Iterator[bytes] = chain(values.csv_lines(messages), _csv_notes(reading))
+        has_lines = bool(gateway.settings.timestamp_trusted_users)
+        lines: Iterator[bytes] = chain(values.csv_lines(messages, has_lines), _csv_notes(reading, has_lines))
     else:
         lines = (json_line(one[0]) for one in messages if not ends_in(one[0].message.props) and values.has_any(one))
         if gateway.caller.address:
@@ -155,12 +156,13 @@ def _waiting(stored: StoredMessage) -> Waiting:
     return Waiting(original, original.qos, 0, original.expires_at, stored.arrived, stored.clock)
 
 
-def _csv_notes(reading: Reading) -> Iterator[bytes]:
+def _csv_notes(reading: Reading, names_gateways: bool) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
-    from gateway.connectors.collect.value_table import Entry, lines_of
+    from gateway.connectors.collect.value_table import Entry, lines_of, with_gateway
 
     for hole in reading.missing() if reading.manifest.is_on else reading.unread():
-        yield from lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole)}])
+        lines = lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole)}])
+        yield from with_gateway(lines, "") if names_gateways else lines
 
 
 def _json_notes(reading: Reading) -> Iterator[bytes]:

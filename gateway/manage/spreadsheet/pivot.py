@@ -84,12 +84,29 @@ class Pivot:
 
     def add(self, line: Sequence[str]) -> None:
         """Take the cells of the next line of the export. Raises TooLargeError."""
-        time_text, topic, tag, text, datatype, unit, quality, _historical, _arrived, _clock, message_id, note = line
+        (
+            time_text,
+            topic,
+            tag,
+            text,
+            datatype,
+            unit,
+            quality,
+            _historical,
+            _arrived,
+            _clock,
+            message_id,
+            note,
+            *named,
+        ) = line
+        gateway = "".join(named)  # of an admitted line
         if (topic, message_id) != self._message:
             self._end_message()
             self._message = (topic, message_id)
             self._sheet = self._sheet_of(original_text(topic))
             self._source = _source_of(topic)
+            if gateway and self._source is not None:
+                self._source = f"{gateway} {self._source}"
         time, source = _seconds(time_text), self._source
         if source is None:
             return

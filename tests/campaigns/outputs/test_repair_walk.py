@@ -164,6 +164,19 @@ class Walk(contextlib.ExitStack):
                 return
         pytest.fail(f"the output does not come to rest: {output}")
 
+    def check_gaps_in_sql(self):
+        report = self.report()
+        rows = [("gap", row, False) for row in report["gaps"]] + [("gap", row, True) for row in report["filled"]]
+        rows += [("interruption", row, False) for row in report["interruptions"]]
+        reported = {
+            (kind, row["source"], row["cause"], row["from"], None if row.get("ongoing") else row["to"], is_filled)
+            for kind, row, is_filled in rows
+        }
+        since, until = (f"(extract(epoch FROM {column}) * 1000)::bigint" for column in ("since", "until"))
+        columns = f"kind, topic, cause, {since}, {until}, filled"
+        query = f"SELECT {columns} FROM forebay_values_gaps WHERE writer = 'output:{self.output}'"
+        assert set(self.server.query(query, self.database)) == reported
+
     def check(self):
         stored, gaps = self.stored(self.database), self.gateway.json("report --since 399d")["gaps"]
         due = self.due[self.database] | set(range(self.first_value[self.database], len(self.arrivals)))
@@ -184,7 +197,9 @@ def test_each_value_has_one_row_or_lies_in_a_gap(tmp_path, shared_databases, see
     with virtual_outputs(), Walk(tmp_path, shared_databases.as_new(Postgres), seed) as walk:
         try:
             walk.run()
+            walk.send()  # without any value, the output creates no table
             walk.settle()
             walk.check()
+            walk.check_gaps_in_sql()
         finally:
             print(*walk.story, walk.gateway.log.getvalue(), sep="\n")

@@ -33,9 +33,14 @@ class Broker:
         }
         self.losses, self.saves, self.writing, self.assurance = [], 0, None, None
         self.facts, self.complete_until = [], 0
+        self.of_lines, self._unsent = [], []  # the answers with the facts of lines: all, and those to be sent
         self.commits = None  # a list makes each batch wait for a future in it
         self.receive, self.connect, self.ping = self.queue.get, mock.AsyncMock(), mock.Mock()
         self.utc = lambda: T0 + int(1000 * loop.time())
+
+    def deliver_facts(self, gateway, message):
+        self.of_lines.append({"message": message.decode(), "gateway": gateway, "arrived": self.utc()})
+        self._unsent.append(self.of_lines[-1])
 
     def deliver(self, *names, copy_of=0, age_ms=0, note=b""):
         self.sent.append(len(self.sent) + 1)
@@ -50,7 +55,11 @@ class Broker:
         if "wants_everything" in request:
             complete = Complete("output:db", self.utc(), self.complete_until, "output:db")
             facts = [*self.facts, complete] if request["wants_everything"] else [complete]
-            return {"message": pack(facts)[0].decode(), "has_more": False}
+            if request["wants_everything"]:
+                self._unsent = list(self.of_lines)
+            own = {"message": pack(facts)[0].decode(), "gateway": "", "arrived": 0}
+            answer = self._unsent.pop(0) if self._unsent else own
+            return answer | {"has_more": answer is not own}
         self.last_run["expected"] |= request.get("expected", {})
         self.writing, self.assurance = request.get("writing", self.writing), request.get("assurance", self.assurance)
         self.saves += request.get("must_save", 0)

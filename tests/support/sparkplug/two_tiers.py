@@ -35,8 +35,9 @@ class Site:
         return found
 
     def points(self):
-        """Return the new points. A repeat with the same key is the same line."""
-        return set(b"".join(packet.payload for packet in self.packets()).decode().splitlines())
+        """Return the new points. A repeat with the same key is the same line. The line gateway's name is left out."""
+        text = b"".join(packet.payload for packet in self.packets()).decode()
+        return set(text.replace("values,gateway=line,", "values,").splitlines())
 
 
 def add_uplink(line, filters=("plant/#", "spBv1.0/g/#")):

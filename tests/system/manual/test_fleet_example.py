@@ -80,10 +80,13 @@ def test_five_lines_from_one_file(postgresql, tmp_path, monkeypatch):
         assert not reader.differences, "\n".join(reader.differences)
         start_machines(stack, reader, lines)
 
-        def count(name):
-            return postgresql.query(f"SELECT count(*) FROM forebay_values WHERE name = '{name}'")[0][0]
+        def values(name):
+            rows = postgresql.query(f"SELECT gateway, value FROM forebay_values WHERE name = '{name}' ORDER BY gateway")
+            return [tuple(row) for row in rows]
 
-        wait_for(lambda: count("Temperature") and count("strokes") and count("Speed"), central.broker.log)
+        strokes = [(f"lyon/{name}", number) for number, name in enumerate(LINES, 1)]
+        speeds = [(f"lyon/{name}", 1.5) for name in LINES]
+        wait_for(lambda: values("strokes") == strokes and values("Speed") == speeds, lambda: str(values("strokes")))
 
         secrets = [file.read_text().strip() for file in Path("secrets").iterdir()]
         exports = reader.run("forebay --gateway '*' config export")

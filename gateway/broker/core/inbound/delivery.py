@@ -51,6 +51,8 @@ def message_of(core: Core, connection: Connection, route: Route, packet: Publish
     core.arrivals.date(message, connection.read_at or now)
     if connection.stamping.trusted:
         adopt_time(message)
+    if connection.stamping.is_from_gateway:
+        core.converter.take_from_gateway(connection, route, packet.props, message, now)
     return message
 
 

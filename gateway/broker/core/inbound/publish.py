@@ -19,9 +19,10 @@ from gateway.broker.core.log.outcomes import arrived
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import names_per_client
 from gateway.broker.core.model.session import Connection, Route, Session
-from gateway.broker.core.routing import history_intake, senders
+from gateway.broker.core.routing import fanout, history_intake, senders
 from gateway.broker.core.routing.authorize import is_bridge_state
 from gateway.broker.core.routing.route_cache import local_route, resolve
+from gateway.common.base.carried_decisions import ends_in
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import TOPIC_ALIAS_INVALID
@@ -58,8 +59,9 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         if packet.qos
         else admit_qos0(core, connection, session, route, packet, now)
     )
-    if is_admitted and route.claim is not None:
-        _keep_foreign(core, connection, session, route, packet, now)
+    has_own_rows = connection.stamping.peer_knows_lines and _has_own_rows(connection, packet)
+    if is_admitted and (route.claim is not None or route.is_line_state or has_own_rows):
+        _take_apart(core, connection, session, route, packet, now)
     elif is_admitted:
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
@@ -87,6 +89,16 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         remember_qos2(core, session, route, packet, now)
 
 
+def _take_apart(core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64) -> None:
+    """Handle an admitted PUBLISH that counts for no machine."""
+    if route.claim is not None:
+        _keep_foreign(core, connection, session, route, packet, now)
+    elif route.is_line_state:
+        _pass_on_state(core, connection, session, route, packet, now)
+    else:
+        _take_own_rows(core, connection, session, route, packet, now)
+
+
 def _keep_foreign(
     core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64
 ) -> None:
@@ -98,6 +110,36 @@ def _keep_foreign(
         foreign.keep(core, session.permissions, route.claim, message, now)
     if packet.qos:
         repeats.remember(core, connection, route, packet, message)
+        acknowledge(core, connection, session, packet, after_commit=True, reason=0)
+
+
+def _pass_on_state(
+    core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64
+) -> None:
+    count_received(core, packet)
+    message = message_of(core, connection, route, packet, now)
+    if packet.qos:
+        deliver_acknowledged(core, connection, session, route, packet, message, message, now)
+    else:
+        deliver_qos0(core, connection, session, route, packet, message, now)
+
+
+def _has_own_rows(connection: Connection, packet: Publish) -> bool:
+    return connection.stamping.takes_rules and len(ends_in(packet.props)) > 0
+
+
+def _take_own_rows(
+    core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64
+) -> None:
+    """Queue a message that a line has made itself. No machine has sent it, so only destinations of values get it."""
+    count_received(core, packet)
+    message = message_of(core, connection, route, packet, now)
+    message.qos = 1
+    if len(ends_in(message.props)) > 0:  # otherwise its mark was invalid
+        own_route = core.converter.route_for_own_rows(route, message)
+        if own_route.durable_targets:
+            fanout.deliver_durable(core, own_route, message, session, False, now)
+    if packet.qos:
         acknowledge(core, connection, session, packet, after_commit=True, reason=0)
 
 
@@ -139,6 +181,8 @@ def find_route(core: Core, connection: Connection, session: Session, topic: byte
         route = local_route(core, topic)  # not cached, since the payload decides
     else:
         route = resolve(core, connection, topic)
+    if route.is_line_state:
+        return route
     if core.first_messages.filters and not route.is_blocked and not route.is_command:
         core.first_messages.note(route.name)
     record = connection.client_record

@@ -14,9 +14,10 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.broker.core.model.ack_hold import AckHold
-from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS, WANTS_DEFINITIONS, WANTS_HINTS
+from gateway.common.base.carried_decisions import KNOWS_LINES, SUPPORTS_DECISIONS, WANTS_DEFINITIONS, WANTS_HINTS
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.identity import PASSWORD
+from gateway.common.base.loop_prevention import ORIGIN
 from gateway.common.base.stamp import NO_STAMP, OFF, REQUEST, Stamp
 from gateway.common.base.token_bucket import Meter
 from gateway.mqtt.decode import Decoder
@@ -148,6 +149,14 @@ class Stamping:
         self.sends_decisions: bool = False  # the peer is a gateway that trusts this one
         self.sends_definitions: bool = False  # it is that, or a collector that asks for the names of late data
         self.sends_hints: bool = False  # the peer is a client that reads the payloads as values
+        self.is_from_gateway: bool = False  # the peer is a gateway, which has connected with one of its uplinks
+        self.peer_knows_lines: bool = (
+            False  # it says so in its CONNECT, or in a CONNACK if it has admitted this gateway
+        )
+        self.state_topics: list[str] = []  # of its heartbeat and its status
+        # of the message that is arriving from a gateway
+        self.waited_ms: int = 0  # in its queue, if it is not admitted
+        self.shares_source: bool = False  # another admitted line has sent for the same Sparkplug node too
         self.births_sent: dict[str, int] = {}  # by topic: the digest of the last birth that the peer has got
         # for a receiver of values (conversion/plain_values.py)
         self.conversions: dict[object, object] = {}  # by message: its Conversion, if begun and not sent yet
@@ -159,10 +168,22 @@ class Stamping:
         """Whether incoming PUBLISHes keep what the gateway that sends them has decided."""
         return self.trusted and self._peer_supports_decisions
 
+    @property
+    def takes_rules(self) -> bool:
+        """Whether the peer is an admitted line that decides how its messages are read."""
+        return self.is_from_gateway and self.takes_decisions and self.peer_knows_lines
+
+    @property
+    def sends_rules(self) -> bool:
+        """Whether the peer is a central gateway that has admitted this one, and reads its messages by its rules."""
+        return self.sends_decisions and self.peer_knows_lines and not self.is_from_gateway
+
     def read_requests(self, user_properties: list[tuple[str, str]]) -> None:
         """Take the user properties of the peer's CONNECT or CONNACK."""
         self.requested = REQUEST in user_properties
         self._peer_supports_decisions = SUPPORTS_DECISIONS in user_properties
+        self.is_from_gateway = ORIGIN in dict(user_properties)
+        self.peer_knows_lines = KNOWS_LINES in user_properties
         self.sends_decisions = self.requested and self._peer_supports_decisions
         self.sends_hints = self.requested and WANTS_HINTS in user_properties
         self.sends_definitions = self.sends_decisions or (self.requested and WANTS_DEFINITIONS in user_properties)

@@ -55,6 +55,15 @@ class Converter:
 
     # delivery
 
+    def take_from_gateway(
+        self, connection: Connection, route: Route, sent_props: bytes, message: Message, now: i64
+    ) -> None:
+        """Note on a message that another gateway forwards whose it is, and how it is read. It precedes ``decide``."""
+
+    def route_for_own_rows(self, route: Route, message: Message) -> Route:
+        """Return the targets of a message that a line has made itself."""
+        return Route(route.topic, route.name, route.generation)
+
     def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
         """Tell whether a message must not bypass the queue, because it has to be converted in steps."""
         return False

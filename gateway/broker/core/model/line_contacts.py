@@ -3,12 +3,40 @@
 from typing import Final, final
 
 from gateway.broker.core.model.session import Connection
-from gateway.common.base.uplink_config import SUMMARY, SUMMARY_BYTES_MAX
+from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, SUMMARY, SUMMARY_BYTES_MAX
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
 
+_ENTRY_BYTES: Final = 64  # of RAM for a message, besides its content
 _LENGTH_BYTES: Final = 2  # of a property's value
 _SUMMARY_START: Final = encode_pair(SUMMARY, b"")[:-_LENGTH_BYTES]
+_FACTS_START: Final = encode_pair(FACTS, b"")[:-_LENGTH_BYTES]
+FACTS_BYTES_MAX: Final = 2_097_152  # of one line's round; beyond it, the line is not called complete
+
+
+@final
+class LineFacts:
+    """The messages of a line's present round, which begins with all its facts (``services/facts/to_central.py``)."""
+
+    def __init__(self) -> None:
+        self.messages: list[bytes] = []  # another list for each round
+        self.complete: bytes = b""  # the latest message that says up to when the line has delivered everything
+        self.complete_at: int = 0  # its arrival, in UTC ms
+        self._next_number: int = 0
+        self._bytes: int = 0
+
+    def add(self, number: int, is_complete: bool, message: bytes, utc_ms: int) -> None:
+        """After a message that is missing, the rest of the round is left out, since a gap may be untold."""
+        if number == 0:
+            self.messages, self.complete, self._next_number, self._bytes = [], b"", 0, 0
+        if number != self._next_number or self._bytes + len(message) > FACTS_BYTES_MAX:
+            return
+        self._next_number += 1
+        if is_complete:
+            self.complete, self.complete_at = message, utc_ms
+        else:
+            self.messages.append(message)
+            self._bytes += len(message) + _ENTRY_BYTES
 
 
 @final
@@ -18,6 +46,7 @@ class LineContact:
     def __init__(self) -> None:
         self.is_gateway: bool = False  # as opposed to a program that dates its own messages
         self.summary: bytes = b""  # the latest of this connection
+        self.facts = LineFacts()
         self._connections: list[Connection] = []
 
     def connected(self, connection: Connection) -> None:
@@ -33,6 +62,17 @@ class LineContact:
 
     def heard_at(self) -> int:
         return max([int(connection.last_packet_at) for connection in self._connections])
+
+    def takes_facts(self, packet: Publish, utc_ms: int) -> bool:
+        """Keep a message of facts, if the packet is one."""
+        if packet.qos or not packet.props.startswith(_FACTS_START):
+            return False
+        value = packet.props[len(_FACTS_START) + _LENGTH_BYTES :]
+        digits = value.removesuffix(COMPLETE_SUFFIX)
+        if not digits.isdigit() or len(digits) > 9:  # a message that the line forwards has further properties
+            return False
+        self.facts.add(int(digits), digits != value, packet.payload, utc_ms)
+        return True
 
     def takes_summary(self, packet: Publish) -> bool:
         """Keep the line's summary, if the packet is one. A message that the line forwards has further properties."""

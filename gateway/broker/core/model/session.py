@@ -86,6 +86,8 @@ class Route:
         self.upgraded: Route | None = None  # has the targets that upgrade QoS 0, if there are any
         self.tie_options: Options | None = None  # with which messages are read at arrival, to decide their ties
         self.reading_options: Options | None = None  # likewise for their hints, which any destination of values needs
+        self.is_line_state: bool = False  # a gateway's heartbeat or status, which is no machine's data
+        self.is_prefixed_sparkplug: bool = False  # such as line-1/spBv1.0/plant/NDATA/press
         self.is_node_data: bool = False  # from a Sparkplug node: all durable targets get QoS 0 at QoS 1
         self.is_command: bool = False  # a Sparkplug command, which is not data
         self.is_blocked: bool = False  # not routed: reserved, delayed, or denied by the ACL

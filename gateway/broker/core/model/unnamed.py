@@ -12,6 +12,7 @@ from gateway.broker.core.model.sparkplug_nodes import KnownBirth, Node, Nodes, b
 from gateway.broker.core.model.unset_clock import ERROR_MIN_MS
 from gateway.common.base.carried_decisions import definitions_in
 from gateway.common.base.ingest_properties import had_exact_clock, is_late
+from gateway.common.base.stamp import sparkplug_prefix
 
 
 @final
@@ -45,9 +46,16 @@ def received_at(message: Message, arrived: int) -> int:
     return ingested or arrived
 
 
+def bare_topic(message: Message) -> str:
+    """Return the topic without its prefix, if the message is Sparkplug that was named under one."""
+    topic = message.topic.decode("utf-8", "replace")
+    prefix = sparkplug_prefix(topic) if len(message.props) > 0 else ""
+    return topic[len(prefix) :] if prefix and definitions_in(message.props) is not None else topic
+
+
 def unnamed_of(message: Message, arrived: int, births: list[KnownBirth]) -> Unnamed:
     """Describe a message for the interpreter. A copy gets the offset and the classification of its original."""
-    unnamed = Unnamed(message.topic.decode(), message.payload)
+    unnamed = Unnamed(bare_topic(message), message.payload)
     provenance = message.provenance
     unnamed.births = births
     unnamed.received = received_at(message, arrived)

@@ -23,7 +23,7 @@ from gateway.common.base.commands import is_command, is_from_host
 from gateway.common.base.destinations import ENGINE_ID, MAPPING_ID
 from gateway.common.base.limits import Limits
 from gateway.common.base.owners import Claim
-from gateway.common.base.stamp import Stamp
+from gateway.common.base.stamp import Stamp, sparkplug_prefix
 from gateway.common.base.topics import Subscription, check_name_levels
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.mqtt.errors import PacketError
@@ -111,6 +111,7 @@ def mapped_route(core: Core, policy: Policy, topic: bytes) -> Route:
     renamed.share_targets(route)
     renamed.set_source(route.source)
     renamed.is_blocked = route.is_blocked
+    renamed.is_prefixed_sparkplug = route.is_prefixed_sparkplug
     renamed.needs_slow_path = True
     renamed.renamed = True
     renamed.is_cacheable = route.is_cacheable
@@ -209,6 +210,7 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
         for subscription in core.declared_filters.match(name):
             merged.setdefault(subscription.sid, [subscription])
     upgradable = not core.limits.upgrade_qos and not is_from_host(name)
+    route.is_line_state = core.is_state_of_line(name)
     for sid, subscriptions in merged.items():
         if withholds_tag_topic(core, sid, name):
             continue
@@ -221,6 +223,7 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
                 withholds(session, name)
                 or withholds_command(core, session, name)
                 or policy.reads_elsewhere(name)
+                or (route.is_line_state and policy.stamp().values is not None and not policy.connects_out)
                 or not (with_primary_host if policy.primary_host else with_others)
             ):
                 continue
@@ -256,6 +259,7 @@ def find_targets(core: Core, route: Route) -> None:
     is_for_host_only = core.limits.stands_in and name in core.limits.host_topics
     add_targets(core, route, with_primary_host=True, with_others=not is_for_host_only)
     route.is_blocked = is_reserved_topic(core.limits, name)
+    route.is_prefixed_sparkplug = sparkplug_prefix(name) != ""
     if core.limits.bridge:
         route.set_source(core.nodes.source_of(name))
         if core.nodes.take_full():
@@ -264,6 +268,7 @@ def find_targets(core: Core, route: Route) -> None:
         bool(route.groups)
         or core.limits.upgrade_qos
         or route.is_blocked
+        or route.is_line_state
         or route.source is not None
         or route.upgraded is not None
         or route.reading_options is not None

@@ -41,7 +41,7 @@ from gateway.broker.core.session import by_login, failover, probe, stored_state
 from gateway.broker.core.session.subscribe import leave, pause_until_suback, withdraw_from
 from gateway.broker.core.session.wills import connection_ended, session_ended, store_will
 from gateway.broker.core.sparkplug.ingest import connection_ended as nodes_left
-from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
+from gateway.common.base.carried_decisions import KNOWS_LINES, SUPPORTS_DECISIONS
 from gateway.common.base.identity import (
     INPUT_USER_PREFIX,
     MONITOR_PREFIX,
@@ -56,6 +56,7 @@ from gateway.common.base.loop_prevention import ORIGIN, first_mark
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import LINE_VALUES, REQUEST
 from gateway.common.base.topics import check_name_levels
+from gateway.common.base.uplink_config import STATE_TOPIC
 from gateway.common.status.drop_reasons import QOS0_OFFLINE, SESSION_END
 from gateway.common.status.sessions import NOT_ADMITTED, WRONG_PASSWORD
 from gateway.mqtt.encode import encode, fit
@@ -420,6 +421,7 @@ def apply_properties(core: Core, connection: Connection, connect: Connect) -> No
     if connection.peer_is_broker and not connection.peer_is_gateway:
         connection.retained_replay = RetainedReplay(connection.last_packet_at)
     connection.stamping.read_requests(properties.user_properties)
+    connection.stamping.state_topics = [topic for key, topic in properties.user_properties if key == STATE_TOPIC][:2]
     connection.is_topic_browser = connection.peer == VOUCHED and connect.client_id.startswith(MONITOR_PREFIX)
     connection.sends_unmodified = (
         connection.max_packet == 0
@@ -450,7 +452,11 @@ def connack(
     keep_alive = server_keep_alive(core, connect)
     if keep_alive:
         out.server_keep_alive = keep_alive
-    out.user_properties = [OFFERS_DELAYED, REQUEST] if connection.stamping.trusted else [OFFERS_DELAYED]
+    # The times of a gateway that is not admitted date nothing, but they tell its backlog from its live messages.
+    wants_times = connection.stamping.trusted or connection.stamping.is_from_gateway
+    out.user_properties = [OFFERS_DELAYED, REQUEST] if wants_times else [OFFERS_DELAYED]
+    if connection.stamping.takes_rules:
+        out.user_properties.append(KNOWS_LINES)
     if connection.stamping.takes_decisions or connection.stamping.sends_decisions:
         out.user_properties.append(SUPPORTS_DECISIONS)
     return Connack(session_present, 0, out)

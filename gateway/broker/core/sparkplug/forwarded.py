@@ -7,7 +7,7 @@ Two questions are kept apart:
   foreign message, and a backlog of a node that is connected by another way. History changes nothing about the node.
 
 A sender without decisions tells only whether a message is late or foreign, and when it arrived. So does an untrusted
-sender, whose claims can only turn its own messages into history: they date nothing.
+sender, whose claims can only turn its own messages into history, and date a backlog that has no timestamps.
 """
 
 from typing import Final, final
@@ -120,8 +120,13 @@ class Forwarded:
         if definitions is not None:
             props = with_definitions(props, definitions)
         copy.add_property(props)
-        if self._is_undated and self._decided.received > 0 and self._connection.stamping.trusted:
+        if self._is_undated and self._decided.received > 0 and self._may_date(copy):
             copy.ingested_utc = self._decided.received
+
+    def _may_date(self, copy: Message) -> bool:
+        """An untrusted sender can only move a time back, as it could with a timestamp in the payload."""
+        stamping = self._connection.stamping
+        return stamping.trusted or (stamping.waited_ms > 0 and self._decided.received < copy.ingested_utc)
 
     def _remember_birth(self) -> None:
         """Keep the birth that is in force at the sender, whether or not it comes into force here."""
@@ -172,6 +177,8 @@ class Forwarded:
         classification = classify(
             core, self._connection, source, message.payload, message.qos, dup, now, first_offset=first_offset
         )
+        if classification == REPEATED and self._connection.stamping.shares_source:
+            return self._as_history()  # alike lines can send the same bytes
         if classification == REPEATED or not self._is_data or not self._carried:
             return classification
         is_backlog_here = classification == LATE and core.nodes.origin != UNKNOWN

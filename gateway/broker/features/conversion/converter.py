@@ -17,14 +17,17 @@ from gateway.broker.core.sparkplug.ingest import reserve
 from gateway.broker.features.conversion import (
     clock_wait,
     continuity,
+    from_gateways,
     hints,
     plain_values,
     point_limit,
+    prefixed,
     sparkplug_births,
     stamping,
     ties,
     undefined_metrics,
 )
+from gateway.broker.features.conversion.line_series import EARLIER_KEY
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.store_batch import Snapshot
 
@@ -38,6 +41,7 @@ class ValueConverter(Converter):
     def restore(self, snapshot: Snapshot, now: int) -> None:
         hints.restore(self._core, snapshot)
         ties.restore(self._core, snapshot, now)
+        self._state.line_series.load(str(snapshot.meta.get(EARLIER_KEY, "")), snapshot.bridge)
 
     def configure(self, now: i64) -> None:
         ties.configure_exact_times(self._core, self._core.nodes.utc_exact, now)
@@ -55,8 +59,21 @@ class ValueConverter(Converter):
         login: str = "",
         is_will: bool = False,
     ) -> None:
+        if connection is None or not connection.stamping.is_from_gateway:
+            if len(self._state.line_series.by_source) > 0:
+                self._state.line_series.note_local(route.name)
+            if route.is_prefixed_sparkplug:
+                prefixed.name_metrics(self._core, connection, route.name, b"", message)
         begun = hints.decide_hints(self._core, connection, login, route, message, is_will, now)
         ties.decide_ties(self._core, connection, route, message, dup, now, begun)
+
+    def take_from_gateway(
+        self, connection: Connection, route: Route, sent_props: bytes, message: Message, now: i64
+    ) -> None:
+        from_gateways.take(self._core, connection, route, sent_props, message, now)
+
+    def route_for_own_rows(self, route: Route, message: Message) -> Route:
+        return from_gateways.route_for_own_rows(self._core, route, message)
 
     def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
         return plain_values.must_queue(self._core, connection, message, now)

@@ -15,6 +15,7 @@ from gateway.broker.core.outbound.ownership import acting_login
 from gateway.broker.features.conversion.plain_values import is_decoded_topic, plain_reading, put_rows
 from gateway.broker.features.conversion.state import ConversionState, conversion_of
 from gateway.common.base.carried_decisions import encode_hints, ends_in
+from gateway.common.base.hints import with_waiting
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.base.value_options import Options, with_hints
@@ -84,6 +85,9 @@ def decide_hints(
     state = conversion_of(core)
     _follow_clock(core, state)
     hints = state.watch.hints_for(arrival)
+    if connection is not None and connection.stamping.waited_ms:
+        hints = with_waiting(hints, connection.stamping.waited_ms)
+        arrival.last_reading = None  # it was read without that hint
     if len(hints) > 0:
         message.add_property(encode_hints(hints))
     if len(state.watch.unsaved) > 0:

@@ -11,7 +11,15 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.history_record import has_original
 from gateway.broker.core.model.message import Message
-from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, ends_in, original_in, reading_in
+from gateway.common.base.carried_decisions import (
+    AS_NEW,
+    BY_ARRIVAL,
+    ends_in,
+    line_in,
+    original_in,
+    reading_in,
+    rules_in,
+)
 from gateway.common.base.series_ends import FIRST_ROWS, tags_of_ends
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.value_options import DEFAULTS, Options
@@ -35,12 +43,20 @@ class Place(NamedTuple):
     for_tags: int
     arrived: int
     ends: bytes = b""  # the mark of a message that ends series, which has its own rules
+    line: bytes = b""  # the mark of the admitted line that has sent it
+    line_rules: bytes = b""  # by which that line reads it
 
 
 RulesOf: TypeAlias = Callable[[str, Place], Rules]  # it takes a topic
 
 
 def place_of(message: Message, arrived: int) -> Place:
+    place = _place_in_log(message, arrived)
+    line = line_in(message.props)
+    return place._replace(line=line, line_rules=rules_in(message.props)) if len(line) > 0 else place
+
+
+def _place_in_log(message: Message, arrived: int) -> Place:
     """The offset is preferred, since a clock can jump."""
     provenance = message.provenance
     offset: int = message.offset

@@ -42,7 +42,8 @@ def describe(core: Core, message: Message, arrived: int) -> Unnamed:
     unnamed = unnamed_of(message, arrived, [])
     if not unnamed.classified or not unnamed.offset:
         unnamed.offset = core.log.next_offset
-    unnamed.node = _node_of(core, unnamed.topic)
+    if message.topic.startswith(b"spBv1.0/"):  # a node under a prefix is not tracked
+        unnamed.node = _node_of(core, unnamed.topic)
     return unnamed
 
 

@@ -18,7 +18,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, NodeTopic, parse
-from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.core.model.unnamed import Unnamed, bare_topic
 from gateway.broker.features.conversion.sparkplug_births import (
     add_births,
     birth_in_force,
@@ -31,6 +31,7 @@ from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import source_topic
 from gateway.common.base.ingest_properties import UNKNOWN, UNSEEN, UNSURE, is_late
+from gateway.common.base.stamp import sparkplug_prefix
 from gateway.common.base.topics import overlap
 from gateway.common.base.value_options import Options
 from gateway.values.line_writer import LineWriter
@@ -48,7 +49,7 @@ def read_sparkplug(
 
     Deaths, commands and STATE have no values. Without a session, no ACL applies.
     """
-    topic = queued_message.topic.decode()
+    topic = bare_topic(queued_message)
     source = core.nodes.sources.get(topic)
     found = parse(topic) if source is None else (source.kind, source.node.group, source.node.edge, source.device)
     if found is None:
@@ -59,6 +60,8 @@ def read_sparkplug(
         return NoValues("")
     limits = core.limits
     base = source_topic(limits.series_prefix, group, edge, device or None)
+    if not queued_message.topic.startswith(b"spBv1.0/"):
+        base = sparkplug_prefix(queued_message.topic.decode()) + base
     layout = Layout(base, limits.series_per_metric, limits.max_topic_levels)
     message = describe(core, queued_message, arrived)
     if message.origin == UNSEEN and queued_message.offset == 0 and session is None:
@@ -92,11 +95,12 @@ def read_sparkplug(
 
 def layout_of(core: Core, topic: str) -> Layout | None:
     """Return the decoded topics of the node or device that has a Sparkplug topic."""
-    found = parse(topic)
+    prefix = sparkplug_prefix(topic)
+    found = parse(topic[len(prefix) :])
     if found is None:
         return None
     limits = core.limits
-    base = source_topic(limits.series_prefix, found[1], found[2], found[3] or None)
+    base = prefix + source_topic(limits.series_prefix, found[1], found[2], found[3] or None)
     return Layout(base, limits.series_per_metric, limits.max_topic_levels)
 
 

@@ -20,12 +20,12 @@ from gateway.broker.core.model.backlog import Delivery, with_content
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import NO_TIME, PROVISIONAL, SYNCHRONISED, UNDATED, Message
 from gateway.broker.core.model.session import Connection
-from gateway.broker.features.conversion import decisions, plain_values
+from gateway.broker.features.conversion import decisions, plain_values, to_gateways
 from gateway.broker.features.conversion.clock_wait import is_undated, lacks_timestamps
 from gateway.common.base.carried_decisions import without_decisions
 from gateway.common.base.identity import quoted
 from gateway.common.base.ingest_properties import FOREIGN_PROPERTY, encode_ingest_properties, with_clock
-from gateway.common.base.output_notes import BACKLOG, resent_note
+from gateway.common.base.output_notes import BACKLOG, gateway_note, resent_note
 from gateway.common.base.stamp import (
     CLOCK_KEY,
     LINE_VALUES,
@@ -59,9 +59,9 @@ def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -
         return _sparkplug_variants(core, connection, delivery, arrived, clock == SYNCHRONISED, now)
     if stamp.values is not None and _is_output(connection):
         lines = _as_values(core, connection, delivery, stamp.values, arrived, clock == SYNCHRONISED, now)
-        return [with_content(delivery, lines, _note_for_output(message, arrived))]
+        return [with_content(delivery, lines, _note_for_output(connection, message, arrived))]
     if message.is_sparkplug and stamp.place != LINE_VALUES:
-        return _raw_sparkplug_variants(core, connection, delivery, arrived, clock == SYNCHRONISED)
+        return _raw_sparkplug_variants(core, connection, delivery, arrived, clock == SYNCHRONISED, now)
     in_payload = stamp.place == PAYLOAD and clock != UNDATED and not is_sparkplug(message.topic)
     in_properties = connection.stamping.requested or stamp.place == PROPERTY
     published_props = without_decisions(message.props)
@@ -72,10 +72,13 @@ def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -
         props_with_time += decisions.identity_properties(message)
     if stamp.values is None and (connection.stamping.sends_decisions or connection.stamping.sends_hints):
         props_with_time += decisions.hint_properties(core, connection, message)
+    as_values = stamp.values is not None and not is_sparkplug(message.topic)
+    props_with_time += _for_gateway(core, connection, message, arrived, clock == SYNCHRONISED, as_values, now)
     props = props_with_time if in_properties else published_props
     found: list[Delivery | None]
     if stamp.values is not None:
         converted = _as_values(core, connection, delivery, stamp.values, arrived, clock == SYNCHRONISED, now)
+        converted = _with_line_tag(connection, message, converted)
         found = [with_content(delivery, converted, props), with_content(delivery, message.payload, props_with_time)]
     elif in_payload:
         payload = with_time(message.payload, stamp, utc_ms)
@@ -95,11 +98,29 @@ def _is_output(connection: Connection) -> bool:
     return session is not None and session.policy.is_output
 
 
-def _note_for_output(message: Message, arrived: int) -> bytes:
+def _note_for_output(connection: Connection, message: Message, arrived: int) -> bytes:
     provenance = message.provenance
+    note = BACKLOG if message.is_durable() else b""
     if provenance is not None and provenance.offset:
-        return resent_note(provenance.offset, arrived)
-    return BACKLOG if message.is_durable() else b""
+        note = resent_note(provenance.offset, arrived)
+    line = plain_values.line_for(connection, message)
+    return note if line is None else gateway_note(line.name) + note
+
+
+def _with_line_tag(connection: Connection, message: Message, converted: bytes) -> bytes:
+    """Name a line in the points for a collector. An output adds that tag itself."""
+    line = plain_values.line_for(connection, message) if connection.stamping.stamp.place == LINE_VALUES else None
+    return converted if line is None else forms.with_gateway_tag(converted, line.name)
+
+
+def _for_gateway(
+    core: Core, connection: Connection, message: Message, arrived: int, synchronised: bool, as_values: bool, now: i64
+) -> bytes:
+    """Return what a central gateway needs beside the time and the decisions."""
+    if connection.stamping.sends_rules:
+        return to_gateways.reading_properties(core, connection, message, arrived, synchronised, as_values)
+    is_uplink_to_gateway = connection.stamping.requested and connection.policy.connects_out
+    return to_gateways.waiting_property(core, arrived, now) if is_uplink_to_gateway else b""
 
 
 def _ingest_properties(message: Message, arrived: int, synchronised: bool) -> bytes:
@@ -112,11 +133,12 @@ def _ingest_properties(message: Message, arrived: int, synchronised: bool) -> by
 
 
 def _raw_sparkplug_variants(
-    core: Core, connection: Connection, delivery: Delivery, arrived: int, synchronised: bool
+    core: Core, connection: Connection, delivery: Delivery, arrived: int, synchronised: bool, now: i64
 ) -> list[Delivery | None]:
     props = _ingest_properties(delivery.message, arrived, synchronised)
     if connection.stamping.sends_definitions:
         props += decisions.sparkplug_properties(core, connection, delivery, arrived)
+    props += _for_gateway(core, connection, delivery.message, arrived, synchronised, False, now)
     return [with_content(delivery, delivery.message.payload, props)]
 
 
@@ -141,8 +163,9 @@ def _sparkplug_variants(
                 message.topic.decode(), payload, conversion.error, arrived, message.serial()
             )
     if _is_output(connection):
-        return [with_content(delivery, converted, _note_for_output(message, arrived))]
+        return [with_content(delivery, converted, _note_for_output(connection, message, arrived))]
     props = _ingest_properties(message, arrived, synchronised) if connection.version == V5 else b""
+    converted = _with_line_tag(connection, message, converted)
     return [with_content(delivery, converted, props), with_content(delivery, payload, props)]
 
 

@@ -13,8 +13,10 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.state import uplinks_of
+from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.loop_prevention import add_hop, hops
+from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.topics import matches
 from gateway.common.status.drop_reasons import LOOP, NO_RULE, TOO_LARGE
 from gateway.mqtt.encode import encode_publish, publish_properties
@@ -28,7 +30,14 @@ def accepts(connection: Connection, remote: Remote, delivery: Delivery, now: i64
     remote.outgoing_topic = remote.remote_topic(delivery.message.topic)
     if remote.outgoing_topic and connection.max_packet == 0 and remote.max_payload == 0 and is_plain(delivery):
         return True
-    return not drop_reason(connection, remote, delivery, now)
+    return not drop_reason(connection, remote, delivery, now) and not is_unwanted(connection, delivery.message)
+
+
+def is_unwanted(connection: Connection, message: Message) -> bool:
+    """Tell whether the gateway has made a message itself, which this remote broker would take for a machine's."""
+    if len(ends_in(message.props)) == 0 or connection.stamping.sends_rules:
+        return False
+    return connection.stamping.stamp.values is None or is_sparkplug(message.topic)
 
 
 def write(connection: Connection, remote: Remote, delivery: Delivery, dup: bool, now: i64) -> bool:
@@ -40,7 +49,7 @@ def write(connection: Connection, remote: Remote, delivery: Delivery, dup: bool,
         )
         return True
     topic = remote.remote_topic(message.topic)
-    if not topic or 0 < remote.max_payload < len(message.payload):
+    if not topic or 0 < remote.max_payload < len(message.payload) or is_unwanted(connection, message):
         return False
     if message.props and connection.version == V5 and hops(message.props) >= remote.hops_max:
         return False

@@ -42,7 +42,7 @@ from gateway.broker.features.uplink.peer import Remote, remote_of
 from gateway.broker.features.uplink.progress import SILENT
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import kind_of_disconnect
-from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
+from gateway.common.base.carried_decisions import KNOWS_LINES, SUPPORTS_DECISIONS
 from gateway.common.base.commands import COMMANDS
 from gateway.common.base.destinations import uplink_id
 from gateway.common.base.limits import Limits
@@ -54,8 +54,10 @@ from gateway.common.base.uplink_config import (
     CONNECTED,
     DENIED,
     FORGOTTEN,
+    HEARTBEAT_PREFIX,
     LOST,
     REFUSED,
+    STATE_TOPIC,
     Event,
     Login,
     Uplink,
@@ -144,7 +146,10 @@ def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, cl
         properties.maximum_packet_size = limits.max_packet_bytes
         properties.topic_alias_maximum = limits.max_topic_alias
         if login.announces:
-            properties.user_properties = [(ORIGIN, origin), SUPPORTS_DECISIONS]
+            properties.user_properties = [(ORIGIN, origin), SUPPORTS_DECISIONS, KNOWS_LINES]
+            own_topics = [login.beat_topic, login.status_topic]
+            unusual = [topic for topic in own_topics if topic and not topic.startswith(("$", HEARTBEAT_PREFIX))]
+            properties.user_properties += [(STATE_TOPIC, topic) for topic in unusual]
         if uplink.trusts_time:
             properties.user_properties = [*properties.user_properties, REQUEST]
     will = Will(login.status_topic.encode(), b"0", 1, uplink.retain) if login.status_topic else None

@@ -11,6 +11,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.dead_letters import ensure_dead_letter_session
 from gateway.broker.core.log import retention
+from gateway.broker.core.log.durable_queue import settle
 from gateway.broker.core.model.backlog import RELEASED, Backlog, Delivery
 from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
 from gateway.broker.core.model.connection import BaseConnection
@@ -160,6 +161,10 @@ class UplinkPolicy(Policy):
 
     def on_unsendable(self, delivery: Delivery, now: i64) -> str:
         connection = self._connection()
+        if delivery.backlog is not None and forwarding.is_unwanted(connection, delivery.message):
+            self._session.routed_count -= 1  # it was never meant for this broker, so it is no loss
+            settle(self._core, delivery.backlog, delivery, now)
+            return ""
         reason = forwarding.drop_reason(connection, _remote(connection), delivery, now) or TOO_LARGE
         if delivery.backlog is None or reason == LOOP:
             return reason

@@ -128,6 +128,16 @@ class UplinkPort:
         remote = remote_of(connection)
         return remote is not None and side_traffic.takes_summary(connection, remote)
 
+    def connection_to_central(self, name: str) -> object:
+        """Return what identifies an uplink's connection to a gateway that has admitted this one, or None."""
+        connection = uplinks_of(self._core).connections.get(name)
+        is_usable = connection is not None and connection.connected and not connection.closing
+        return connection if is_usable and connection is not None and connection.stamping.sends_rules else None
+
+    def send_facts(self, name: str, number: int, is_complete: bool, message: bytes) -> None:
+        """Call it only if there is a ``connection_to_central``."""
+        side_traffic.send_facts(self._core, uplinks_of(self._core).connections[name], number, is_complete, message)
+
     def send_summary(self, name: str, summary: bytes) -> None:
         """Call it only if ``takes_summary``."""
         connection = uplinks_of(self._core).connections[name]

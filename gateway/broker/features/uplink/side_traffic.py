@@ -16,7 +16,16 @@ from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.uplink import subscriptions
 from gateway.broker.features.uplink.peer import Remote
 from gateway.broker.features.uplink.state import uplinks_of
-from gateway.common.base.uplink_config import HEARTBEAT, STATUS, SUMMARY, UNWELCOME, Event
+from gateway.common.base.uplink_config import (
+    COMPLETE_SUFFIX,
+    FACTS,
+    HEARTBEAT,
+    HEARTBEAT_PREFIX,
+    STATUS,
+    SUMMARY,
+    UNWELCOME,
+    Event,
+)
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.user_properties import encode_pair
 
@@ -66,9 +75,16 @@ def send_heartbeat(core: Core, connection: Connection, remote: Remote, data: byt
 
 
 def takes_summary(connection: Connection, remote: Remote) -> bool:
-    """A Forebay asks for the arrival times only if it has admitted this gateway."""
-    is_admitted = remote.is_gateway and connection.stamping.requested
-    return is_admitted and len(remote.heartbeat_topic) > 0 and HEARTBEAT not in remote.withheld
+    return connection.stamping.sends_rules and len(remote.heartbeat_topic) > 0 and HEARTBEAT not in remote.withheld
+
+
+def send_facts(core: Core, connection: Connection, number: int, is_complete: bool, message: bytes) -> None:
+    """The central gateway takes them whatever their topic is, and passes them to no subscriber."""
+    props = encode_pair(FACTS, str(number).encode() + (COMPLETE_SUFFIX if is_complete else b""))
+    topic = HEARTBEAT_PREFIX.encode() + b"facts"
+    frame = encode_publish(connection.version, topic, message, qos=0, retain=False, dup=False, packet_id=0, props=props)
+    if connection.max_packet == 0 or len(frame) <= connection.max_packet:
+        core.send(connection, frame)
 
 
 def send_summary(core: Core, connection: Connection, remote: Remote, summary: bytes) -> None:

@@ -5,8 +5,10 @@ from collections.abc import Iterator
 from typing import NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import Place, Rules, rules_of_ends
+from gateway.broker.history.revisions.line_rules import rules_of_line
 from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import UNSET, Timeline, unpack_timeline
+from gateway.common.base.line_marks import mark_for
 from gateway.common.base.source_tags import CACHED_CHARS_MAX, CACHED_TOPICS_MAX, breadth_of, is_of_source
 from gateway.common.base.value_options import DEFAULTS, combined
 from gateway.common.util.filter_index import FilterIndex
@@ -53,8 +55,15 @@ class Book:
                 self._filters[topic] = found
         return found
 
-    def rules(self, topic: str, place: Place, texts: Texts) -> Rules:
-        """As in ``SourceOptions``, the destination's own options win, and then those of the narrowest filter."""
+    def rules(self, receiver: str, topic: str, place: Place, texts: Texts) -> Rules:
+        """As in ``SourceOptions``, the destination's own options win, and then those of the narrowest filter.
+
+        For a message of a line, the line's options and tags take the place of those of this gateway's sources.
+        """
+        if (line := mark_for(place.line, receiver)) is not None and line.sends_rules:
+            of_line = rules_of_line(place.line_rules, topic)
+            own = DEFAULTS if place.ends else texts.options(self.own.at(place.for_options, place.arrived))
+            return of_line if own is DEFAULTS else Rules(combined(own, of_line.options), of_line.tags)
         if place.ends:
             return rules_of_ends(place.ends)
         filters = self.filters_of(topic)

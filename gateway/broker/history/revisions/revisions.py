@@ -175,21 +175,25 @@ class Revisions:
 
     def look_up(self, receiver: str, topic: str, place: Place) -> Rules | None:
         book = self.books.get(receiver)
-        return None if book is None else book.rules(topic, place, self.texts)
+        return None if book is None else book.rules(receiver, topic, place, self.texts)
 
     def as_sent_to(self, receiver: str) -> RulesOf:
         book = self.books.get(receiver) or self.books[NOBODY]
-        return lambda topic, place: book.rules(topic, place, self.texts)
+        return lambda topic, place: book.rules(receiver, topic, place, self.texts)
 
     def as_stored(self) -> RulesOf:
         """Read each topic as its database does, for trends and exports."""
 
         @lru_cache(_TOPICS_CACHED)
-        def book_of(topic: str) -> Book:
+        def receiver_of(topic: str) -> str:
             takers = (name for name, receiver in self.today.receivers.items() if receiver.takes(topic))
-            return self.books[next(takers, NOBODY)]
+            return next(takers, NOBODY)
 
-        return lambda topic, place: book_of(topic).rules(topic, place, self.texts)
+        def rules_of(topic: str, place: Place) -> Rules:
+            receiver = receiver_of(topic)
+            return self.books[receiver].rules(receiver, topic, place, self.texts)
+
+        return rules_of
 
     def stored_topics(self, topic: str) -> set[str]:
         """Return the topic itself, and each under which a series has ever had its values."""

@@ -54,7 +54,7 @@ class Feed:
         self._told_machines: dict[str, Machine] = {}
         self._told_gaps: set[Gap] | None = None
         self._fingerprint: tuple[int, int] | None = None  # of the records and the machines behind the told gaps
-        self._until = self._as_of = 0  # as last told
+        self._until = self._as_of = self._records_from = 0  # as last told
         self._machines_due = self._report_due = self._report_allowed = 0  # monotonic ms
 
     def restart(self) -> None:
@@ -91,6 +91,10 @@ class Feed:
         writers.update(one.name for one in known if one.declared)
         return [*facts, Complete(self._writer, self._as_of, self._until, "\n".join(sorted(writers)))]
 
+    def told_gaps(self) -> tuple[set[Gap] | None, Sweep]:
+        """Return the gaps as they were last told, and the ``Sweep`` that would replace all of them."""
+        return self._told_gaps, Sweep(self._writer, self._as_of, self._records_from, self._records_from)
+
     def _changed_machines(self, machines: dict[str, Machine]) -> list[Machine]:
         told, self._told_machines = self._told_machines, machines
         now = self._context.turn.now()
@@ -122,5 +126,5 @@ class Feed:
         now = self._context.turn.now()
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
         found = gaps.gaps_in(report, self._writer, self._context.machine_records(), query.decoded_prefix)
-        told, self._told_gaps = self._told_gaps, found
+        told, self._told_gaps, self._records_from = self._told_gaps, found, report["from"]
         return gaps.changes(told, found, Sweep(self._writer, self._as_of, report["from"], report["from"]))

@@ -1,22 +1,26 @@
-"""Keep a feed of facts for each destination, and answer the processes of the outputs."""
+"""Keep a feed of facts for each destination, answer the processes of the outputs, and serve central gateways."""
 
 import asyncio
 from collections import deque
 from typing import Final, final
 
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.machines.records import Records
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.facts.feed import Feed
+from gateway.broker.services.facts.from_lines import FromLines, Told
 from gateway.broker.services.facts.plant import machines_by_filter
-from gateway.common.base.destinations import output_id
+from gateway.broker.services.facts.to_central import ToCentral
+from gateway.common.base.destinations import output_id, uplink_id
 from gateway.common.control.results import OutputFacts
+from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Machine, pack
 from gateway.common.status.outputs import OutputStatus
 
-_NO_FACTS: Final[OutputFacts] = {"message": "[]", "has_more": False}
+_NO_FACTS: Final[OutputFacts] = {"message": "[]", "has_more": False, "gateway": "", "arrived": 0}
 
 
 @final
@@ -25,9 +29,12 @@ class Facts(Service):
         super().__init__(context, settings)
         self._settings = settings
         self._feeds: dict[str, Feed] = {}  # by the client id of the queue
-        self._unsent: dict[str, deque[bytes]] = {}  # likewise; the rest of a long answer
+        self._unsent: dict[str, deque[Told]] = {}  # likewise; the rest of a long answer
+        self._from_lines: dict[str, FromLines] = {}  # likewise, for an output
+        self._to_central: dict[str, ToCentral] = {}  # likewise, for an uplink
         self._machines: dict[str, Machine] = {}
         self._records: Records | None = None  # from which those were taken
+        context.send_facts = self._serve_uplink
 
     def configure(self, settings: Settings) -> None:
         self._settings, self._records = settings, None
@@ -36,6 +43,19 @@ class Facts(Service):
         ]:
             del self._feeds[writer]
             self._unsent.pop(writer, None)
+            self._from_lines.pop(writer, None)
+            if (sender := self._to_central.pop(writer, None)) is not None:
+                sender.stop()
+
+    def stop(self) -> None:
+        for sender in self._to_central.values():
+            sender.stop()
+
+    def _serve_uplink(self, row: UplinkRow) -> None:
+        writer = uplink_id(row.name)
+        if writer not in self._to_central:
+            self._to_central[writer] = ToCentral(self.context, self.feed(writer))
+        self._to_central[writer].send_if_due(row)
 
     def feed(self, writer: str) -> Feed:
         if writer not in self._feeds:
@@ -60,18 +80,27 @@ class Facts(Service):
     async def _next_message(self, request: Request) -> OutputFacts:
         writer = output_id(request["name"])
         feed, unsent = self.feed(writer), self._unsent.setdefault(writer, deque())
+        from_lines = self._from_lines.setdefault(writer, FromLines())
         if request.get("wants_everything"):
             feed.restart()
+            from_lines.restart()
             unsent.clear()
         if not unsent:
             try:
-                unsent += pack(await feed.changes(self._lost_since(request)))
+                unsent += (Told("", 0, message) for message in pack(await feed.changes(self._lost_since(request))))
+                unsent += from_lines.changes(self.context.turn.router.port(LinePort).facts(), *feed.told_gaps())
             except Exception as error:  # the values must not wait for the facts
                 self.context.log.defect("facts", error)
                 feed.restart()
         if not unsent:
             return _NO_FACTS
-        return {"message": unsent.popleft().decode(), "has_more": bool(unsent)}
+        gateway, arrived, message = unsent.popleft()
+        return {
+            "message": message.decode(errors="replace"),
+            "has_more": bool(unsent),
+            "gateway": gateway,
+            "arrived": arrived,
+        }
 
     def _lost_since(self, request: Request) -> int | None:
         """Return from when an output's database lacks rows that a repair writes again; 0 = that is not known."""

@@ -35,6 +35,7 @@ class Repair:
         self._job: Job | None = None
         self._retry_at = self._fruitless = 0
         self._notice, self._notice_until = "", 0
+        self._current_values: set[int] = set()  # the arrivals of those that the output was last sent
 
     def position(self) -> LogPosition:
         """Return the log offset and the UTC time before which the output has acknowledged every message."""
@@ -98,12 +99,21 @@ class Repair:
 
         A value that the database began with is lost for good if it is neither among them nor in the history.
         """
-        reach, loss = self.reach, self.record.loss
+        reach, loss, self._current_values = self.reach, self.record.loss, arrivals
         if loss is not None and not loss.offset:
             superseded = [period for period in reach.current_values if not arrivals.issuperset(period)]
             loss.lacking += [period for period in superseded if self._port.coverage.lacks(*period)]
         reach.add_current_values((arrived, arrived) for arrived in arrivals if 0 < arrived < reach.since)
         self._save()
+
+    def move_to(self, reach: Reach) -> None:
+        """The output has found itself in another database, which gets whatever is already on its way."""
+        self.reach = reach
+        reach.add_current_values((arrived, arrived) for arrived in self._current_values if 0 < arrived < reach.since)
+        if self.record.loss is not None:
+            reach.reach_back(self.record.loss.first)
+        if (recorder := self._context.recorder) is not None:
+            reach.reach_back(recorder.lost_rows.oldest_queued(self._queue, besides=self._current_values))
 
     def advance(self, may_resend: bool, is_connected: bool) -> None:
         """Call it every second."""

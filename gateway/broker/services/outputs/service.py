@@ -186,7 +186,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         """A loss is on disk before the answer, since the process then overwrites the mark that shows it."""
         record = repair.record
         if "left_at" in request:
-            repair.reach = self._databases.move(row, record, LogPosition(*request["left_at"]))
+            repair.move_to(self._databases.move(row, record, LogPosition(*request["left_at"])))
             record.expected, record.place = {}, row.place
         record.expected |= request["expected"]
         record.assurance = request.get("assurance", record.assurance)

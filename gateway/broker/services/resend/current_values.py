@@ -72,6 +72,9 @@ class CurrentValues:
             target = port.target(self._queue, topic)
             return "" if target is None else port.obstacle(target, copy.size, now())
 
+        receiver = port.receiver_of([self._queue])
+        if receiver and is_sparkplug(copy.topic) and not port.may_stand_for_line(topic, receiver, copy):
+            return
         await self._waits.until_clear(obstacle, ROOM_MS)
         if (target := port.target(self._queue, topic)) is not None:
             self._arrivals.add(port.queue(target, original, copy, False, now()).arrived_utc)

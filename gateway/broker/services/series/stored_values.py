@@ -5,7 +5,7 @@ from functools import lru_cache
 from typing import Final, final
 
 from gateway.broker.core.model.sparkplug_nodes import Birth
-from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.core.model.unnamed import Unnamed, bare_topic
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.features.conversion.sparkplug_births import follows_current_birth
 from gateway.broker.history.stored_message import StoredMessage
@@ -39,7 +39,7 @@ class StoredValues:
         self._definitions_of = lru_cache(_BIRTHS_CACHED)(_read_birth)
 
     def of(self, stored: StoredMessage, topic: str, rules: Rules) -> Result:
-        is_synchronised, kind = stored.clock == "synchronised", self._kind_of(topic)
+        is_synchronised, kind = stored.clock == "synchronised", self._kind_of(bare_topic(stored.message))
         self.definitions = None
         hints = hints_in(stored.message.props)
         if not kind and (stored.message.payload or hints):

@@ -7,6 +7,7 @@ from typing import final
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.common.problems.problem import Found
+from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.util.log import Log
 
 
@@ -18,6 +19,7 @@ class Site:
         self.turn, self.log, self.remembered = turn, log, remembered
         self.name = ""  # the gateway's setting
         self.problems: Callable[[], Sequence[Found]] = list  # those that count for the gateway's health
+        self.send_facts: Callable[[UplinkRow], None] = lambda row: None  # to a central gateway, if they are due
         self._saving: set[asyncio.Task[None]] = set()
 
     def save_soon(self) -> "asyncio.Task[None]":

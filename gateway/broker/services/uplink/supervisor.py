@@ -342,6 +342,8 @@ class Supervisor:
         if link is not None:
             self._watch.beat_if_due(self.row, link, now)
             self._summary.send_if_due(self.row, link, now)
+        if self._port.connection_to_central(name) is not None:
+            self._site.send_facts(self.row)
         if link is not None and not self._watch.health.answered and now - self._machine.since >= SAMPLE_MS // 2:
             self._port.ping(name, now)
         if self._dialling is not None or self._attempt is not None:

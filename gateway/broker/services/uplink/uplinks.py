@@ -32,8 +32,13 @@ class Uplinks(Service):
             log.warning(self._remembered.note)
         self._site = Site(turn, log, self._remembered)
         self._site.problems = lambda: context.problems()  # the alarms set that function later
+        self._site.send_facts = self._send_facts
         self._renaming = ("", "")  # the old and the new name, announced for the next settings
         self._uplinks: dict[str, Supervisor] = {}
+
+    def _send_facts(self, row: UplinkRow) -> None:
+        self.context.service("facts")  # few gateways are lines, so it is loaded only now
+        self.context.send_facts(row)
 
     def configure(self, settings: Settings) -> None:
         self._site.name = settings.name

@@ -35,7 +35,7 @@ async def resend(site, since=0, start=1, each_step=None, keeper=None, **choices)
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
     job = Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=keeper),
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=keeper, note_resent=lambda *_: None),
         1,
         ["historian"],
         since,
@@ -163,7 +163,12 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
     job = Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None), 1, ["historian"], 0, site.utc + HOUR, 1
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
+        1,
+        ["historian"],
+        0,
+        site.utc + HOUR,
+        1,
     )
     job.resume(job.state, 0, end)
     await job.run()
@@ -174,7 +179,7 @@ def job_for(site, since=0, until=None, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
     return Job(
-        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+        SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
         1,
         ["historian"],
         since,

@@ -2,11 +2,10 @@
 
 import pytest
 
-from gateway.common.base.output_notes import facts_note, gateway_note, resent_note
+from gateway.common.base.output_notes import gateway_note, resent_note
 from gateway.common.status.facts import GAP, MESSAGE_BYTES, Complete, Gap, Machine, Sweep, pack, unpack
 from gateway.connectors.outputs import fact_writer, new_sources, source_names
 from gateway.connectors.outputs.database import NamedSource
-from gateway.mqtt.packets import Publish
 from tests.support.peers.memory_output import T0
 from tests.support.peers.memory_output import output as output
 
@@ -15,10 +14,7 @@ A_GAP = Gap(UPLINK, T0, 1, GAP, "press", "t", ".*", T0, None, "crash", None, Fal
 
 
 def deliver_facts(output, *facts, gateway="south"):
-    broker = output.broker
-    broker.sent.append(len(broker.sent) + 1)
-    note = gateway_note(gateway) + facts_note(broker.utc())
-    broker.queue.put_nowait(Publish(pack(facts)[0], b"t", 0, 0, broker.sent[-1], 1, False, False, note))
+    output.broker.deliver_facts(gateway, pack(facts)[0])
 
 
 def completes(output, gateway="south"):
@@ -31,7 +27,6 @@ def test_a_lines_complete_waits_for_the_values_that_arrived_before_it(output):
     output.wait()
     [batch] = [batch for batch in output.database.facts if batch.gateway]
     assert (batch.sources, batch.gaps, batch.complete) == ([NamedSource("t", "press", "P", "")], [A_GAP], None)
-    assert output.broker.acknowledged == [1]
     output.broker.complete_until = arrived + 1
     output.wait()
     assert completes(output) == [77]
@@ -41,21 +36,18 @@ def test_a_lines_facts_wait_through_an_outage(output):
     output.database.outage = "down"
     deliver_facts(output, A_GAP)
     output.wait()
-    assert output.broker.acknowledged == []
+    assert not any(batch.gaps for batch in output.database.facts)
     output.database.outage = ""
     output.wait()
-    assert (output.broker.acknowledged, [batch.gaps for batch in output.database.facts if batch.gaps]) == (
-        [1],
-        [[A_GAP]],
-    )
+    assert [batch.gaps for batch in output.database.facts if batch.gaps] == [[A_GAP]]
 
 
 def test_refused_facts_hold_up_no_value_and_a_line_without_its_gaps_is_not_complete(output):
     output.database.refuses_facts, output.broker.complete_until = True, 2 * T0
-    deliver_facts(output, A_GAP)
+    output.broker.deliver_facts("south", b"no facts")
     output.store("a")
     output.wait()
-    assert (sorted(output.broker.acknowledged), output.broker.writing["state"]) == ([1, 2], "connected")
+    assert (sorted(output.broker.acknowledged), output.broker.writing["state"]) == ([1], "connected")
     assert output.broker.assurance["warning"] == "it cannot store the machines and gaps: no rights"
     output.database.refuses_facts = False
     deliver_facts(output, Complete(UPLINK, T0, 1, UPLINK))

@@ -259,7 +259,7 @@ class Factry:
 async def resend_all(b):
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=lambda: b.advance(10))
     (session,) = core_of(b).collectors
-    context = SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None)
+    context = SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None)
     await Job(context, 1, [session.client_id], 0, T0 + 10**8, 1).run()
 
 

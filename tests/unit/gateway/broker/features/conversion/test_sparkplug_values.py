@@ -98,7 +98,7 @@ class NamedValuesRig:
     async def resend(self, since=0):
         turn = SimpleNamespace(router=self.b.router, now=lambda: self.b.now, touch=lambda: self.b.advance(10))
         job = Job(
-            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None),
+            SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
             1,
             ["historian"],
             since,

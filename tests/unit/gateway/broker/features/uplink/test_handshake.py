@@ -39,7 +39,7 @@ def test_connect_requests_a_persistent_session() -> None:
     assert properties is not None
     assert properties.session_expiry_interval == NEVER
     assert (properties.receive_maximum, properties.maximum_packet_size) == (77, 9999)
-    assert properties.user_properties == [("uplink-origin", "g1"), ("forebay-decisions", "1")]
+    assert properties.user_properties == [("uplink-origin", "g1"), ("forebay-decisions", "1"), ("forebay-lines", "1")]
 
 
 def test_mqtt_311_connect_carries_credentials_and_will() -> None:

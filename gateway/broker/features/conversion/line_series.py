@@ -1,0 +1,126 @@
+"""Which admitted lines send on each source, and which series are from before lines had names of their own.
+
+A source is a topic or a Sparkplug node. An *earlier* source had been sent when the gateway was upgraded. The
+destinations of that time go on storing it under this gateway's name, until a second line of that time sends it too.
+"""
+
+import json
+from collections.abc import Iterable
+from typing import Final, final
+
+from gateway.common.base.line_marks import LineMark
+from gateway.common.base.source_tags import SPARKPLUG, SourceFilters
+
+ROW_PREFIX: Final = "line source "  # in the state table
+EARLIER_KEY: Final = "lines.earlier"  # in meta; gateway/broker/upgrade/line_series.py writes it
+SOURCES_MAX: Final = 50_000  # further ones are not remembered
+LINES_MAX: Final = 256  # of one source; likewise
+
+
+def source_of(topic: str) -> str:
+    """Return the name under which the report counts a topic's messages."""
+    levels = topic.split("/", 4) if topic.startswith(SPARKPLUG) else []
+    return f"{SPARKPLUG}{levels[1]}/+/{levels[3]}/#" if len(levels) > 3 else topic
+
+
+@final
+class _Senders:
+    def __init__(self) -> None:
+        self.sends_rules: dict[str, bool] = {}  # by the name of the line
+        self.earlier: list[str] = []  # the lines that were admitted before the upgrade, if it is an earlier source
+        self.has_local: bool = False  # a client that is no line has sent on it in this run
+
+    def pack(self) -> bytes:
+        return json.dumps([self.sends_rules, self.earlier]).encode()
+
+
+@final
+class LineSeries:
+    """``unsaved`` collects the state rows that the caller must write."""
+
+    def __init__(self) -> None:
+        self.by_source: dict[str, _Senders] = {}
+        self.unsaved: dict[str, bytes | None] = {}
+        self.earlier_receivers: list[str] = []
+        self._earlier_lines: list[str] = []
+        self._earlier_sources = SourceFilters([])
+
+    def load(self, earlier: str, rows: Iterable[tuple[str, bytes]]) -> None:
+        """Damaged entries are left out."""
+        try:
+            record = json.loads(earlier)
+            self._earlier_sources = SourceFilters([str(source) for source in record["sources"]])
+            self._earlier_lines = [str(line) for line in record["lines"]]
+            self.earlier_receivers = [str(receiver) for receiver in record["receivers"]]
+        except (ValueError, TypeError, LookupError):
+            self._earlier_lines = []
+        for key, data in rows:
+            if key.startswith(ROW_PREFIX):
+                self._load_row(key.removeprefix(ROW_PREFIX), data)
+
+    def _load_row(self, source: str, data: bytes) -> None:
+        senders = _Senders()
+        try:
+            sends_rules, earlier = json.loads(data)
+            senders.sends_rules = {str(line): bool(flag) for line, flag in sends_rules.items()}
+            senders.earlier = [str(line) for line in earlier]
+        except (ValueError, TypeError, AttributeError):
+            return
+        self.by_source[source] = senders
+
+    def mark(self, topic: str, login: str, line: str, sends_rules: bool) -> LineMark:
+        """Note a message that the ``login`` has brought from a line, and return its mark."""
+        source = source_of(topic)
+        senders = self.by_source.get(source)
+        if senders is None:
+            senders = _Senders()
+            if len(self.by_source) >= SOURCES_MAX:
+                return LineMark(line, sends_rules, [])
+            self.by_source[source] = senders
+        is_known = senders.sends_rules.get(line) == sends_rules
+        if not is_known:
+            self._add(source, senders, topic, login, line, sends_rules)
+        return self._mark_of(senders, line, sends_rules)
+
+    def _add(self, source: str, senders: _Senders, topic: str, login: str, line: str, sends_rules: bool) -> None:
+        before = senders.pack()
+        if line in senders.sends_rules or len(senders.sends_rules) < LINES_MAX:
+            senders.sends_rules[line] = sends_rules
+        may_be_earlier = login in self._earlier_lines and line not in senders.earlier and len(senders.earlier) < 2
+        if may_be_earlier and self._earlier_sources.positions_for(topic):
+            senders.earlier.append(line)
+        if senders.pack() != before:
+            self.unsaved[ROW_PREFIX + source] = senders.pack()
+
+    def _mark_of(self, senders: _Senders, line: str, sends_rules: bool) -> LineMark:
+        return LineMark(line, sends_rules, self.earlier_receivers if senders.earlier == [line] else [])
+
+    def is_shared(self, topic: str) -> bool:
+        """Tell whether several lines may send on a topic's source."""
+        senders = self.by_source.get(source_of(topic))
+        return senders is None or len(senders.sends_rules) > 1
+
+    def note_local(self, topic: str) -> None:
+        senders = self.by_source.get(source_of(topic))
+        if senders is not None:
+            senders.has_local = True
+
+    def own_rows(self, topic: str, receivers: list[str]) -> tuple[list[str], LineMark | None]:
+        """Return which of the receivers get a row that this gateway makes for a topic, and the mark that it needs.
+
+        Such a row, as the end of a series, is the line's business if the line sends its rules. For several lines,
+        this gateway could not tell whose series it belongs to.
+        """
+        senders = self.by_source.get(source_of(topic))
+        if senders is None or senders.has_local:
+            return receivers, None
+        if len(senders.sends_rules) == 1:
+            line, sends_rules = next(iter(senders.sends_rules.items()))
+            if not sends_rules:
+                return receivers, self._mark_of(senders, line, sends_rules)
+        is_kept = len(senders.earlier) == 1
+        return [receiver for receiver in receivers if is_kept and receiver in self.earlier_receivers], None
+
+    def take_unsaved(self) -> dict[str, bytes | None]:
+        rows, self.unsaved = self.unsaved, {}
+        return rows

@@ -1,0 +1,70 @@
+"""Pass the facts of the admitted lines on to one output.
+
+The core keeps what each line has sent in its present round (``core/model/line_contacts.py``), so an output can get all
+of it again after a restore. What this gateway has lost on the way to the output is a gap of each line, too.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple, final
+
+from gateway.broker.core.model.line_contacts import LineFacts
+from gateway.broker.services.facts import gaps
+from gateway.common.status.drop_reasons import DROP_REASONS
+from gateway.common.status.facts import GAP, Gap, Sweep, pack
+from gateway.common.status.report import NO_DESTINATION, NO_RECORDS, REJECTED, REMOVED, RESTORE, TABLE_LOST
+
+# A line repeats what this gateway has not acknowledged, so it loses nothing by this gateway's downtime or crash.
+_AFTER_ACKNOWLEDGEMENT: Final = {*DROP_REASONS, NO_DESTINATION, NO_RECORDS, REJECTED, REMOVED, RESTORE, TABLE_LOST}
+_VIA: Final = "central "  # before the writer of such a gap, since the line may have an output of the same name
+
+
+class Told(NamedTuple):
+    """A message of facts. ``gateway`` is "" for this gateway's own, and ``arrived`` is in UTC ms."""
+
+    gateway: str
+    arrived: int
+    message: bytes
+
+
+@dataclass(slots=True)
+class _Place:
+    round: object = None
+    messages: int = 0  # of that round, that the output has got
+    complete: bytes = b""
+    own_gaps: set[Gap] | None = None
+
+
+@final
+class FromLines:
+    def __init__(self) -> None:
+        self._places: dict[str, _Place] = {}  # by the name of the line
+
+    def restart(self) -> None:
+        self._places = {}
+
+    def changes(self, lines: Mapping[str, LineFacts], own: set[Gap] | None, everything: Sweep) -> Iterator[Told]:
+        """``own`` are this gateway's gaps for the output, if they are known, and ``everything`` their period."""
+        self._places = {name: self._places.get(name) or _Place() for name in lines}
+        if own is None or not lines:
+            return
+        sweep = everything._replace(writer=_VIA + everything.writer)
+        losses = {
+            gap._replace(writer=sweep.writer, machine="")
+            for gap in own
+            if gap.kind == GAP and gap.cause in _AFTER_ACKNOWLEDGEMENT
+        }
+        for name, place in self._places.items():
+            yield from (Told(name, 0, message) for message in pack(gaps.changes(place.own_gaps, losses, sweep)))
+            place.own_gaps = losses
+            yield from _news(name, lines[name], place)
+
+
+def _news(name: str, facts: LineFacts, place: _Place) -> Iterator[Told]:
+    if place.round is not facts.messages:
+        place.round, place.messages = facts.messages, 0
+    yield from (Told(name, 0, message) for message in facts.messages[place.messages :])
+    place.messages = len(facts.messages)
+    if facts.complete and facts.complete != place.complete:
+        place.complete = facts.complete
+        yield Told(name, facts.complete_at, facts.complete)

@@ -1,0 +1,97 @@
+"""Virtual lines behind a virtual central gateway. Each writes to a real PostgreSQL, so their rows can be compared."""
+
+import contextlib
+import json
+import time
+
+from sparkplug.datatypes import DataType
+from sparkplug.model import Metric, Payload
+from sparkplug.payload import encode
+from tests.support.aged.virtual_gateway import VirtualGateway
+from tests.support.aged.virtual_machine import VirtualMachine
+from tests.support.aged.virtual_outputs import virtual_outputs
+from tests.support.peers.databases import PASSWORD, USER
+from tests.support.process.harness import free_port
+from tests.support.sparkplug import messages
+
+CENTRAL, LINES = "plant", "lines"  # the databases
+ROW_COLUMNS = "gateway, source, name, time, value, value_bool, value_text, quality, unit, error"
+
+
+class Fleet(contextlib.ExitStack):
+    def __init__(self, folder, server):
+        super().__init__()
+        self.folder, self.server, self.port = folder, server, free_port()
+        self.central, self.lines = None, {}
+        self._central_running = contextlib.ExitStack()
+        server.query(f"CREATE DATABASE {LINES} OWNER {USER}", "postgres")
+        (folder / "password").write_text(PASSWORD)
+
+    def __enter__(self):
+        self.enter_context(virtual_outputs())
+        self.machine = self.enter_context(VirtualMachine(time.time_ns() // 10**6))
+        self.enter_context(self._central_running)
+        return self
+
+    def _folder_for(self, name, settings):
+        folder = self.folder / name.replace("/", "-")
+        folder.mkdir()
+        (folder / "forebay.toml").write_text(f'name = "{name}"\ndata_dir = "{folder}/data"\n{settings}')
+        return folder
+
+    def add_output(self, gateway, database, name="db"):
+        login = f"--user {USER} --password-file {self.folder}/password"
+        gateway.run(f"output add postgresql {name} {self.server.url()}/{database} {login} --topic '#'")
+
+    def add_central(self, settings=""):
+        self._folder_for("central", settings)
+        self.start_central()
+        self.add_output(self.central, CENTRAL)
+
+    def start_central(self):
+        gateway = VirtualGateway(self.folder / "central", beside=self, port=self.port)
+        self.central = self._central_running.enter_context(gateway)
+
+    def stop_central(self):
+        self._central_running.close()
+
+    def add_line(self, name, settings="", uplink="", is_admitted=True):
+        line = self.lines[name] = self.enter_context(VirtualGateway(self._folder_for(name, settings), beside=self))
+        login = f"--password-file {self.folder}/password"
+        self.add_user(name)
+        if is_admitted:
+            self.central.run(f"uplink admit {name}")
+        self.add_output(line, LINES)
+        line.run(f"uplink add central mqtt://127.0.0.1:{self.port} --user {name} {login} --out '#' {uplink}")
+        time.sleep(3)
+        return line
+
+    def add_user(self, name):
+        self.central.run(f"user add {name} --role operator --password-file {self.folder}/password")
+
+    def watcher(self, *filters):
+        """Subscribe at the central gateway."""
+        self.add_user("watcher")
+        return self.central.collector("watcher", *filters, password=PASSWORD)
+
+    def rows(self, database, columns=ROW_COLUMNS, view="forebay_values"):
+        return sorted(self.server.query(f"SELECT {columns} FROM {view}", database), key=repr)
+
+    def assert_equal_rows(self):
+        time.sleep(20)
+        assert self.rows(CENTRAL) == self.rows(LINES)
+        return self.rows(CENTRAL)
+
+
+def send(wire, topic, payload):
+    wire.publish_done(topic, payload if isinstance(payload, bytes) else json.dumps(payload).encode())
+
+
+def node_birth(at, speed, alias=1):
+    levels = Metric("levels", alias + 1, at, DataType.Int32Array, [1, 2, 3])
+    return messages.nbirth(at, metrics=[messages.metric("speed", alias, speed, at), levels])
+
+
+def shorter_array(at, seq, alias=1):
+    levels = Metric(None, alias + 1, at, DataType.Int32Array, [4])
+    return messages.topic("NDATA"), encode(Payload(at, [levels], seq), with_datatypes=False)
