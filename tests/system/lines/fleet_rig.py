@@ -55,13 +55,14 @@ class Fleet(contextlib.ExitStack):
     def stop_central(self):
         self._central_running.close()
 
-    def add_line(self, name, settings="", uplink="", is_admitted=True):
+    def add_line(self, name, settings="", uplink="", is_admitted=True, has_output=True):
         line = self.lines[name] = self.enter_context(VirtualGateway(self._folder_for(name, settings), beside=self))
         login = f"--password-file {self.folder}/password"
         self.add_user(name)
         if is_admitted:
             self.central.run(f"uplink admit {name}")
-        self.add_output(line, LINES)
+        if has_output:
+            self.add_output(line, LINES)
         line.run(f"uplink add central mqtt://127.0.0.1:{self.port} --user {name} {login} --out '#' {uplink}")
         time.sleep(3)
         return line

@@ -108,6 +108,17 @@ def test_rows_and_machines_equal_those_at_the_lines_also_after_a_resend_and_a_re
     assert set(exported(fleet.central)) == set(at_lines)
 
 
+def test_line_without_a_database_of_its_own_gives_the_same_rows(fleet):
+    fleet.add_central()
+    for name in NAMES:
+        fleet.add_line(name, SOURCES.format(number=1, spare_tags=SPARE_TAGS), has_output=name == NAMES[0])
+    work(fleet)
+    for name in ("Force", "Speed", "levels/2"):
+        assert values_of(fleet, NAMES[1], name) == values_of(fleet, NAMES[0], name)
+        assert values_of(fleet, NAMES[1], name)[-1] is None
+    assert (NAMES[1], "Force", "Press 1") in fleet.rows(CENTRAL, "gateway, name, label", "forebay_values_catalog")
+
+
 def test_sparkplug_under_a_prefix_gives_the_same_values(fleet):
     fleet.add_central()
     add_lines(fleet, "--remote-prefix site/")
@@ -168,17 +179,20 @@ def test_backlog_of_a_gateway_that_is_not_admitted_is_uncertain_and_names_no_gat
     line = fleet.add_line("stranger", is_admitted=False)
     press = line.wire("press")
     send(press, "plant/press", {"n": 0})
+    send(press, *messages.nbirth(now := fleet.machine.utc_ms, metrics=[messages.metric("speed", 1, 0, now)]))
     time.sleep(3)
     fleet.stop_central()
     for number in (1, 2):
         send(press, "plant/press", {"n": number})
+        send(press, *messages.data(None, number, number))
         send(press, "plant/oven", {"dated": number, "timestamp": fleet.machine.utc_ms})
         time.sleep(5)
     fleet.start_central()
     time.sleep(200)
-    columns = "name, value, round(extract(epoch FROM time))"
-    assert fleet.rows(CENTRAL, columns) == fleet.rows(LINES, columns)
-    qualities = fleet.rows(CENTRAL, "gateway, name, value, quality")
+    columns = "name, value, time"
+    with_value = "forebay_values WHERE value IS NOT NULL"
+    assert fleet.rows(CENTRAL, columns, with_value) == fleet.rows(LINES, columns, with_value)
+    qualities = [row for row in fleet.rows(CENTRAL, "gateway, name, value, quality") if row[1] in ("dated", "n")]
     assert qualities == [("central", "dated", 1, 192), ("central", "dated", 2, 192), ("central", "n", 0, 192)] + [
         ("central", "n", number, 64) for number in (1, 2)
     ]

@@ -15,6 +15,7 @@ from gateway.broker.features.conversion import plain_values
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
 from gateway.broker.features.conversion.state import conversion_of
+from gateway.broker.features.conversion.ties import PAYLOAD_BYTES_MAX
 from gateway.common.base.carried_decisions import (
     definitions_in,
     encode_ends,
@@ -33,8 +34,7 @@ from gateway.values.tags import addresses_of
 
 WHOLE_TABLE_ROWS_MAX: Final = 8
 LIVE_MS: Final = 1000  # a message that has waited longer belongs to a backlog
-_CACHED_MAX: Final = 4096
-_CACHED_ROWS_MAX: Final = 100
+_CACHED_ROWS_MAX: Final = 50_000  # in all; an entry counts as ten more
 
 
 def reading_properties(
@@ -69,22 +69,22 @@ def _encoded_rules(core: Core, connection: Connection, message: Message, arrived
     if tags is None and options == DEFAULTS:
         return b""
     rows = [] if tags is None else _needed_rows(core, message, topic, arrived, synchronised, options, tags)
-    cache = conversion_of(core).encoded_rules
+    state = conversion_of(core)
     key: object = (topic, options, None if tags is None else tags.topic, *rows)
-    encoded = cache.get(key)
+    encoded = state.encoded_rules.get(key)
     if encoded is None:
         encoded = encode_rules(pack_rules(topic, options, tags, rows))
-        if len(cache) >= _CACHED_MAX:
-            cache.clear()
-        if len(rows) <= _CACHED_ROWS_MAX:
-            cache[key] = encoded
+        if state.encoded_rows > _CACHED_ROWS_MAX:
+            state.encoded_rules, state.encoded_rows = {}, 0
+        state.encoded_rules[key] = encoded
+        state.encoded_rows += len(rows) + 10
     return encoded
 
 
 def _needed_rows(
     core: Core, message: Message, topic: str, arrived: int, synchronised: bool, options: Options, tags: TopicTags
 ) -> list[TagRule]:
-    if len(tags.rules) <= WHOLE_TABLE_ROWS_MAX or len(message.payload) > plain_values.LARGE_BYTES:
+    if len(tags.rules) <= WHOLE_TABLE_ROWS_MAX or len(message.payload) > PAYLOAD_BYTES_MAX:
         return list(tags.rules.values())  # reading a large payload at once would hold up the other clients
     hinted = with_hints(options, hints_in(message.props))
     if plain_values.has_metrics(message):

@@ -9,15 +9,19 @@ from gateway.common.base.line_marks import unpack_rules
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.values import zone_named
 
-_CACHED_MAX: Final = 1024
-_CACHED_BYTES_MAX: Final = 1024  # of packed rules
+# Packed rules up to each size are cached, and the larger they are, the fewer of them.
+_SMALL_BYTES, _SMALL_MAX = 256, 1024
+_MEDIUM_BYTES, _MEDIUM_MAX = 8192, 64
+_ZONES_MAX: Final = 64
 
-_zone_named: Final = lru_cache(_CACHED_MAX)(zone_named)
+_zone_named: Final = lru_cache(_ZONES_MAX)(zone_named)
 
 
 def rules_of_line(packed: bytes, topic: str) -> Rules:
     """Without any, or with invalid ones, the message is read by the defaults."""
-    return (_cached_rules if len(packed) <= _CACHED_BYTES_MAX else _rules)(packed, topic)
+    if len(packed) <= _SMALL_BYTES:
+        return _small_rules(packed, topic)
+    return _medium_rules(packed, topic) if len(packed) <= _MEDIUM_BYTES else _rules(packed, topic)
 
 
 def _rules(packed: bytes, topic: str) -> Rules:
@@ -30,4 +34,5 @@ def _rules(packed: bytes, topic: str) -> Rules:
     return Rules(options, tags)
 
 
-_cached_rules: Final = lru_cache(_CACHED_MAX)(_rules)
+_small_rules: Final = lru_cache(_SMALL_MAX)(_rules)
+_medium_rules: Final = lru_cache(_MEDIUM_MAX)(_rules)

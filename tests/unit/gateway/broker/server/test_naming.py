@@ -10,6 +10,7 @@ from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.settings.gateway_name import TAKEN_NAMES_FILE, gateway_name, name_in_rows, random_name
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
+from gateway.common.util.log import Log
 
 OUTPUT = '[[output]]\nname = "{}"\ntype = "influxdb"\nurl = "http://db:8086"\ndatabase = "d"\ntopics = ["#"]\n'
 UPLINK = '[[uplink]]\nname = "{}"\naddresses = ["mqtt://hub"]\nrules = [{{ filter = "#", direction = "out" }}]\n'
@@ -22,7 +23,7 @@ def settings_of(folder, name, *destinations):
 
 
 def started(folder, name, *destinations, snapshot=None):
-    settings, naming = settings_of(folder, name, *destinations), Naming(mock.Mock())
+    settings, naming = settings_of(folder, name, *destinations), Naming(mock.Mock(spec=Log))
     naming.start(settings, snapshot or Snapshot())
     return naming, settings
 
@@ -71,7 +72,7 @@ def test_backup_without_a_readable_record_keeps_the_random_name(tmp_path, record
 
 def test_start_without_the_settings_file_forgets_no_name(tmp_path):
     started(tmp_path, "lyon", "db")
-    Naming(mock.Mock()).start(load(SettingsOrigins(), {"FOREBAY_DATA_DIR": str(tmp_path)}), Snapshot())
+    Naming(mock.Mock(spec=Log)).start(load(SettingsOrigins(), {"FOREBAY_DATA_DIR": str(tmp_path)}), Snapshot())
     assert names(started(tmp_path, "paris", "db")[1]) == ["lyon"]
 
 

@@ -67,7 +67,7 @@ async def test_connection_test_sends_the_real_uplink_connect_and_checks_each_rul
         assert connect.properties is not None
         assert (connect.will.retain, connect.properties.user_properties) == (
             True,
-            [("uplink-origin", "test"), ("forebay-decisions", "1")],
+            [("uplink-origin", "test"), ("forebay-decisions", "1"), ("forebay-lines", "1")],
         )
 
 
@@ -130,6 +130,7 @@ class MockBroker:
             {"direction": "in", "filter": "c"},
             {"direction": "out", "filter": "#", "local_prefix": "here/", "remote_prefix": "there/"},
         ]
+        keys = {"status_topics": "both"} | keys
         row = parsed({"name": "u", "addresses": ["mqtt://127.0.0.1:1"], "rules": rules, "heartbeat": 0} | keys, "")
         await trial(row, row.addresses[0], "me", self.steps.__setitem__, topics)
 

@@ -237,6 +237,7 @@ class Scripted:
             self.site.turn.router.port(UplinkPort),
         )
         self.activity, self.counters = Activity(pongs=1), {"acknowledged": 0}
+        self.port.configure_mock(takes_summary=lambda _: False, connection_to_central=lambda _: None)
         self.port.configure_mock(activity=lambda _: self.activity, row=lambda *_: self.counters, beat=lambda *_: False)
         monkeypatch.setattr("gateway.broker.services.uplink.supervisor.dial", self.dial)
         monkeypatch.setattr(

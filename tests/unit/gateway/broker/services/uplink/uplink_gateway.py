@@ -101,6 +101,7 @@ async def gateway() -> AsyncIterator[Gateway]:
 
 async def tried(remote: FakeRemote, **keys: object) -> list[str]:
     rules = [{"direction": "out", "filter": "#"}]
+    keys = {"status_topics": "both"} | keys
     row = parsed({"name": "u", "addresses": [f"mqtt://127.0.0.1:{remote.port}"], "rules": rules, **keys}, "")
     steps: list[str] = []
     try:
