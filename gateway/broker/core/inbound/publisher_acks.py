@@ -115,7 +115,7 @@ def count_received(core: Core, packet: Publish) -> None:
 
 
 def crc_of(route: Route, packet: Publish) -> int:
-    return crc32(packet.payload, crc32(route.topic))
+    return crc32(packet.payload, route.topic_checksum())
 
 
 def remember_qos2(core: Core, session: Session, route: Route, packet: Publish, now: i64) -> None:

@@ -10,6 +10,7 @@ from them.
 """
 
 from typing import cast, final
+from zlib import crc32
 
 from mypy_extensions import i64
 
@@ -100,6 +101,12 @@ class Route:
         self.needs_slow_path: bool = False  # excluded from the QoS 0 fast path
         self.renamed: bool = False  # the frame has another topic
         self.tally: SourceTally = UNRESOLVED  # counts the messages of the topic's source
+        self._topic_checksum: int = 0
+
+    def topic_checksum(self) -> int:
+        if not self._topic_checksum:
+            self._topic_checksum = crc32(self.topic)
+        return self._topic_checksum
 
     def share_targets(self, other: "Route") -> None:
         self.targets = other.targets

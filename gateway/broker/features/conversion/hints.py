@@ -23,19 +23,20 @@ from gateway.values.model import SteppedReading
 from gateway.values.watch.topics import Arrival
 
 LEARNED_KEY: Final = "hints.learned"  # in meta; see services/hint_memory.py
+_UNSENT_MAX: Final = 1000  # behind more messages, a receiver would find the reading forgotten
 _STEP_MS: Final = 1000  # a smaller change of the gateway's clock does not matter
 
 
 @final
 class _SharedArrival(Arrival):
-    """The receivers that keep up share its readings. While all are away, keeping them would only cost time."""
+    """The receivers that keep up share its readings. Without any, keeping them would only cost time."""
 
     def __init__(self, core: Core, route: Route, message: Message, options: Options) -> None:
         super().__init__(route.name, message.payload, message.arrived_utc, message.clock_state == SYNCHRONISED, options)
         self.last_reading: SteppedReading | None = None
         self.last_hints: bytes = b""  # with which it was read
         self._core = core
-        self._is_shared = _has_connected_receiver(route)
+        self._is_shared = _has_prompt_receiver(route)
 
     def reading(self, hints: bytes) -> SteppedReading:
         core, options = self._core, with_hints(self.options, hints)
@@ -49,10 +50,11 @@ class _SharedArrival(Arrival):
         return reading
 
 
-def _has_connected_receiver(route: Route) -> bool:
+def _has_prompt_receiver(route: Route) -> bool:
     for target in route.targets:
-        session = target.session
-        if session is not None and session.connection is not None:
+        session, backlog = target.session, target.backlog
+        is_behind = backlog is not None and backlog.count - len(backlog.inflight) > _UNSENT_MAX
+        if session is not None and session.connection is not None and not is_behind:
             return True
     return len(route.groups) > 0
 

@@ -73,7 +73,9 @@ def read_sparkplug(
     )
     definitions = _certain_definitions(core, session, message, kind, device, layout)
     state = conversion_of(core)
-    if definitions is not None:
+    if definitions is not None and queued_message.repeats_delivery:  # no other receiver has this copy
+        reading.usual = UsualReader(message.payload, definitions, message.received, arrived, synchronised, options)
+    elif definitions is not None:
         inputs: object = (
             queued_message.payload,
             definitions,

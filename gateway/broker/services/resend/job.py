@@ -347,6 +347,7 @@ class Job:
                 elif unnamed:
                     self._leave_out(queue, stored, REFUSED)
                 if copy is not None:
+                    copy.repeats_delivery = addressed_id != 0 and self._foreign is None and not message.is_copy
                     self._date_if_foreign(copy, message, addressed_id)
                     self._mark_if_foreign(copy, target)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
