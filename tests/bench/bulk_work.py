@@ -24,6 +24,7 @@ from tests.bench import builds
 from tests.bench.goals import Goal, judge
 from tests.bench.plant.sensors import METRICS, SIGNALS, Sensors
 from tests.bench.process_tree import own_cpu_s
+from tests.compat.release import RELEASES
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.databases import PASSWORD, Postgres
 from tests.support.process.configured_gateway import ConfiguredGateway
@@ -166,13 +167,13 @@ LOADS = {"flood": flood, "exports": exports, "resend": resend}
 
 def main(arguments=None):
     parser = argparse.ArgumentParser(prog="bulk_work", description=__doc__)
-    parser.add_argument("baseline", help=f"a git revision, a folder that contains gateway/, or {builds.INSTALLED}")
-    parser.add_argument("candidate", nargs="?", default=builds.INSTALLED, help="likewise (%(default)s)")
+    parser.add_argument("--beside", default="0.9.0", metavar="BUILD", help="a release, a git revision or a folder")
     parser.add_argument("--only", default=",".join(LOADS), metavar="LOADS", help="some of %(default)s")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seed", type=int, default=1, help="of the sensors' values")
     options = parser.parse_args(arguments)
-    both = {"baseline": builds.find(options.baseline), "candidate": builds.find(options.candidate)}
+    baseline = builds.find(RELEASES.get(options.beside, options.beside))
+    both = {"baseline": baseline, "candidate": builds.find(builds.INSTALLED)}
     print("compiled:", *(builds.is_compiled(build) for build in both.values()), flush=True)
     status = 0
     for name in options.only.split(","):

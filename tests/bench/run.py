@@ -222,6 +222,7 @@ def gateway_rows(chosen: argparse.Namespace) -> int:
     """Run the workloads with PLCs and databases."""
     # They import the gateway, unlike the others.
     from tests.bench import (
+        bulk_work,
         general_broker,
         growth,
         many_plcs,
@@ -236,7 +237,7 @@ def gateway_rows(chosen: argparse.Namespace) -> int:
     rounds = ["--rounds", str(chosen.rounds or 3)]
     statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
     statuses += [tag_tables.main(rounds), small_board.main([]), general_broker.main(rounds), growth.main([])]
-    statuses += [restart_time.main(rounds), tag_sets.main(rounds)]
+    statuses += [restart_time.main(rounds), tag_sets.main(rounds), bulk_work.main(rounds)]
     return max(statuses) if chosen.check else 0
 
 

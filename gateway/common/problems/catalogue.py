@@ -876,7 +876,8 @@ OUTPUT_UPKEEP: Final = Problem(
     step="end long transactions in the database, and let its administrator grant the rights that "
     "`forebay output show {arg} --sql` prints",
     ends="when that succeeds",
-    begins="a PostgreSQL output cannot create a partition or apply its retention; the health waits for the alarm",
+    begins="an output cannot store the machines and gaps, create a partition or apply its retention; the health waits "
+    "for the alarm",
     recovery="the database {subject} maintains its partitions again",
     link=_destination("End long transactions in the database, and let its administrator run the SQL from its page."),
 )
