@@ -44,7 +44,7 @@ def invalid_key(path: str, value: object, cause: str, where: str = "") -> Messag
     """Say why the value of the key at ``path`` is not allowed. ``where`` names the file or other source."""
     lead, text = "{where}: {path} = " if where else "{path} = ", "{value}: {cause}"
     if isinstance(value, str) and _WEBHOOK_NAME.search(path):
-        value = mask_path(value)
+        value = mask_path(value) if "/" in value or not value else MASK  # a bare word may be the token
     elif path.endswith("smtp_password"):
         value = MASK
     if value in (None, "", "...", "***"):  # it tells nothing beside a form's field

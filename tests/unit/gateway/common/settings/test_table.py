@@ -90,7 +90,7 @@ def test_settings_are_converted_to_limits_in_the_right_units(tmp_path: Path) -> 
         ("[mqtt]\nmax_inflght = 5", "forebay.toml: mqtt.max_inflght = 5: unknown key; did you mean mqtt.max_inflight?"),
         ('password = "hush"', "forebay.toml: password = ***: unknown key; did you mean password_file?"),
         ("max_inflight = 5", "forebay.toml: max_inflight = 5: unknown key; did you mean mqtt.max_inflight?"),
-        ("[mqqt]\nx = 5", "forebay.toml: mqqt = {"),
+        ("[mqqt]\nx = 5", "forebay.toml: mqqt = ***: unknown key"),
         ("mqtt = 5", "forebay.toml: mqtt = 5: expected a table with keys such as mqtt."),
         ('durability = "none"', 'forebay.toml: durability = "none": expected one of "fsync", "os"'),
         ("listen = []", "listen = []: expected at least one"),
@@ -235,3 +235,20 @@ def test_durations_have_the_unit_of_the_limit_that_they_fill():
     for entry in TABLE.values():
         if entry.limit and hasattr(entry.kind, "ms"):
             assert entry.kind.parse("2s") == (2000 if entry.limit.endswith("_ms") else 2), entry.name
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'alarms.smtp_pasword = "Top991"',
+        "alarms.smtp_pasword = 991",
+        'alarms.team_url = "http://127.0.0.1/Top991"',
+        'alarm.smtp_pw = "Top991"',
+        'alarms.teams_url = "Top991"',
+        'alarms.webhook = "Top991"',
+        '[[uplink]]\nname = "a"\naddresses = ["mqtt://a"]\npasword = "Top991"',
+        '[[output]]\nname = "a"\ntype = "influxdb"\ntokn = "Top991"',
+    ],
+)
+def test_typing_error_shows_no_secret(tmp_path: Path, text: str) -> None:
+    assert "991" not in error_of(tmp_path, text)
