@@ -1,7 +1,7 @@
 """Change gateways one at a time, and stop at the first that is not healthy afterwards."""
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Annotated, Final, NoReturn, TypeVar, cast
 
 import typer
@@ -37,21 +37,38 @@ def faults(status: Status) -> list[str]:
 
 def regressions(before: Status, now: Status) -> list[str]:
     """List what worked before a change and does not work now."""
-    connected = {row["name"] for row in before["uplinks"] if row["state"] in UPLINK_UP}
+    connected = connected_uplinks(before)
     lost = [row for row in now["uplinks"] if row["name"] in connected and row["state"] not in UPLINK_UP]
     found = [f"the broker {row['name']} is no longer connected: {row['error'] or row['state']}" for row in lost]
     return found + [fault["text"] for fault in now["settings_faults"] if fault not in before["settings_faults"]]
 
 
-def require_healthy(gateway: Target, before: Status | None, wait_s: float) -> None:
-    """Wait until the gateway is healthy. Raises RefusedError."""
+def connected_uplinks(status: Status) -> set[str]:
+    return {row["name"] for row in status["uplinks"] if row["state"] in UPLINK_UP}
+
+
+def _unproven(status: Status, at_stake: Collection[str]) -> list[str]:
+    return [
+        f"the broker {row['name']} is not connected ({row['error'] or row['state']}), so the next gateways might lose "
+        "it too: correct this, or leave this gateway out"
+        for row in status["uplinks"]
+        if row["name"] in at_stake and row["state"] not in UPLINK_UP
+    ]
+
+
+def require_healthy(gateway: Target, before: Status | None, wait_s: float, at_stake: Collection[str] = ()) -> None:
+    """Wait until the gateway is healthy. Raises RefusedError.
+
+    ``at_stake`` names the uplinks that work on gateways which are yet to get the same change. Those uplinks must be
+    connected here, even if they were not before: an earlier run may have broken them.
+    """
     end = time.monotonic() + wait_s
     if before is not None and before["uplinks"]:
         time.sleep(_POLL_S)  # a changed uplink may still report its old connection
     while True:
         try:
             status = gateway.call(broker.status)
-            found = faults(status) + regressions(before or status, status)
+            found = faults(status) + (regressions(before or status, status) or _unproven(status, at_stake))
         except NoBrokerError as error:
             found = [str(error)]
         if not found:

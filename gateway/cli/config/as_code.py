@@ -23,6 +23,7 @@ from gateway.cli.config.fleet_file import settings_for
 from gateway.cli.config.variables import VariableTable
 from gateway.cli.fleet import PLACEHOLDER, Member
 from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.status.broker import Status
 from gateway.common.util import typed_toml
 from gateway.common.util.files import replace
 from gateway.manage.editing.difference_lines import difference_lines
@@ -147,11 +148,14 @@ def apply(
         if plan["differences"] and not cli.as_json:
             edit.print_outcome(result | {"file": member.name, "running": result.get("running", before is not None)})
         if before is not None or isinstance(gateway, Remote):
-            rollout.require_healthy(gateway, before, wait)
+            rollout.require_healthy(gateway, before, wait, _uplinks_at_stake(member.name, plans, statuses))
         return result
 
     plans = rollout.check_all(members, lambda member: send(member, True), cli.as_json)
     _require_own_client_ids(plans, file)
+    statuses: dict[str, Status] = {}
+    if len(members) > 1:  # a single gateway may be changed while its broker is down, which can repair it
+        statuses = rollout.check_all(members, lambda member: member.target.call(broker.status), cli.as_json)
     changing = [name for name, plan in plans.items() if plan["differences"]]
     for name, plan in plans.items():
         warnings = [*effects.get(name, ()), *plan["grants"]]
@@ -161,6 +165,13 @@ def apply(
     if changing and not yes and not dry_run:
         confirm(f"Apply this to {', '.join(changing)}?")
     rollout.roll_out(members, change, cli.as_json)
+
+
+def _uplinks_at_stake(gateway: str, plans: Mapping[str, Applied], statuses: Mapping[str, Status]) -> set[str]:
+    """Name the connected uplinks of the gateways after this one whose uplinks will change."""
+    order = list(plans)
+    later = [name for name in order[order.index(gateway) + 1 :] if "uplink" in plans[name]["differences"]]
+    return {uplink for name in later for uplink in rollout.connected_uplinks(statuses[name])}
 
 
 def _require_own_names(contents: Mapping[str, bytes], file: Path) -> None:

@@ -2,15 +2,19 @@
 
 import hashlib
 import json
+from pathlib import Path
 from typing import BinaryIO, Final
 
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import RefusedError
 from gateway.common.settings import file, sources
+from gateway.common.settings.groups.output import OutputRow
+from gateway.common.settings.groups.uplink import UplinkRow
+from gateway.common.settings.table import Settings
 from gateway.manage.editing import recording
 from gateway.manage.editing.desired import Plan, exported
 from gateway.manage.editing.difference_lines import Difference
-from gateway.manage.editing.settings_edit import Saved, save
+from gateway.manage.editing.settings_edit import Saved, files_of, save
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
@@ -73,9 +77,32 @@ def apply(
         gateway.draft.lasting.append("Roles and access rules stay as the applied file has set them.")
     if plan.settings:
         text = file.planned(path, plan.settings)
+        _require_new_files(gateway.settings, file.check(path, text, gateway.sources))
         return {**result, **save(gateway, text, dry_run, also=plan.write_access, discard=discard)}
     change = recording.outside(gateway)
     if not dry_run:
         with change.recorded():
             plan.write_access()
     return result
+
+
+def _require_new_files(old: Settings, new: Settings) -> None:
+    """Raise RefusedError if a destination would get a certificate or a password from a file that does not exist."""
+    known = {path for _, path in files_of([old.uplink, old.output])}
+    rows: list[UplinkRow | OutputRow] = [*new.uplink, *new.output]
+    for row in rows:
+        for key, path in files_of(row):
+            if path not in known and _is_missing(path):
+                raise RefusedError(
+                    f"{row.name}{key}: {path} does not exist on the gateway: correct the path, or put the file there "
+                    "first, as with forebay cert upload; nothing was changed"
+                )
+
+
+def _is_missing(path: Path) -> bool:
+    """The broker may be allowed into a folder that this user cannot look into."""
+    try:
+        path.stat()
+    except OSError as error:
+        return not isinstance(error, PermissionError)
+    return False

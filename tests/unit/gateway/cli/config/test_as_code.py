@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.common.auth.tokens import OPERATOR
-from gateway.common.errors import ForbiddenError
+from gateway.common.errors import ForbiddenError, NoAnswerError
 from gateway.common.settings.table import TABLE, SettingsOrigins, as_toml, load
 from gateway.manage.editing.typed_values import from_toml, typed_value
 from gateway.manage.gateway import Caller, Gateway
@@ -183,3 +183,29 @@ def test_gateway_without_differences_needs_no_consent_and_is_not_written(setting
 def test_oversized_file_is_refused_rather_than_cut(settings, monkeypatch):
     monkeypatch.setattr("gateway.manage.operations.desired_state.BYTES_MAX", len(SETTINGS) - 1)
     assert "expected at most" in Scripted().run(f"config apply {settings}").err
+
+
+def written(gateway):
+    return [sent for sent in gateway.sent("desired_state.apply") if not sent.get("dry_run")]
+
+
+@pytest.mark.parametrize(("state_of_next", "code"), [("forwarding", 1), ("waiting", 0)])
+def test_second_run_does_not_pass_the_gateway_that_the_first_run_broke(settings, state_of_next, code):
+    def plan(remote):
+        differences = {} if remote.name == "a" else {"uplink": {"gateway": "[]", "file": "[]"}}
+        return PLAN | {"differences": differences, "remote_clients": [], "later": []}
+
+    def status(remote):
+        return healthy(uplinks=[{"name": "hq", "state": "waiting" if remote.name == "a" else state_of_next}])
+
+    gateway = Scripted({"desired_state.apply": plan, "broker.status": status})
+    assert gateway.run(f"config apply {settings} --yes", gateways="a,b").code == code
+    assert len(written(gateway)) == 1 - code
+
+
+def test_no_gateway_is_changed_if_a_broker_does_not_answer(settings):
+    plan = PLAN | {"differences": {"name": {"gateway": "1", "file": "2"}}, "remote_clients": []}
+    answers = {"a": healthy(), "b": NoAnswerError("no answer")}
+    gateway = Scripted({"desired_state.apply": plan, "broker.status": lambda remote: answers[remote.name]})
+    assert "not changed: a, b" in gateway.run(f"config apply {settings} --yes", gateways="a,b").err
+    assert written(gateway) == []

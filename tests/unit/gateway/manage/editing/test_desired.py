@@ -1,5 +1,6 @@
 """The plan that leads from a gateway to a settings file."""
 
+import io
 import tomllib
 
 import pytest
@@ -8,7 +9,7 @@ from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.editing.desired import Plan, exported
 from gateway.manage.editing.difference_lines import difference_lines
-from gateway.manage.operations import acl, users
+from gateway.manage.operations import acl, desired_state, users
 from tests.unit.gateway.manage.prepared import REMOTE, prepared, uplink_table
 
 
@@ -91,3 +92,16 @@ def test_mask_without_a_stored_secret_is_refused(tmp_path):
     wanted = tomllib.loads(uplink_table('user = "u"\npassword = "***"'))
     with pytest.raises(RefusedError, match=r"uplink\.hq\.password"):
         Plan(prepared(tmp_path), wanted, "file", False).check()
+
+
+@pytest.mark.parametrize("key", ["ca", "password_file"])
+def test_check_refuses_a_file_that_the_gateway_lacks(tmp_path, key):
+    text = f"""[[uplink]]
+name = "hq"
+addresses = ["mqtts://hq.example"]
+user = "line"
+{key} = "{tmp_path}/absent"
+rules = [{{ direction = "out", filter = "#" }}]
+"""
+    with pytest.raises(RefusedError, match=f"hq.{key}: .*absent does not exist"):
+        desired_state.apply.function(prepared(tmp_path), io.BytesIO(text.encode()), dry_run=True)
