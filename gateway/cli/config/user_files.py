@@ -10,6 +10,7 @@ from gateway.common.settings.plc.tag_table import TagError, write_table
 from gateway.common.util.text import TextError, decode, require_utf8
 from gateway.manage.operations import desired_state
 from gateway.manage.tag_editing.cells import texts_of
+from gateway.manage.tag_import.advice import without_options
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags
 
@@ -41,9 +42,9 @@ def plc_tags_in(file: Path, plc: Mapping[str, object]) -> str:
     """Import a file as ``input add --tags`` does, for an input with the keys ``plc``. Raises UsageError."""
     imported = import_tags(read_file(file), Answers().with_keys(plc))
     for line in imported.report():
-        print_error(f"{file.name}: {line}")
+        print_error(f"{file.name}: {without_options(line)}")
     if imported.error:
-        raise UsageError(f"{file}: {imported.error}")
+        raise UsageError(f"{file}: {without_options(imported.error)}")
     return write_table(imported.tags)
 
 

@@ -3,6 +3,7 @@
 A cell may be a password, so no message quotes one.
 """
 
+import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -17,6 +18,9 @@ from gateway.manage.tag_import.saved_cells import unwrapped
 
 GATEWAY: Final = "gateway"  # the column that names each row's gateway
 _GUESSED: Final = "it is not UTF-8, so its encoding was guessed: if letters are misspelt, save it as CSV in UTF-8"
+
+# What a spreadsheet saves for a formula that has failed, in its languages: #REF!, #NAME?, #DIV/0!, #N/A, #NV, Err:502
+_FORMULA_ERROR: Final = re.compile(r"#[¡¿]?[A-ZÀ-ÝА-Я/]+0?[!?]|#(N/?[ADV]|N/B|N\.A\.|Н/Д)|(Err|Fehler): ?5\d\d")
 
 
 class _Row(NamedTuple):
@@ -54,6 +58,8 @@ class VariableTable:
         position, row = self._position_of(variable), self._row_of(gateway)
         if not row.cell(position):
             raise UsageError(f"{self._file}: line {row.line}: {gateway} has no value for {variable}")
+        if _FORMULA_ERROR.fullmatch(row.cell(position)):
+            raise UsageError(f"{self._file}: line {row.line}: {variable} of {gateway} is the error of a formula")
         return row.cell(position)
 
     def _row_of(self, gateway: str) -> _Row:

@@ -51,6 +51,8 @@ def admit(
     settings = gateway.settings
     passwords, access = Passwords(settings.passwords), Access(settings.access_file)
     exists = name in passwords.names() or name in access.roles or name in access.admins
+    if not exists and name != name.strip():
+        raise UsageError(f"{name!r}: expected a name without a space at its start or end")
     _check_topics(name, topics or [], exists)
     trusted = list(dict.fromkeys([*settings.timestamp_trusted_users, name]))
     edit = Edit(gateway, {"timestamp.trusted_users": trusted})

@@ -208,3 +208,16 @@ def test_name_is_neither_exported_nor_pruned(forebay: Forebay, line: Path) -> No
     assert forebay("config", "set", "name=lyon/line-1").code == 0
     assert '\n# name = "lyon/line-1"\n' in forebay("config", "export").out
     assert forebay("config", "diff", "plant.toml", "--vars", "lines.csv", "--prune")[:2] == (0, "")
+
+
+@pytest.mark.parametrize("cell", ["#REF!", "#NV", "#N/A", "#DIV/0!", "#NAME?", "#BEZUG!", "#¡VALOR!", "Err:502"])
+def test_failed_formula_is_no_value(cell: str) -> None:
+    with pytest.raises(UsageError, match="error of a formula"):
+        resolved('name = "${x}"', table_with(cell))
+
+
+def test_faulty_tag_file_advises_no_option_of_another_command(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("tags.csv").write_text(TAGS + "Heating;4\n")
+    with pytest.raises(UsageError, match="nothing was imported") as refusal:
+        resolved(PLANT, "gateway,plc,unit\nline-1,plc,1\n")
+    assert " --" not in f"{refusal.value} {capsys.readouterr().err}"

@@ -42,3 +42,9 @@ def test_new_line_needs_ordinary_topics(tmp_path, topics):
 
 def test_line_that_sends_everything_gets_the_commands_of_every_group(tmp_path):
     assert "--in 'spBv1.0/+/NCMD/#'" in line_gateways.admit.function(prepared(tmp_path), "line", ["#"])["command"]
+
+
+@pytest.mark.parametrize("name", ["line ", " line"])
+def test_name_that_looks_like_another_is_refused(tmp_path, name):
+    with pytest.raises(UsageError, match="without a space"):
+        line_gateways.admit.function(prepared(tmp_path), name, ["#"])
