@@ -38,7 +38,7 @@ def test_a_moment_reads_a_few_pages_and_a_shift_a_hundredth_of_the_table(postgre
     with contextlib.closing(PostgreSql(row_of(postgresql), "north")) as client:
         client.create()
         client.prepare_facts()
-        client.write_facts(FactBatch("", [], gaps, None, Complete("w", now_ms, now_ms, "w")))
+        client.write_facts(FactBatch("", [], gaps, None, Complete("w", now_ms, now_ms + 86_400_000, "w")))
     with postgresql.connect() as analyst:
         analyst.execute(f"""
 INSERT INTO forebay_values (time, gateway, source, name, value, quality, tie, part)
