@@ -96,7 +96,7 @@ services:
              "fieldConfig": {"defaults": {"custom": {"spanNulls": false, "lineInterpolation": "stepAfter"}}},
              "transformations": [{"id": "partitionByValues", "options": {"fields": ["metric"]}}],
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":
-               "SELECT $$__timeGroupAlias(since, $$__interval), name AS metric, CASE WHEN bool_and(quality = 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values_catalog, forebay_values_durations(gateway, source, name, $$__timeFrom(), $$__timeTo()) WHERE gateway = $${gateway:sqlstring} AND coalesce(machine, source) = $${machine:sqlstring} AND since IS NOT NULL AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
+               "SELECT $$__timeGroupAlias(moment, $$__interval), name AS metric, CASE WHEN bool_and(quality = 192) THEN avg(coalesce(value, value_bool::int)) END AS value FROM forebay_values_catalog, forebay_values_durations(gateway, source, name, $$__timeFrom(), $$__timeTo()), unnest(ARRAY[since, since + greatest(seconds - 0.001, 0) * interval '1 s']) AS moment WHERE gateway = $${gateway:sqlstring} AND coalesce(machine, source) = $${machine:sqlstring} AND since IS NOT NULL AND value_text IS NULL GROUP BY 1, 2 ORDER BY 1"}]},
             {"id": 2, "type": "table", "title": "Latest values", "gridPos": {"x": 0, "y": 12, "w": 24, "h": 12},
              "datasource": {"uid": "plant"},
              "targets": [{"refId": "A", "format": "table", "editorMode": "code", "rawSql":

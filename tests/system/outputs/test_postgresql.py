@@ -285,7 +285,7 @@ def test_the_compose_dashboard_works_with_its_read_only_login(postgresql, connec
         "${machine:sqlstring}": "'press'",
         "$__timeFrom()": "now() - interval '1 day'",
         "$__timeTo()": "now() + interval '1 minute'",
-        "$__timeGroupAlias(since, $__interval)": "since",
+        "$__timeGroupAlias(moment, $__interval)": "moment",
     }
     found = []
     with postgresql.connect() as grafana:
