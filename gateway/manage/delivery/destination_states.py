@@ -23,6 +23,7 @@ from gateway.common.base.destinations import (
 )
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.name_patterns import matches
+from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.problems import states
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.settings.groups.collector import CollectorRule, is_sparkplug
@@ -107,8 +108,9 @@ def _word(reason: Reason, activity: str) -> str:
 
 
 def is_reader(session: SessionRow) -> bool:
-    """Tell whether a client subscribes to more than the commands that an edge node listens for."""
-    return any(not is_from_host(subscription["filter"]) for subscription in subscriptions_of(session))
+    """Tell whether a client subscribes to more than an edge node's commands and an uplink's own heartbeat."""
+    filters = [subscription["filter"] for subscription in subscriptions_of(session)]
+    return any(not is_from_host(filter) and not filter.startswith(HEARTBEAT_PREFIX) for filter in filters)
 
 
 def find_destinations(settings: Settings, status: Status | None, sessions: Iterable[SessionRow]) -> list[Destination]:

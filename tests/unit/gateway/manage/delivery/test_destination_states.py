@@ -10,7 +10,7 @@ from gateway.common.base.destinations import (
 )
 from gateway.common.problems import catalogue, states
 from gateway.common.problems.problem import Found
-from gateway.manage.delivery.destination_states import Destination, state_of
+from gateway.manage.delivery.destination_states import Destination, is_reader, state_of
 from tests.unit.gateway.web.reports import session
 
 DATABASE = Destination("db", OUTPUT, "PostgreSQL", "connected", [session("output:db")])
@@ -73,3 +73,8 @@ def test_a_problem_that_only_an_outage_would_show_is_a_risk(activity, state):
 def test_the_states_are_those_of_known_problems():
     assert states.OF_DESTINATIONS.keys() <= catalogue.PROBLEMS.keys()
     assert states.OF_SOURCES.keys() <= {problem.alarm for problem in catalogue.PROBLEMS.values()}
+
+
+@pytest.mark.parametrize(("further", "reads"), [("spBv1.0/+/NCMD/#", False), ("orders/#", True)])
+def test_line_is_no_destination_unless_it_takes_data(further, reads):
+    assert is_reader({"subscriptions": [{"filter": "forebay/heartbeat/line"}, {"filter": further}]}) == reads
