@@ -27,6 +27,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import ClientHistory, remember
 from gateway.broker.core.model.commit import SEND_CONNACK
 from gateway.broker.core.model.connection import CONNECTING
+from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.retained_replay import RetainedReplay
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound import flush_policy
@@ -385,7 +386,10 @@ def note_connect(
 def taken_over(core: Core, record: ClientHistory, replaced_peer: str, peer: str, now: i64) -> None:
     """Log a takeover. A few are normal reconnects; the 5th, 50th, 500th, ... raises an alarm."""
     before = record.takeovers
-    record.taken(replaced_peer, now)
+    # An uplink keeps its connection until the one with its new settings works. It reports a real rival itself.
+    replaces_itself = record.is_gateway and host_of(replaced_peer) == host_of(peer)
+    if not replaces_itself:
+        record.taken(replaced_peer, now)
     core.log_lines.append(f"{record.client_id}: {peer} takes over from {replaced_peer}")
     if record.takeovers > before and str(record.takeovers).rstrip("0") == "5":
         core.alarms.append(
