@@ -348,6 +348,8 @@ class Supervisor:
             self._port.ping(name, now)
         if self._dialling is not None or self._attempt is not None:
             return
+        if self._machine.state == state_machine.REFUSED and self._files.changed():
+            self._machine.retry(self._machine.error, now, chance=0)  # the new files may be the repair
         candidate = link.held.candidate if link is not None else None
         spare = candidate.count - 1 if candidate is not None else 0
         address = self._machine.tick(

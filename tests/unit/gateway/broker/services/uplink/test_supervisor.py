@@ -470,3 +470,13 @@ async def test_visit_ends_if_the_way_back_to_the_primary_fails(scripted):
     scripted.event(LOST)
     assert scripted.view("address") == [None]
     assert (await scripted.wait(100), scripted.logins[-1].visits) == (2, False)
+
+
+async def test_missing_certificate_is_tried_as_soon_as_it_is_there(tmp_path, monkeypatch):
+    monkeypatch.setattr(state_machine, "REFUSED_MS", 86_400_000)
+    monkeypatch.setattr("gateway.broker.services.uplink.supervisor.SAMPLE_MS", 10)
+    async with gateway() as here:
+        here.begin([f"mqtts://127.0.0.1:{free_port()}"], ca=str(tmp_path / "ca.crt"))
+        await here.is_in(state_machine.REFUSED)
+        (tmp_path / "ca.crt").write_text("no certificate")
+        await here.until(lambda: here.text.getvalue().count("ca.crt") > 1, "the next attempt")
