@@ -277,7 +277,7 @@ FOREIGN_SENDER: Final = Problem(
 _buffer: Final = functools.partial(
     Problem,
     health_code="buffer_filling",
-    message="the queue of {subject} is {percent}% full (its limit is {limit}); nothing is lost until it is full",
+    message="the queue of {subject} is {percent}% full (its limit is {limit}); when it is full, messages are lost",
     step="bring back the destination with the longest queue (`forebay sessions list`), or raise the limit",
     ends="below 85% of that level",
     recovery="the queue of {subject} has room again",
