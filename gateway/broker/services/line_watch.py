@@ -17,6 +17,7 @@ from gateway.common.settings.table import Settings
 from gateway.common.status.line_gateways import AWAITED, CONNECTED, SILENT, LineRow, Summary
 
 ROW_PREFIX: Final = "line gateway "
+_SHARERS_SHOWN: Final = 5
 
 
 class _Known(NamedTuple):
@@ -78,13 +79,16 @@ class LineWatch(Service):
         is_connected = contact is not None and contact.is_connected()
         heard_at = self._expected_since[login] if contact is None else contact.heard_at()
         seen_utc = known.left_utc if contact is None else self._state.utc_ms(heard_at)
-        return {
+        row: LineRow = {
             "name": login,
             "state": CONNECTED if is_connected else SILENT if known.was_seen else AWAITED,
             "silent_s": 0 if is_connected else max(now - heard_at, 0) // 1000,
             "last_seen_s": None if seen_utc is None else max(self._state.utc_ms(now) - seen_utc, 0) // 1000,
             "summary": known.summary,
         }
+        if contact is not None and len(client_ids := contact.client_ids()) > 1:
+            row["shared_by"] = client_ids[:_SHARERS_SHOWN]
+        return row
 
 
 def _restored(data: bytes) -> _Known:

@@ -1,6 +1,6 @@
 """The admitted lines of a central gateway, and the summary that each one sends with its heartbeat."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 CONNECTED: Final = "connected"
 SILENT: Final = "silent"
@@ -22,3 +22,4 @@ class LineRow(TypedDict):
     silent_s: int  # at most the time since the central gateway's start; 0 while the line is connected
     last_seen_s: int | None  # how long ago, also before that start; None if that is unknown
     summary: Summary | None  # the latest; None if the line sends none
+    shared_by: NotRequired[list[str]]  # some client ids, while several uplinks are connected with this login

@@ -1,11 +1,14 @@
 """The words for an admitted line, in ``status`` and on the Overview."""
 
+from gateway.common.status.health import ATTENTION
 from gateway.common.status.line_gateways import CONNECTED, SILENT, LineRow
 from gateway.common.util.units import span
 
 
 def state_of(row: LineRow) -> str:
     """Return the health of a connected line, or else why its health is unknown."""
+    if row.get("shared_by"):  # the summary may be that of either uplink
+        return ATTENTION
     return row["summary"]["health"] if row["state"] == CONNECTED and row["summary"] else row["state"]
 
 
@@ -17,6 +20,8 @@ def condition_of(row: LineRow) -> str:
 
 def remarks_on(row: LineRow) -> list[str]:
     """Return the problems of a connected line, and whether it has another name than the one that it has here."""
+    if client_ids := row.get("shared_by"):
+        return [f"several uplinks share this login ({', '.join(client_ids)}): admit each line under its own name"]
     summary = row["summary"]
     if summary is None or row["state"] != CONNECTED:
         return []

@@ -60,6 +60,11 @@ class LineContact:
     def is_connected(self) -> bool:
         return any(not connection.closing for connection in self._connections)
 
+    def client_ids(self) -> list[str]:
+        """List the clients that are connected with this login as uplinks."""
+        records = [connection.client_record for connection in self._connections if not connection.closing]
+        return sorted({record.client_id for record in records if record is not None and record.is_gateway})
+
     def heard_at(self) -> int:
         return max([int(connection.last_packet_at) for connection in self._connections])
 

@@ -13,6 +13,7 @@ from gateway.broker.services.uplink.summary_format import decoded, encoded
 from gateway.common.base.uplink_config import OUT, SUMMARY, SUMMARY_BYTES_MAX, Rule
 from gateway.common.settings.table import Settings
 from gateway.common.util.log import Log
+from gateway.manage.wording import line_text
 from tests.support.core.core_rig import broker, connect
 from tests.support.uplink import uplink_rig
 
@@ -126,3 +127,11 @@ def test_summary_has_a_limit_and_counts_what_it_leaves_out(letter):
 def test_faulty_summary_counts_as_none(wrong):
     assert decoded(json.dumps(WELL | wrong).encode()) is None
     assert decoded(b"") is decoded(b"[]") is decoded(b"\xff") is None
+
+
+def test_two_lines_with_one_login_are_named():
+    fleet = Fleet()
+    for client_id in ("three", "three", "four"):
+        connect(fleet.central, client_id, username=NAME, user_property=[("uplink-origin", client_id)])
+        assert line_text.state_of(fleet.row()) == ("attention" if client_id == "four" else "connected")
+    assert "share this login (four, three)" in line_text.remarks_on(fleet.row())[0]
