@@ -21,7 +21,7 @@ def condition_of(row: LineRow) -> str:
 def remarks_on(row: LineRow) -> list[str]:
     """Return the problems of a connected line, and whether it has another name than the one that it has here."""
     if client_ids := row.get("shared_by"):
-        return [f"several uplinks share this login ({', '.join(client_ids)}): admit each line under its own name"]
+        return [f"several gateways share this login ({', '.join(client_ids)}): admit each line under its own name"]
     summary = row["summary"]
     if summary is None or row["state"] != CONNECTED:
         return []
