@@ -124,6 +124,7 @@ class SeriesPort:
     def _own_message(self, route: Route, payload: bytes, props: bytes, now: int) -> Message:
         message = Message(route.topic, payload, 1, False, props)
         message.cannot_refuse = True
+        message.awaits_commit = True  # after a crash, all destinations have it or none
         self._core.arrivals.date(message, now)
         return message
 
