@@ -64,10 +64,9 @@ class Soak:
             "board": "pi-zero-2w",
             "http.listen": f"127.0.0.1:{free_port()}",
             "store.push_back_s": self.options.push_back,
+            "store.max_bytes": self.options.quota,
             **declaring("collector"),
         }
-        if self.options.quota:
-            settings["store.max_bytes"] = self.options.quota
         shim = build_c(Path(__file__).with_name("read_errors.c"), folder / "shim.so", "-shared", "-fPIC", "-ldl")
         entry = ("-c", f'{self.cap.enter} && exec "$@"', "sh", sys.executable, "-m", "gateway")
         return Broker(folder / "data", settings, {"FAIL_READS_WHILE": str(self.flag)}, [shim], "sh", entry=entry)
@@ -230,7 +229,7 @@ def missing(receiver: Receiver, publishers: list[Publisher]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=600, help="duration of the load")
-    parser.add_argument("--quota", help="store.max_bytes instead of the board's; a short run needs a smaller one")
+    parser.add_argument("--quota", default="64MiB", help="store.max_bytes; a short run needs a smaller one")
     parser.add_argument("--push-back", type=int, default=30, help="store.push_back_s")
     parser.add_argument("--rlimit", action="store_true", help="do not try to create a cgroup")
     parser.add_argument("--seed", type=int, default=os.environ.get("FOREBAY_SEED", "1"), help="of the fault schedule")
