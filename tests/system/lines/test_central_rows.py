@@ -229,6 +229,11 @@ def test_heartbeat_and_status_are_no_values_and_no_machine(fleet):
         text = fleet.central.run(command, code=None).out
         assert not any(word in text for word in ("heartbeat/", "beats/2", "states/2")), text
 
+    send(fleet.lines[NAMES[0]].wire("oven"), "states/2", {"heat": 2})  # from another sender, it is a machine's
+    line.run("uplink remove central --yes")
+    time.sleep(10)
+    assert fleet.rows(CENTRAL, "gateway, source") == [(NAMES[0], "states/2"), (NAMES[1], "plant/press")]
+
 
 def test_lines_whose_equal_nodes_keep_sending_leave_the_central_gateway_healthy(fleet):
     fleet.add_central()

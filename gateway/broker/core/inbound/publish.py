@@ -59,9 +59,12 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         if packet.qos
         else admit_qos0(core, connection, session, route, packet, now)
     )
-    has_own_rows = connection.stamping.peer_knows_lines and _has_own_rows(connection, packet)
-    if is_admitted and (route.claim is not None or route.is_line_state or has_own_rows):
-        _take_apart(core, connection, session, route, packet, now)
+    if is_admitted and route.claim is not None:
+        _keep_foreign(core, connection, session, route, packet, now)
+    elif is_admitted and route.is_line_state:
+        _pass_on_state(core, connection, session, route, packet, now)
+    elif is_admitted and connection.stamping.peer_knows_lines and _has_own_rows(connection, packet):
+        _take_own_rows(core, connection, session, route, packet, now)
     elif is_admitted:
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
@@ -87,16 +90,6 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         connection.qos0_commit = core.open_commit.number
     elif packet.qos == 2:
         remember_qos2(core, session, route, packet, now)
-
-
-def _take_apart(core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64) -> None:
-    """Handle an admitted PUBLISH that counts for no machine."""
-    if route.claim is not None:
-        _keep_foreign(core, connection, session, route, packet, now)
-    elif route.is_line_state:
-        _pass_on_state(core, connection, session, route, packet, now)
-    else:
-        _take_own_rows(core, connection, session, route, packet, now)
 
 
 def _keep_foreign(

@@ -55,13 +55,11 @@ from gateway.common.base.store_batch import ReadRow, Snapshot
 from gateway.common.base.token_bucket import Meter
 from gateway.common.base.topic_priority import Priorities
 from gateway.common.base.topics import Trie
-from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
 
 Part = TypeVar("Part")
 
 # After a crash, an uplink or engine gets the messages since its last checkpoint again, so it has frequent ones.
-STATE_TOPICS_MAX: Final = 4096  # of admitted lines, besides the usual ones
 CHECKPOINT_ACKS: Final = 16
 CHECKPOINT_MS: Final = 5  # minimum interval between checkpoints
 
@@ -366,7 +364,6 @@ class Core:
         self.periodic = PeriodicWork()
         self.nodes = Nodes()
         self.lives = Lives()
-        self.state_topics: dict[str, str] = {}  # of admitted lines' heartbeats and statuses: the client id of each
         self.forwarded_births = RecentBirths(FORWARDED_BYTES_MAX, earlier_max=0)  # in force at other gateways
         self.origin = Origin()  # this gateway's identity, by which uplinks detect loops
         self.dead_letters = DeadLetters()
@@ -512,19 +509,6 @@ class Core:
     def store_timed_out(self, now: i64) -> bool:
         """Tell whether the store has been failing for longer than publishers are made to wait."""
         return self.health.error_since != 0 and now - self.health.error_since >= self.limits.error_hold_ms
-
-    def note_state_topics(self, client_id: str, topics: list[str]) -> None:
-        """Take the topics on which an admitted line speaks of itself. They replace those of its last connection."""
-        known = self.state_topics
-        own = {topic: client_id for topic in topics if not topic.startswith(("$", HEARTBEAT_PREFIX))}
-        updated = {topic: owner for topic, owner in known.items() if owner != client_id} | own
-        if updated != known and len(updated) <= STATE_TOPICS_MAX:
-            self.state_topics = updated
-            self.subscriptions.generation += 1  # invalidates the cached routes
-
-    def is_state_of_line(self, topic: str) -> bool:
-        """Tell whether a topic has a gateway's heartbeat or status, which is no machine's data."""
-        return topic.startswith(HEARTBEAT_PREFIX) or topic in self.state_topics
 
     def utc_at(self, now: i64) -> int:
         """Convert a monotonic time of this run to UTC ms."""

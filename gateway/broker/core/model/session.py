@@ -167,6 +167,7 @@ class Session(Owner):
         self.auth_method: int = UNRECORDED  # how ``user`` was verified
         self.realm: int = 0  # authentication realm of the last connection
         self.permissions: Permissions | None = None  # None = unrestricted
+        self.state_topics: tuple[str, ...] = ()  # of an admitted line: its heartbeat's and its status's, if unusual
         self.is_added_source: bool = False  # the history keeps all that it publishes
         self.topic_counts: TopicCounts | None = None  # of such a source
         self.unread_in: i64 = -1  # the generation of the subscriptions in which one of its topics was uncollected

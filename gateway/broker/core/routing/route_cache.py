@@ -25,6 +25,7 @@ from gateway.common.base.limits import Limits
 from gateway.common.base.owners import Claim
 from gateway.common.base.stamp import Stamp, sparkplug_prefix
 from gateway.common.base.topics import Subscription, check_name_levels
+from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.fields import check_topic_name
@@ -55,6 +56,8 @@ def resolve(core: Core, connection: Connection, topic: bytes) -> Route:
             not route.is_blocked and (claim := core.limits.owners.refusing(session.permissions, route.name)) is not None
         ):
             route = foreign_route(route, claim)
+        else:
+            route = route_for_sender(core, session, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX and route.is_cacheable:
         own = core.routes.by_topic.get(topic) is not route
         charge(core, ENTRY_BYTES + len(topic) + (2 * ROUTE_BYTES if own else 0))
@@ -136,6 +139,18 @@ def foreign_route(route: Route, claim: Claim) -> Route:
     return own
 
 
+def route_for_sender(core: Core, session: Session, route: Route) -> Route:
+    """Return an unshared route if an admitted line has named the topic as that of its heartbeat or status."""
+    if route.name not in session.state_topics or route.is_blocked or route.name.startswith("$"):
+        return route
+    if session.user not in core.limits.trusted_time_users:  # it was dismissed after it had connected
+        return route
+    own = Route(route.topic, route.name, route.generation)
+    own.is_line_state = True
+    find_targets(core, own)
+    return own
+
+
 def route_without_devices(core: Core, route: Route) -> Route:
     """Return a route for an old message, which a device could take for a command."""
     devices = [target for target in route.targets if target.session is not None and has_device_rights(target.session)]
@@ -210,7 +225,7 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
         for subscription in core.declared_filters.match(name):
             merged.setdefault(subscription.sid, [subscription])
     upgradable = not core.limits.upgrade_qos and not is_from_host(name)
-    route.is_line_state = core.is_state_of_line(name)
+    route.is_line_state = route.is_line_state or name.startswith(HEARTBEAT_PREFIX)
     for sid, subscriptions in merged.items():
         if withholds_tag_topic(core, sid, name):
             continue
