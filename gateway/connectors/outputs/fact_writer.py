@@ -21,6 +21,7 @@ from gateway.connectors.outputs.source_names import SourceNames
 OWN: Final = ""  # in place of the name of the output's gateway
 PAUSE_S: Final = 3.0  # between two writes of the own facts
 REFUSED_PAUSE_S: Final = 20.0
+LINE_RETRY_S: Final = 60.0  # after which everything is asked for again, if facts of a line were not stored
 ROWS_AT_ONCE: Final = 2000
 HELD_MAX: Final = 64  # of one gateway's ``Complete``
 GATEWAYS_MAX: Final = 2000  # the facts of further ones are left out
@@ -44,7 +45,8 @@ class FactWriter:
         self._now = asyncio.get_running_loop().time
         self._names = {OWN: SourceNames()}  # by gateway
         self._held: dict[str, deque[tuple[int, Complete]]] = {}  # by gateway; each with its arrival
-        self._lacks_gaps: set[str] = set()  # gateways
+        self._lacks_facts: set[str] = set()  # gateways, since everything was last asked for
+        self._retry_at = 0.0  # for those
         self._stored: Complete | None = None  # the last of the own ones; None = the database may lack any fact
         self._losses = watch.losses  # when that was stored
         self._due_at = 0.0
@@ -73,7 +75,8 @@ class FactWriter:
         last, self._stored = self._stored, None
         has_lost_rows, self._losses = self._losses != self._watch.losses, self._watch.losses
         has_earlier = last is not None and not has_lost_rows and await asyncio.to_thread(database.has_facts, last)
-        facts, of_lines = await self._ask(wants_everything=not has_earlier)
+        is_retry_due = bool(self._lacks_facts) and self._now() >= self._retry_at
+        facts, of_lines = await self._ask(wants_everything=is_retry_due or not has_earlier)
         for connection in set(self._connections):
             for gateway, source in connection.take_new_sources():
                 self._names_of(gateway).add_sources([source])
@@ -90,6 +93,8 @@ class FactWriter:
 
     async def _ask(self, wants_everything: bool) -> tuple[list[Fact], list[FactMessage]]:
         if wants_everything:
+            self._lacks_facts.clear()
+            self._retry_at = self._now() + LINE_RETRY_S
             for names in self._names.values():
                 names.forget_writes()
         facts: list[Fact] = []
@@ -114,27 +119,22 @@ class FactWriter:
         try:
             return FactMessage(answer["gateway"], answer["arrived"], unpack(answer["message"].encode()))
         except ValueError:
-            self._lacks_gaps.add(answer["gateway"])
+            self._lacks_facts.add(answer["gateway"])
             return FactMessage(answer["gateway"], 0, [])
 
     async def _store_foreign(self, database: Database, message: FactMessage) -> None:
         """Store all but a ``Complete``. Raises UnavailableError. Facts that are refused must not hold up any others."""
-        self._names_of(message.gateway)
         try:
             await self._store(database, message.gateway, message.facts, None)
         except FactsRefusedError:
-            # Without its gaps, the gateway must not be called complete. They come again with its next round.
-            if message.gateway in self._names and any(isinstance(fact, Gap) for fact in message.facts):
-                self._lacks_gaps.add(message.gateway)
-            return
-        if any(isinstance(fact, Sweep) and fact.since == fact.records_from for fact in message.facts):
-            self._lacks_gaps.discard(message.gateway)
-        self._hold_complete(message)
+            self._lacks_facts.add(message.gateway)
+        is_beyond_limit = message.gateway not in self._names
+        if not is_beyond_limit and message.gateway not in self._lacks_facts:
+            self._hold_complete(message)
 
     def _hold_complete(self, message: FactMessage) -> None:
-        self._names_of(message.gateway)
         for fact in message.facts:
-            if isinstance(fact, Complete) and message.gateway in self._names.keys() - self._lacks_gaps:
+            if isinstance(fact, Complete):
                 held = self._held.setdefault(message.gateway, deque())
                 if len(held) >= HELD_MAX:
                     held.pop()  # the oldest stay, since they are released first

@@ -5,7 +5,7 @@ import pytest
 from gateway.common.base.output_notes import gateway_note, resent_note
 from gateway.common.status.facts import GAP, MESSAGE_BYTES, Complete, Gap, Machine, Sweep, pack, unpack
 from gateway.connectors.outputs import fact_writer, new_sources, source_names
-from gateway.connectors.outputs.database import NamedSource
+from gateway.connectors.outputs.database import FactsRefusedError, NamedSource
 from tests.support.peers.memory_output import T0
 from tests.support.peers.memory_output import output as output
 
@@ -53,9 +53,27 @@ def test_refused_facts_hold_up_no_value_and_a_line_without_its_gaps_is_not_compl
     deliver_facts(output, Complete(UPLINK, T0, 1, UPLINK))
     output.wait(40)
     assert (output.broker.assurance["warning"], completes(output)) == (None, [])
+    output.broker.of_lines.clear()  # the line begins a new round
     deliver_facts(output, A_GAP, Sweep(UPLINK, T0, 5, 5), Complete(UPLINK, T0, 2, UPLINK))
-    output.wait()
+    output.wait(fact_writer.LINE_RETRY_S + 12)
     assert completes(output) == [2]
+
+
+def test_a_line_is_complete_only_after_its_refused_gap_has_been_stored(output):
+    def refuse_gaps(batch):
+        if batch.gaps:
+            raise FactsRefusedError("no gaps")
+        write(batch)
+
+    write, output.database.write_facts = output.database.write_facts, refuse_gaps
+    output.broker.complete_until = 2 * T0
+    for fact in (A_GAP, Sweep(UPLINK, T0, 5, 5), Complete(UPLINK, T0, 2, UPLINK)):
+        deliver_facts(output, fact)
+    output.wait(fact_writer.LINE_RETRY_S + 12)
+    assert completes(output) == []
+    output.database.write_facts = write
+    output.wait(fact_writer.LINE_RETRY_S + 12)
+    assert ([batch.gaps for batch in output.database.facts if batch.gaps], completes(output)) == ([[A_GAP]], [2])
 
 
 def test_the_own_facts_are_written_again_when_the_database_has_lost_them(output):
