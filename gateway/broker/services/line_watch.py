@@ -88,6 +88,8 @@ class LineWatch(Service):
         }
         if contact is not None and len(client_ids := contact.client_ids()) > 1:
             row["shared_by"] = client_ids[:_SHARERS_SHOWN]
+        if contact is not None and is_connected and contact.facts.fault:
+            row["facts_fault"] = contact.facts.fault
         return row
 
 

@@ -6,6 +6,10 @@ CONNECTED: Final = "connected"
 SILENT: Final = "silent"
 AWAITED: Final = "not seen yet"
 
+# Why a line's "complete up to" stands still
+FACTS_MISSING: Final = "missing"
+FACTS_TOO_LARGE: Final = "too large"
+
 
 class Summary(TypedDict):
     name: str  # the line's own setting
@@ -22,4 +26,5 @@ class LineRow(TypedDict):
     silent_s: int  # at most the time since the central gateway's start; 0 while the line is connected
     last_seen_s: int | None  # how long ago, also before that start; None if that is unknown
     summary: Summary | None  # the latest; None if the line sends none
+    facts_fault: NotRequired[str]  # while it is connected, and its machines and gaps do not all arrive
     shared_by: NotRequired[list[str]]  # some client ids, while several uplinks are connected with this login

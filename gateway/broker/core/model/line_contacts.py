@@ -4,6 +4,7 @@ from typing import Final, final
 
 from gateway.broker.core.model.session import Connection
 from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, SUMMARY, SUMMARY_BYTES_MAX
+from gateway.common.status.line_gateways import FACTS_MISSING, FACTS_TOO_LARGE
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
 
@@ -22,14 +23,23 @@ class LineFacts:
         self.messages: list[bytes] = []  # another list for each round
         self.complete: bytes = b""  # the latest message that says up to when the line has delivered everything
         self.complete_at: int = 0  # its arrival, in UTC ms
+        self.fault: str = ""  # why the rest of the round is left out
+        self._sender: str = ""  # the client id of the uplink that has begun the round
         self._next_number: int = 0
         self._bytes: int = 0
 
-    def add(self, number: int, is_complete: bool, message: bytes, utc_ms: int) -> None:
+    def add(self, sender: str, number: int, is_complete: bool, message: bytes, utc_ms: int) -> None:
         """After a message that is missing, the rest of the round is left out, since a gap may be untold."""
         if number == 0:
             self.messages, self.complete, self._next_number, self._bytes = [], b"", 0, 0
-        if number != self._next_number or self._bytes + len(message) > FACTS_BYTES_MAX:
+            self._sender, self.fault = sender, ""
+        if self.fault:
+            return
+        if sender != self._sender or number != self._next_number:
+            self.fault = FACTS_MISSING
+            return
+        if self._bytes + len(message) > FACTS_BYTES_MAX:
+            self.fault = FACTS_TOO_LARGE
             return
         self._next_number += 1
         if is_complete:
@@ -68,7 +78,7 @@ class LineContact:
     def heard_at(self) -> int:
         return max([int(connection.last_packet_at) for connection in self._connections])
 
-    def takes_facts(self, packet: Publish, utc_ms: int) -> bool:
+    def takes_facts(self, client_id: str, packet: Publish, utc_ms: int) -> bool:
         """Keep a message of facts, if the packet is one."""
         if packet.qos or not packet.props.startswith(_FACTS_START):
             return False
@@ -76,7 +86,9 @@ class LineContact:
         digits = value.removesuffix(COMPLETE_SUFFIX)
         if not digits.isdigit() or len(digits) > 9:  # a message that the line forwards has further properties
             return False
-        self.facts.add(int(digits), digits != value, packet.payload, utc_ms)
+        self.facts.add(client_id, int(digits), digits != value, packet.payload, utc_ms)
+        if len(self.client_ids()) > 1:  # no uplink knows the gaps of the others
+            self.facts.complete = b""
         return True
 
     def takes_summary(self, packet: Publish) -> bool:

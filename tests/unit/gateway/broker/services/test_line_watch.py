@@ -5,12 +5,14 @@ import json
 
 import pytest
 
+from gateway.broker.core.model import line_contacts
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.base import Context
 from gateway.broker.services.line_watch import LineWatch
 from gateway.broker.services.uplink.summary_format import decoded, encoded
-from gateway.common.base.uplink_config import OUT, SUMMARY, SUMMARY_BYTES_MAX, Rule
+from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, OUT, SUMMARY, SUMMARY_BYTES_MAX, Rule
 from gateway.common.settings.table import Settings
 from gateway.common.util.log import Log
 from gateway.manage.wording import line_text
@@ -135,3 +137,40 @@ def test_two_lines_with_one_login_are_named():
         connect(fleet.central, client_id, username=NAME, user_property=[("uplink-origin", client_id)])
         assert line_text.state_of(fleet.row()) == ("attention" if client_id == "four" else "connected")
     assert "share this login (four, three)" in line_text.remarks_on(fleet.row())[0]
+
+
+def uplink_to(fleet, client_id):
+    return connect(fleet.central, client_id, username=NAME, user_property=[("uplink-origin", client_id)])
+
+
+def send_facts(uplink, number, message):
+    is_complete = message == b"complete"
+    value = str(number) + COMPLETE_SUFFIX.decode() * is_complete
+    uplink.publish("forebay/heartbeat/facts", message, 0, user_property=[(FACTS.decode(), value)])
+
+
+def test_line_is_not_complete_while_uplinks_share_its_login_nor_by_a_mixed_round():
+    fleet = Fleet()
+    first, second = uplink_to(fleet, "first"), uplink_to(fleet, "second")
+    facts = fleet.central.router.port(LinePort).facts()[NAME]
+    send_facts(first, 0, b"machines")
+    send_facts(second, 0, b"complete")
+    assert facts.complete == b""
+    send_facts(first, 1, b"machines")
+    send_facts(second, 1, b"gap")
+    first.disconnect()
+    send_facts(second, 2, b"complete")
+    assert facts.complete == b""
+    send_facts(second, 0, b"complete")
+    assert facts.complete == b"complete"
+
+
+@pytest.mark.parametrize(("number", "message", "remark"), [(2, b"x", "max_packet_size"), (1, b"x" * 200, "exceed")])
+def test_row_says_why_a_line_is_no_longer_called_complete(monkeypatch, number, message, remark):
+    monkeypatch.setattr(line_contacts, "FACTS_BYTES_MAX", 200)
+    uplink = uplink_to(fleet := Fleet(), "line")
+    send_facts(uplink, 0, b"machines")
+    send_facts(uplink, number, message)
+    assert line_text.state_of(fleet.row()) == "attention" and remark in line_text.remarks_on(fleet.row())[0]
+    send_facts(uplink, 0, b"machines")
+    assert (line_text.state_of(fleet.row()), line_text.remarks_on(fleet.row())) == ("connected", [])

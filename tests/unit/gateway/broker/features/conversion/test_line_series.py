@@ -90,9 +90,9 @@ def test_a_collectors_points_get_the_tag_but_their_texts_stay():
 @pytest.mark.parametrize(("second_number", "size"), [(2, 1), (1, line_contacts.FACTS_BYTES_MAX)])
 def test_line_is_not_complete_after_facts_that_are_missing_or_too_large(second_number, size):
     facts = LineFacts()
-    facts.add(0, False, b"first", 0)
-    facts.add(second_number, False, b"x" * size, 0)
-    facts.add(second_number + 1, True, b"complete", 5)
+    facts.add("up", 0, False, b"first", 0)
+    facts.add("up", second_number, False, b"x" * size, 0)
+    facts.add("up", second_number + 1, True, b"complete", 5)
     assert (facts.messages, facts.complete) == ([b"first"], b"")
-    facts.add(0, True, b"complete", 6)
+    facts.add("up", 0, True, b"complete", 6)
     assert (facts.messages, facts.complete_at) == ([], 6)
