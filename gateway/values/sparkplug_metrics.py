@@ -73,15 +73,18 @@ class Layout:
 
     def __init__(self, base: str, per_metric: bool, levels_max: int) -> None:
         self.base = base
-        self._per_metric = per_metric
+        self.per_metric = per_metric
         self._levels = max(levels_max - base.count("/") - 1, 1) if levels_max else 0
 
+    def equals(self, other: "Layout") -> bool:
+        return self.base == other.base and self.per_metric == other.per_metric
+
     def topic_of(self, name: str) -> str:
-        return f"{self.base}/{metric_levels(name, self._levels)}" if self._per_metric else self.base
+        return f"{self.base}/{metric_levels(name, self._levels)}" if self.per_metric else self.base
 
     def name_series(self, tagged: Value, read: Value) -> None:
         """Give a value its series, after a tag has changed the value as it was ``read``."""
-        if not self._per_metric:
+        if not self.per_metric:
             tagged.topic = self.base
         elif tagged.name == read.name:  # an element of an array has the topic of its metric
             levels = read.topic.split("/", self.base.count("/") + 1)

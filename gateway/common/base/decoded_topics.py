@@ -8,6 +8,8 @@ from typing import Final
 
 NO_DEVICE: Final = "_"  # the device level of a node's own metrics
 
+DEFAULT_PREFIX: Final = "uns"
+
 
 def source_topic(prefix: str, group: str, node: str, device: str | None) -> str:
     if device is None:

@@ -134,6 +134,17 @@ def test_sparkplug_under_a_prefix_gives_the_same_values(fleet):
     assert ",Speed,26" in fleet.central.run("history export --since 1h --format csv").out
 
 
+def test_sparkplug_rows_have_the_decoded_topics_of_their_line(fleet):
+    fleet.add_central('decoded.prefix = "centre"')
+    for name, layout in zip(NAMES, ('decoded = { prefix = "lyon", format = "message" }', ""), strict=True):
+        fleet.add_line(name, layout + SOURCES.format(number=1, spare_tags=""))
+    work(fleet)
+    rows = fleet.assert_equal_rows()
+    assert {row[1] for row in rows if row[2] == "Speed"} == {"lyon/g/e/_", "uns/g/e/_/Speed"}
+    named = "gateway, source, name, machine"
+    assert fleet.rows(CENTRAL, named, "forebay_values_catalog") == fleet.rows(LINES, named, "forebay_values_catalog")
+
+
 def test_any_sender_of_sparkplug_under_a_prefix_gets_values(fleet):
     fleet.add_central()
     bridge, now = fleet.central.wire("bridge"), fleet.machine.utc_ms

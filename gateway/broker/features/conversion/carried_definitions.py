@@ -26,14 +26,15 @@ class CarriedDefinitions:
         self.size: int = 0
         self._bytes_max = bytes_max
         self._limits: object = None  # the settings for which the definitions were made
-        self._sources: dict[str, _Source] = {}  # by the base of their layout
+        self._sources: dict[str, _Source] = {}  # by their layout
 
     def read(self, excerpt: bytes, of_node: bool, layout: Layout, limits: object) -> Definitions:
         if limits is not self._limits or self.size > self._bytes_max:
             self._limits, self._sources, self.size = limits, {}, 0
-        source = self._sources.get(layout.base)
+        key = layout.base if layout.per_metric else layout.base + "/#"
+        source = self._sources.get(key)
         if source is None:
-            source = self._sources[layout.base] = _Source()
+            source = self._sources[key] = _Source()
         if source.last is not None and excerpt == source.last_excerpt:
             return source.last
         known_count = len(source.metrics)

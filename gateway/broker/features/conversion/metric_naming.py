@@ -56,6 +56,7 @@ class MetricNaming:
 
     def remember(self, birth: Birth, definitions: Definitions) -> None:
         """Cache a birth's definitions, in place of the oldest ones if need be."""
+        self._forget_definitions(birth)
         self._definitions_bytes += definitions.size + len(birth.payload)
         while self._definitions and self._definitions_bytes > DEFINITIONS_BYTES_MAX:
             self._forget_definitions(next(iter(self._definitions)))

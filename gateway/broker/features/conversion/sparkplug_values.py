@@ -29,7 +29,7 @@ from gateway.broker.features.conversion.sparkplug_births import (
 )
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.acl import covers
-from gateway.common.base.decoded_topics import source_topic
+from gateway.common.base.decoded_topics import DEFAULT_PREFIX, source_topic
 from gateway.common.base.ingest_properties import UNKNOWN, UNSEEN, UNSURE, is_late
 from gateway.common.base.stamp import sparkplug_prefix
 from gateway.common.base.topics import overlap
@@ -43,11 +43,11 @@ from gateway.values.times import Clock
 
 
 def read_sparkplug(
-    core: Core, session: Session | None, queued_message: Message, arrived: int, synchronised: bool, options: Options
+    core: Core, session: Session | None, queued_message: Message, arrived: int, synchronised: bool, options: Options, of_line: Options | None = None
 ) -> SteppedReading:
     """Begin to read the values that the session may read. The result's ``error`` says why any others are missing.
 
-    Deaths, commands and STATE have no values. Without a session, no ACL applies.
+    Deaths, commands and STATE have no values. Without a session, no ACL applies. ``of_line`` is as for ``layout_of``.
     """
     topic = bare_topic(queued_message)
     source = core.nodes.sources.get(topic)
@@ -58,11 +58,8 @@ def read_sparkplug(
     kind, group, edge, device = found
     if kind > DDATA:  # a death or a command
         return NoValues("")
-    limits = core.limits
-    base = source_topic(limits.series_prefix, group, edge, device or None)
-    if not queued_message.topic.startswith(b"spBv1.0/"):
-        base = sparkplug_prefix(queued_message.topic.decode()) + base
-    layout = Layout(base, limits.series_per_metric, limits.max_topic_levels)
+    prefix = "" if queued_message.topic.startswith(b"spBv1.0/") else sparkplug_prefix(queued_message.topic.decode())
+    layout = _layout(core, prefix, group, edge, device, of_line)
     message = describe(core, queued_message, arrived)
     if message.origin == UNSEEN and queued_message.offset == 0 and session is None:
         # Its ties are decided now, before the next birth. They apply only if that birth confirms these names.
@@ -95,15 +92,24 @@ def read_sparkplug(
     return reading
 
 
-def layout_of(core: Core, topic: str) -> Layout | None:
-    """Return the decoded topics of the node or device that has a Sparkplug topic."""
+def layout_of(core: Core, topic: str, of_line: Options | None = None) -> Layout | None:
+    """Return the decoded topics of the node or device that has a Sparkplug topic.
+
+    They are this gateway's, or else those of the admitted line whose options are ``of_line``.
+    """
     prefix = sparkplug_prefix(topic)
     found = parse(topic[len(prefix) :])
     if found is None:
         return None
+    return _layout(core, prefix, found[1], found[2], found[3], of_line)
+
+
+def _layout(core: Core, prefix: str, group: str, edge: str, device: str, of_line: Options | None) -> Layout:
     limits = core.limits
-    base = prefix + source_topic(limits.series_prefix, found[1], found[2], found[3] or None)
-    return Layout(base, limits.series_per_metric, limits.max_topic_levels)
+    decoded_prefix = limits.series_prefix if of_line is None else of_line.decoded_prefix or DEFAULT_PREFIX
+    per_metric = limits.series_per_metric if of_line is None else not of_line.decoded_per_message
+    base = prefix + source_topic(decoded_prefix, group, edge, device or None)
+    return Layout(base, per_metric, limits.max_topic_levels)
 
 
 @final
@@ -207,7 +213,7 @@ def _certain_definitions(
         return None
     state = conversion_of(core)
     definitions = state.naming.definitions_of(birth, core.limits)
-    if definitions is None:
+    if definitions is None or not definitions.layout.equals(layout):
         definitions = Definitions(birth.payload, not device, layout)
         state.naming.remember(birth, definitions)
         state.shared_readings.count(definitions.size // BYTES_PER_WORK)  # readings hold them after the cache drops them

@@ -27,8 +27,9 @@ from gateway.common.base.carried_decisions import (
     line_in,
     with_definitions,
 )
+from gateway.common.base.decoded_topics import DEFAULT_PREFIX
 from gateway.common.base.line_marks import LineMark, pack_rules, unpack_mark
-from gateway.common.base.source_tags import TagRule, TopicTags
+from gateway.common.base.source_tags import SPARKPLUG, TagRule, TopicTags
 from gateway.common.base.value_options import DEFAULTS, Options, with_hints
 from gateway.values.tags import addresses_of
 
@@ -66,6 +67,8 @@ def _encoded_rules(core: Core, connection: Connection, message: Message, arrived
     topic = message.topic.decode()
     rules: Rules = plain_values.rules_for(core, connection, message, topic, arrived, DEFAULTS, receiver="")
     options, tags = rules
+    if SPARKPLUG in topic:
+        options = _with_layout(core, message, options)
     if tags is None and options == DEFAULTS:
         return b""
     rows = [] if tags is None else _needed_rows(core, message, topic, arrived, synchronised, options, tags)
@@ -79,6 +82,15 @@ def _encoded_rules(core: Core, connection: Connection, message: Message, arrived
         state.encoded_rules[key] = encoded
         state.encoded_rows += len(rows) + 10
     return encoded
+
+
+def _with_layout(core: Core, message: Message, options: Options) -> Options:
+    """Add how this gateway names the decoded topics, unless the options are those of a line that it relays."""
+    prefix, per_metric = core.limits.series_prefix, core.limits.series_per_metric
+    relayed = unpack_mark(line_in(message.props))
+    if (prefix == DEFAULT_PREFIX and per_metric) or (relayed is not None and relayed.sends_rules):
+        return options
+    return options._replace(decoded_prefix=prefix, decoded_per_message=not per_metric)
 
 
 def _needed_rows(

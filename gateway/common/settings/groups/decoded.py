@@ -7,6 +7,7 @@ from gateway.common.settings.entry import group, setting
 from gateway.common.settings.groups.replay import NODE_NAMES
 from gateway.common.settings.kinds import Boolean, Choice
 from gateway.common.settings.uplink_kinds import Text
+from gateway.common.base.decoded_topics import DEFAULT_PREFIX
 
 PER_METRIC: Final = "metric"
 PER_MESSAGE: Final = "message"
@@ -36,7 +37,7 @@ class DecodedSettings:
     decoded_prefix: str = setting(
         "decoded.prefix",
         _PREFIX,
-        "uns",
+        DEFAULT_PREFIX,
         "Topic prefix of the decoded messages. Clients cannot publish below it.",
         effect=RENAMES,
     )
