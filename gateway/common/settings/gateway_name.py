@@ -41,6 +41,13 @@ def name_in_rows(row: OutputRow, data_dir: Path) -> str:
     return row.taken_name or random_name(data_dir)
 
 
+def own_names(settings: Settings) -> set[str]:
+    """Return the gateway's name, and each name that its outputs write as ``gateway``."""
+    known = taken_names(settings.data_dir) or {}
+    taken = [row.fixed_gateway or known.get(row.client_id, "") for row in settings.output]
+    return {settings.name, drawn_name(settings.data_dir), *taken} - {""}
+
+
 def random_name(data_dir: Path) -> str:
     """Return the random name, which the first call draws. Raises OSError.
 

@@ -12,6 +12,7 @@ from gateway.common.base.topics import check_filter
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.errors import UsageError
 from gateway.common.messages import invalid, message
+from gateway.common.settings.gateway_name import own_names
 from gateway.manage.access.endpoint import Endpoint, endpoint
 from gateway.manage.access.first_password import warning_of_lockout
 from gateway.manage.editing.row_editor import Edit
@@ -53,6 +54,8 @@ def admit(
     exists = name in passwords.names() or name in access.roles or name in access.admins
     if not exists and name != name.strip():
         raise UsageError(f"{name!r}: expected a name without a space at its start or end")
+    if name in own_names(settings):
+        raise UsageError(f"{name}: this gateway's own rows have this name; expected another name for the line")
     _check_topics(name, topics or [], exists)
     trusted = list(dict.fromkeys([*settings.timestamp_trusted_users, name]))
     edit = Edit(gateway, {"timestamp.trusted_users": trusted})

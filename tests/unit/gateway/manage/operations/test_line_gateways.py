@@ -4,7 +4,9 @@ import pytest
 
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE
-from gateway.common.errors import UsageError
+from gateway.common.errors import SettingsError, UsageError
+from gateway.common.base.destinations import output_id
+from gateway.common.settings.gateway_name import save_taken_names
 from gateway.manage.operations import acl, line_gateways, users
 from tests.unit.gateway.manage.prepared import prepared
 
@@ -48,3 +50,18 @@ def test_line_that_sends_everything_gets_the_commands_of_every_group(tmp_path):
 def test_name_that_looks_like_another_is_refused(tmp_path, name):
     with pytest.raises(UsageError, match="without a space"):
         line_gateways.admit.function(prepared(tmp_path), name, ["#"])
+
+
+@pytest.mark.parametrize("name", ["centre", "fixed", "former"])
+def test_name_of_the_own_rows_is_refused(tmp_path, name):
+    output = '[[output]]\ntype = "postgresql"\nurl = "postgresql://127.0.0.1/plant"\nuser = "u"\ntopics = ["#"]\n'
+    gateway = prepared(tmp_path, f'name = "centre"\n{output}name = "a"\ngateway_name = "fixed"\n{output}name = "b"\n')
+    gateway.data_dir.mkdir(exist_ok=True)
+    save_taken_names(gateway.data_dir, {output_id("b"): "former"})
+    with pytest.raises(UsageError, match="own rows"):
+        line_gateways.admit.function(gateway, name, ["#"])
+
+
+def test_gateway_cannot_take_the_name_of_an_admitted_line(tmp_path):
+    with pytest.raises(SettingsError, match="admitted line"):
+        assert prepared(tmp_path, 'name = "line"\ntimestamp.trusted_users = ["line"]').settings
