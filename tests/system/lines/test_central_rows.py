@@ -264,3 +264,17 @@ def test_lines_whose_equal_nodes_keep_sending_leave_the_central_gateway_healthy(
     fleet.watcher("spBv1.0/#")  # it gets the original messages, and cannot tell the two nodes apart
     time.sleep(10)
     assert [reason["code"] for reason in fleet.central.json("status")["health"]["reasons"]] == ["duplicate_node_id"]
+
+
+def test_node_of_a_dismissed_line_still_gets_its_death_rows(fleet):
+    fleet.add_central()
+    robot = fleet.add_line(NAMES[0], has_output=False).wire("robot")
+    send(robot, *node_birth(fleet.machine.utc_ms, 1))
+    time.sleep(3)
+    fleet.central.run(f"uplink dismiss {NAMES[0]}")
+    time.sleep(3)
+    send(robot, *node_birth(fleet.machine.utc_ms, 2))
+    time.sleep(3)
+    send(robot, *messages.ndeath())
+    time.sleep(10)
+    assert values_of(fleet, "central", "speed")[-2:] == [2, None]

@@ -169,6 +169,10 @@ class Stamping:
         return self.trusted and self._peer_supports_decisions
 
     @property
+    def is_admitted_line(self) -> bool:
+        return self.is_from_gateway and self.trusted
+
+    @property
     def takes_rules(self) -> bool:
         """Whether the peer is an admitted line that decides how its messages are read."""
         return self.is_from_gateway and self.takes_decisions and self.peer_knows_lines

@@ -45,6 +45,10 @@ class ValueConverter(Converter):
 
     def configure(self, now: i64) -> None:
         ties.configure_exact_times(self._core, self._core.nodes.utc_exact, now)
+        series = self._state.line_series
+        series.forget_dismissed(set(self._core.limits.trusted_time_users))
+        if len(series.unsaved) > 0:
+            plain_values.put_rows(self._core, series.take_unsaved(), now)
 
     def decides_for(self, uplink_id: str) -> bool:
         return self._state.exact_times.is_on(uplink_id)
@@ -59,11 +63,10 @@ class ValueConverter(Converter):
         login: str = "",
         is_will: bool = False,
     ) -> None:
-        if connection is None or not connection.stamping.is_from_gateway:
-            if len(self._state.line_series.by_source) > 0:
-                self._state.line_series.note_local(route.name)
-            if route.is_prefixed_sparkplug:
-                prefixed.name_metrics(self._core, connection, route.name, b"", message)
+        if len(self._state.line_series.by_source) > 0 and (connection is None or not connection.stamping.is_admitted_line):
+            self._state.line_series.note_local(route.name)
+        if route.is_prefixed_sparkplug and (connection is None or not connection.stamping.is_from_gateway):
+            prefixed.name_metrics(self._core, connection, route.name, b"", message)
         begun = hints.decide_hints(self._core, connection, login, route, message, is_will, now)
         ties.decide_ties(self._core, connection, route, message, dup, now, begun)
 

@@ -98,7 +98,7 @@ def are_kept_apart(core: Core, node: Node, client_ids: list[str]) -> bool:
     """Tell whether the clients that share a node's id are different lines, which all its destinations tell apart."""
     sessions = [core.sessions[client_id] for client_id in client_ids]
     connections = [session.connection for session in sessions]
-    are_lines = all(one is not None and one.stamping.trusted and one.stamping.is_from_gateway for one in connections)
+    are_lines = all(one is not None and one.stamping.is_admitted_line for one in connections)
     if not are_lines or len({session.user for session in sessions}) < len(sessions):
         return False
     topics = [source.topic.replace("BIRTH/", "DATA/", 1) for source in node.birth_sources.values()]

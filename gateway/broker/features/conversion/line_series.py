@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.common.base.line_marks import LineMark
+from gateway.common.base.line_marks import RELAYED_BY, LineMark
 from gateway.common.base.source_tags import SPARKPLUG, SourceFilters
 
 ROW_PREFIX: Final = "line source "  # in the state table
@@ -21,6 +21,10 @@ def source_of(topic: str) -> str:
     """Return the name under which the report counts a topic's messages."""
     levels = topic.split("/", 4) if topic.startswith(SPARKPLUG) else []
     return f"{SPARKPLUG}{levels[1]}/+/{levels[3]}/#" if len(levels) > 3 else topic
+
+
+def _login_of(line: str) -> str:
+    return line.partition(RELAYED_BY)[0]
 
 
 @final
@@ -44,6 +48,7 @@ class LineSeries:
         self.earlier_receivers: list[str] = []
         self._earlier_lines: list[str] = []
         self._earlier_sources = SourceFilters([])
+        self._logins: set[str] = set()  # of the lines in ``by_source``
 
     def load(self, earlier: str, rows: Iterable[tuple[str, bytes]]) -> None:
         """Damaged entries are left out."""
@@ -67,6 +72,7 @@ class LineSeries:
         except (ValueError, TypeError, AttributeError):
             return
         self.by_source[source] = senders
+        self._logins.update(_login_of(line) for line in senders.sends_rules)
 
     def mark(self, topic: str, login: str, line: str, sends_rules: bool) -> LineMark:
         """Note a message that the ``login`` has brought from a line, and return its mark."""
@@ -84,6 +90,7 @@ class LineSeries:
 
     def _add(self, source: str, senders: _Senders, topic: str, login: str, line: str, sends_rules: bool) -> None:
         before = senders.pack()
+        self._logins.add(login)
         if line in senders.sends_rules or len(senders.sends_rules) < LINES_MAX:
             senders.sends_rules[line] = sends_rules
         may_be_earlier = login in self._earlier_lines and line not in senders.earlier and len(senders.earlier) < 2
@@ -94,6 +101,22 @@ class LineSeries:
 
     def _mark_of(self, senders: _Senders, line: str, sends_rules: bool) -> LineMark:
         return LineMark(line, sends_rules, self.earlier_receivers if senders.earlier == [line] else [])
+
+    def forget_dismissed(self, admitted: set[str]) -> None:
+        """A source stays known if two earlier lines have collided in it, so that neither gets its series back."""
+        if self._logins <= admitted:
+            return
+        self._logins &= admitted
+        for source, senders in list(self.by_source.items()):
+            staying = {line: flag for line, flag in senders.sends_rules.items() if _login_of(line) in admitted}
+            if len(staying) == len(senders.sends_rules):
+                continue
+            senders.sends_rules = staying
+            if staying or len(senders.earlier) > 1:
+                self.unsaved[ROW_PREFIX + source] = senders.pack()
+            else:
+                del self.by_source[source]
+                self.unsaved[ROW_PREFIX + source] = None
 
     def is_shared(self, topic: str) -> bool:
         """Tell whether several lines may send on a topic's source."""
@@ -112,7 +135,7 @@ class LineSeries:
         this gateway could not tell whose series it belongs to.
         """
         senders = self.by_source.get(source_of(topic))
-        if senders is None or senders.has_local:
+        if senders is None or senders.has_local or not senders.sends_rules:
             return receivers, None
         if len(senders.sends_rules) == 1:
             line, sends_rules = next(iter(senders.sends_rules.items()))

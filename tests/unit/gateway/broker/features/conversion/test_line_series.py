@@ -48,6 +48,16 @@ def test_the_central_gateway_ends_only_the_series_that_no_line_ends():
     assert series.own_rows("reads/itself", receivers) == series.own_rows("own", receivers) == (receivers, None)
 
 
+def test_series_of_a_dismissed_line_are_the_central_gateways_again():
+    series = LineSeries()
+    for topic, line in (("own", "a"), ("own", "a:relayed"), ("shared", "a"), ("shared", "b")):
+        series.mark(topic, line[0], line, True)
+    series = upgraded(series.take_unsaved().items())
+    series.forget_dismissed({"b"})
+    assert [series.own_rows(topic, ["db"])[0] for topic in ("own", "shared")] == [["db"], []]
+    assert series.take_unsaved()[line_series.ROW_PREFIX + "own"] is None and not series.is_shared("shared")
+
+
 def test_lines_get_their_names_beyond_the_limits():
     series = LineSeries()
     marks = [series.mark(str(number), "a", "a", True) for number in range(line_series.SOURCES_MAX + 1)]
