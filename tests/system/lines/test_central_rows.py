@@ -278,3 +278,28 @@ def test_node_of_a_dismissed_line_still_gets_its_death_rows(fleet):
     send(robot, *messages.ndeath())
     time.sleep(10)
     assert values_of(fleet, "central", "speed")[-2:] == [2, None]
+
+
+def test_uplink_is_no_machine_and_a_dead_line_interrupts_no_other(fleet):
+    def send_for(seconds):
+        for _ in range(seconds // 5):
+            for press in presses:
+                send(press, "plant/press", {"n": 1})
+            time.sleep(5)
+
+    fleet.add_central()
+    presses = [fleet.add_line(name, has_output=False).wire("press") for name in NAMES]
+    send_for(30)
+    fleet.lines[NAMES[1]].run("uplink disable central")
+    send_for(90)
+    assert fleet.central.json("report")["interruptions"] == []
+    for command in ("source list", "report --all"):
+        text = fleet.central.run(command, code=None).out
+        print(text)
+        assert "forebay-lyon" not in text
+
+    fleet.central.run("output set db --topic 'other/#' --yes")
+    send_for(200)
+    print(fleet.central.run("status", code=None).out, fleet.central.run("source list", code=None).out)
+    assert {gap["cause"] for gap in fleet.central.json("report")["gaps"]} == {"no_destination"}
+    assert "forebay-lyon" not in fleet.central.run("source list", code=None).out

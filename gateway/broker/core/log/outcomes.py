@@ -359,6 +359,8 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
         return
     if connection.nodes:  # it is a Sparkplug node's
         return
+    if connection.stamping.is_admitted_line:  # it queues meanwhile, and other lines may send the same topics
+        return
     if connection.connect is None or not connection.connect.client_id:  # its return could not be recognised
         return
     topics = topics_of(connection)

@@ -25,6 +25,7 @@ class TopicCounts:
         self.client_id = client_id
         self.peer = ""  # of its latest connection
         self.is_added: bool = False  # its login is that of a device or an input
+        self.is_line: bool = False  # it is an admitted line's uplink, and so no machine
         self.is_declared: bool = False  # it has published on a topic of a declared source
         self.by_topic: dict[str, int] = {}
 

@@ -54,6 +54,7 @@ def _counts_of(core: Core, session: Session, peer: str) -> TopicCounts:
     if counts is None or counts.login != session.user:
         counts = core.publishers.counts_of(session.user, session.client_id)
     counts.peer = peer
+    counts.is_line = session.connection is not None and session.connection.stamping.is_admitted_line
     return counts
 
 

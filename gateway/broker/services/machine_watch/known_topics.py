@@ -116,7 +116,10 @@ class KnownTopics:
         if not heard:
             return
         since, now, names = heard[0].since, heard[0].now, {one.name for one in heard}
-        place = self.clients.find(counts, names, since, now) or self.clients.add(counts, heard[0].name, since, now)
+        if counts.is_line:
+            place = Place(login, UNKNOWN_CLIENT)
+        else:
+            place = self.clients.find(counts, names, since, now) or self.clients.add(counts, heard[0].name, since, now)
         for name in names & source.topics.keys():
             self._settle_owner(place, Place(login, source.topics[name].client), name, now)
         if is_device(login) and (new_topics := self._new_topics(source, place.number, heard)):
@@ -126,9 +129,12 @@ class KnownTopics:
             yield
 
     def _learn_other(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
-        """A node and a declared source's topic are counted apart from their client. Yields after each topic."""
+        """A node and a declared source's topic are counted apart from their client. Yields after each topic.
+
+        An admitted line knows its own machines. Its topics are learnt only if nothing collects them, each by itself.
+        """
         plain = [one for one in heard if not node_of(one.name)]
-        place = self._place_of_other(counts, plain) if plain else None
+        place = self._place_of_other(counts, plain) if plain and not counts.is_line else None
         for one in heard:
             if counts.is_declared and self._recorder.traffic.live.is_expected(one.topic):
                 self._note(Place(NO_LOGIN, UNKNOWN_CLIENT), one)
@@ -137,6 +143,10 @@ class KnownTopics:
             if node_of(one.name):
                 if place is not None:
                     self.clients.note_shared(place, one.name)
+                owner = owner or self._new_other(MACHINE_PREFIX + one.name, one.messages)
+            elif counts.is_line and (not one.messages or self._takers.takes(one.name)):
+                owner = None
+            elif counts.is_line:
                 owner = owner or self._new_other(MACHINE_PREFIX + one.name, one.messages)
             elif place is not None and owner is not None and owner != place:
                 owner = self._settle_owner(place, owner, one.name, one.now)
