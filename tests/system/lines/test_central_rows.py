@@ -290,7 +290,11 @@ def test_uplink_is_no_machine_and_a_dead_line_interrupts_no_other(fleet):
     fleet.add_central()
     presses = [fleet.add_line(name, has_output=False).wire("press") for name in NAMES]
     send_for(30)
-    fleet.lines[NAMES[1]].run("uplink disable central")
+    fleet.lines[NAMES[1]].run("uplink pause central")
+    props = [(mqtt.USER_PROPERTY, (ORIGIN, "abc"))]
+    dying = fleet.central.wire("forebay-lyon-2", 5, props=props, user=NAMES[1], password=PASSWORD)
+    send(dying, "plant/press", {"n": 2})
+    dying.close()  # without a DISCONNECT
     send_for(90)
     assert fleet.central.json("report")["interruptions"] == []
     for command in ("source list", "report --all"):

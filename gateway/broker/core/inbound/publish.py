@@ -59,13 +59,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         if packet.qos
         else admit_qos0(core, connection, session, route, packet, now)
     )
-    if is_admitted and route.claim is not None:
-        _keep_foreign(core, connection, session, route, packet, now)
-    elif is_admitted and route.is_line_state:
-        _pass_on_state(core, connection, session, route, packet, now)
-    elif is_admitted and connection.stamping.peer_knows_lines and _has_own_rows(connection, packet):
-        _take_own_rows(core, connection, session, route, packet, now)
-    elif is_admitted:
+    if is_admitted and not _takes_apart(core, connection, session, route, packet, now):
         count_received(core, packet)
         arrived(core, route, now, at_qos0=packet.qos == 0)
         count_for_publisher(core, connection, session, route, packet, now)
@@ -90,6 +84,19 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         connection.qos0_commit = core.open_commit.number
     elif packet.qos == 2:
         remember_qos2(core, session, route, packet, now)
+
+
+def _takes_apart(core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64) -> bool:
+    """Handle an admitted PUBLISH that counts for no machine. Return False for any other."""
+    if route.claim is not None:
+        _keep_foreign(core, connection, session, route, packet, now)
+    elif route.is_line_state:
+        _pass_on_state(core, connection, session, route, packet, now)
+    elif connection.stamping.peer_knows_lines and _has_own_rows(connection, packet):
+        _take_own_rows(core, connection, session, route, packet, now)
+    else:
+        return False
+    return True
 
 
 def _keep_foreign(

@@ -63,7 +63,8 @@ class ValueConverter(Converter):
         login: str = "",
         is_will: bool = False,
     ) -> None:
-        if len(self._state.line_series.by_source) > 0 and (connection is None or not connection.stamping.is_admitted_line):
+        is_from_line = connection is not None and connection.stamping.is_admitted_line
+        if not is_from_line and len(self._state.line_series.by_source) > 0:
             self._state.line_series.note_local(route.name)
         if route.is_prefixed_sparkplug and (connection is None or not connection.stamping.is_from_gateway):
             prefixed.name_metrics(self._core, connection, route.name, b"", message)

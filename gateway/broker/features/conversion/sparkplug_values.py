@@ -43,7 +43,13 @@ from gateway.values.times import Clock
 
 
 def read_sparkplug(
-    core: Core, session: Session | None, queued_message: Message, arrived: int, synchronised: bool, options: Options, of_line: Options | None = None
+    core: Core,
+    session: Session | None,
+    queued_message: Message,
+    arrived: int,
+    synchronised: bool,
+    options: Options,
+    of_line: Options | None = None,
 ) -> SteppedReading:
     """Begin to read the values that the session may read. The result's ``error`` says why any others are missing.
 

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from gateway.common.base.decoded_topics import DEFAULT_PREFIX
 from gateway.common.settings.effects import RENAMES, Effect, is_switched_off, loses_entries
 from gateway.common.settings.entry import group, setting
 from gateway.common.settings.groups.replay import NODE_NAMES
 from gateway.common.settings.kinds import Boolean, Choice
 from gateway.common.settings.uplink_kinds import Text
-from gateway.common.base.decoded_topics import DEFAULT_PREFIX
 
 PER_METRIC: Final = "metric"
 PER_MESSAGE: Final = "message"

@@ -4,9 +4,10 @@ import pytest
 
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE
-from gateway.common.errors import SettingsError, UsageError
 from gateway.common.base.destinations import output_id
+from gateway.common.errors import UsageError
 from gateway.common.settings.gateway_name import save_taken_names
+from gateway.common.settings.sources import SettingsError
 from gateway.manage.operations import acl, line_gateways, users
 from tests.unit.gateway.manage.prepared import prepared
 
