@@ -86,7 +86,7 @@ class SourcePort:
         return found
 
     def client(self, session: Session, now: int) -> ClientRow | None:
-        """Describe the client of a session, unless it only reads data."""
+        """Describe the client of a session, unless it only reads data or is an admitted line's uplink."""
         record = self._core.client_records.get(session.client_id)
         if (
             session.policy.internal
@@ -95,6 +95,9 @@ class SourcePort:
         ):
             return None
         is_added = self.is_added(session.user)
+        is_line = record is not None and record.is_gateway and session.user in self._core.limits.trusted_time_users
+        if is_line and not is_added:
+            return None
         topics: set[str] = set()
         if record is not None and record.topics is not None and not is_added:
             topics = {source_name(topic) for topic, bits in record.topics.items() if not bits & DENIED} - {""}
