@@ -34,7 +34,7 @@ from gateway.common.base.value_options import DEFAULTS, Options, with_hints
 from gateway.values.tags import addresses_of
 
 WHOLE_TABLE_ROWS_MAX: Final = 8
-LIVE_MS: Final = 1000  # a message that has waited longer belongs to a backlog
+UNTOLD_WAIT_MS: Final = 1000  # the most by which a gateway that has not admitted this one dates a value too late
 _CACHED_ROWS_MAX: Final = 50_000  # in all; an entry counts as ten more
 
 
@@ -60,7 +60,7 @@ def reading_properties(
 def waiting_property(core: Core, arrived: int, now: i64) -> bytes:
     """Return the property for a gateway that has not admitted this one, and so does not believe its clock."""
     waited: int = core.utc_at(now) - arrived
-    return encode_waited(waited) if arrived and waited > LIVE_MS else b""
+    return encode_waited(waited) if arrived and waited > UNTOLD_WAIT_MS else b""
 
 
 def _encoded_rules(core: Core, connection: Connection, message: Message, arrived: int, synchronised: bool) -> bytes:

@@ -77,7 +77,8 @@ class Feed:
         resends = self._context.turn.router.port(ResendPort)
         until = waiting.delivered_until(recorder, resends, destination, query)
         recorder.collect()
-        self._as_of = max(self._context.utc(), 1) + (self._context.utc() == self._as_of)
+        utc = max(self._context.utc(), 1)
+        self._as_of = utc + 1 if utc == self._as_of else utc  # a sweep tells two answers apart by it
         fingerprint, now = (_fingerprint(recorder.ledger, destination), id(machines)), self._context.turn.now()
         if fingerprint != self._fingerprint or now >= self._report_due:
             if now >= self._report_allowed:

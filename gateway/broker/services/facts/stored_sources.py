@@ -25,7 +25,12 @@ def pattern_for(filters: list[str], parts: Iterable[Part], decoded_prefix: str) 
     return "^(" + "|".join(map(_expression_of, sorted(stored))) + ")$"
 
 
+def as_literal(text: str) -> str:
+    """Return a regular expression for this text. ``re.escape`` would escape more than the special characters."""
+    return re.sub(r"[][\\.^$*+?(){}|]", r"\\\g<0>", text)
+
+
 def _expression_of(filter: str) -> str:
     levels = filter.removesuffix("/#").split("/")
-    escaped = ["[^/]*" if level == "+" else re.sub(r"[][\\.^$*+?(){}|]", r"\\\g<0>", level) for level in levels]
+    escaped = ["[^/]*" if level == "+" else as_literal(level) for level in levels]
     return "/".join(escaped) + ("(/.*)?" if filter.endswith("/#") else "")

@@ -5,20 +5,19 @@ of them. ``from_lines`` is the receiving side.
 """
 
 import asyncio
-import re
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.facts.feed import Feed
+from gateway.broker.services.facts.stored_sources import as_literal
 from gateway.common.base.uplink_config import IN, Rule
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, pack
 
 PAUSE_MS: Final = 10_000
 ROUND_MS: Final = 3_600_000  # after which all facts are sent again, so that the receiver can forget their changes
-_SPECIAL: Final = re.compile(r"[][\\.^$*+?(){}|]")
 
 
 @final
@@ -80,6 +79,6 @@ def _forwarded_pattern(pattern: str, prefixes: list[tuple[str, str]]) -> str:
     """If a rule takes a prefix away, the pattern no longer fits, and the gap concerns any source."""
     if not pattern.startswith("^") or any(near for near, _ in prefixes):
         return ".*"
-    added = "|".join(_SPECIAL.sub(r"\\\g<0>", far) for _, far in prefixes if far)
+    added = "|".join(as_literal(far) for _, far in prefixes if far)
     may_lack = "?" if ("", "") in prefixes else ""
     return f"^({added}){may_lack}{pattern[1:]}" if added else pattern
