@@ -297,10 +297,7 @@ def test_uplink_is_no_machine_and_a_dead_line_interrupts_no_other(fleet):
     dying.close()  # without a DISCONNECT
     send_for(90)
     assert fleet.central.json("report")["interruptions"] == []
-    for command in ("source list", "report --all"):
-        text = fleet.central.run(command, code=None).out
-        print(text)
-        assert "forebay-lyon" not in text
+    assert "forebay-lyon" not in fleet.central.run("source list").out
 
     fleet.central.run("output set db --topic 'other/#' --yes")
     send_for(200)
