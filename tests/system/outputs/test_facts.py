@@ -220,12 +220,13 @@ def test_a_bad_row_or_a_gap_ends_a_duration(shared_databases, kind, partitioned)
     assert server.query("SELECT name, machine FROM forebay_values_catalog") == [("speed", None)]
 
 
-def test_the_central_gateways_gaps_concern_its_lines_but_its_interruptions_do_not(postgresql):
+def test_a_line_has_only_the_gaps_under_its_name_and_its_latest_completeness(postgresql):
     with prepared(postgresql) as client:
         client.write(of_gateway([at(0)], "south"))
         client.write_facts(FactBatch("south", complete=Complete("$uplink/a", T + 9, T + 400_000, "$uplink/a")))
         client.write_facts(FactBatch("south", complete=Complete("$uplink/a", T, T, "$uplink/a")))  # a resent one
-        client.write_facts(FactBatch("", [], [gap(10, 20, kind=INTERRUPTION), gap(50, 60)]))
+        client.write_facts(FactBatch("", [], [gap(10, 20), gap(50, 60)]))
+        client.write_facts(FactBatch("south", [], [gap(50, 60, writer="central " + WRITER)]))
     assert [durations(postgresql, 0, last, "south")[1] for last in (40, 70)] == [True, False]
 
 

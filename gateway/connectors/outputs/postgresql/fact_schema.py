@@ -100,7 +100,6 @@ CREATE INDEX IF NOT EXISTS "{names.stem}_gaps_end" ON {names.gaps} (gateway, coa
 CREATE TABLE IF NOT EXISTS {names.writers} (
     gateway        text COLLATE "C" NOT NULL,
     writer         text COLLATE "C" NOT NULL,
-    via            text COLLATE "C" NOT NULL, -- the gateway that has the output
     complete_until timestamptz,
     as_of          timestamptz NOT NULL,
     PRIMARY KEY (gateway, writer)
@@ -157,8 +156,7 @@ WITH readings AS MATERIALIZED (
         WHEN 'gap' THEN coalesce(until, 'infinity') - interval '1 second'
         ELSE greatest(coalesce(until, 'infinity') - interval '2 seconds', since + interval '1 second') END AS last
     FROM {names.gaps}
-    WHERE gateway = ANY (ARRAY(SELECT via FROM {names.writers} WHERE gateway = $1) || $1)
-        AND (gateway = $1 OR kind = 'gap') AND NOT filled AND cause NOT IN {_KEEP_VALUES}
+    WHERE gateway = $1 AND NOT filled AND cause NOT IN {_KEEP_VALUES}
         AND since <= $5 AND coalesce(until, 'infinity') >= (SELECT min(time) FROM readings) AND $2 ~ source_pattern
 ), judged AS MATERIALIZED (
     SELECT *, quality = 192 AS is_good, greatest(time, $4) AS start,

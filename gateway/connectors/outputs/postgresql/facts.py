@@ -85,7 +85,7 @@ class FactTables:
 
     def write(self, batch: FactBatch) -> None:
         # Another gateway's facts may be resent after newer ones. The own are the latest, whatever the clock says.
-        common = {"gateway": batch.gateway or self._gateway, "via": self._gateway, "is_own": not batch.gateway}
+        common = {"gateway": batch.gateway or self._gateway, "is_own": not batch.gateway}
         statements: list[Statement] = []
         if batch.sources:
             statements.append((self._name_sources(), common | {"rows": _json(batch.sources)}))
@@ -145,9 +145,9 @@ WITH gone AS (
     UPDATE {self._names.gaps} AS gap SET until = greatest(gone.as_of, since) FROM gone
     WHERE gateway = %(gateway)s AND gap.writer = gone.writer AND until IS NULL
 )
-INSERT INTO {self._names.writers} AS stored (gateway, writer, via, complete_until, as_of)
-VALUES (%(gateway)s, %(writer)s, %(via)s, {_time("nullif(%(until)s::bigint, 0)")}, {_time("%(as_of)s")})
+INSERT INTO {self._names.writers} AS stored (gateway, writer, complete_until, as_of)
+VALUES (%(gateway)s, %(writer)s, {_time("nullif(%(until)s::bigint, 0)")}, {_time("%(as_of)s")})
 ON CONFLICT (gateway, writer) DO UPDATE
-SET (via, complete_until, as_of)
-    = (excluded.via, coalesce(excluded.complete_until, stored.complete_until), excluded.as_of)
+SET (complete_until, as_of)
+    = (coalesce(excluded.complete_until, stored.complete_until), excluded.as_of)
 WHERE %(is_own)s OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""

@@ -10,10 +10,12 @@ from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.base import Context
+from gateway.broker.services.facts.from_lines import FromLines
 from gateway.broker.services.line_watch import LineWatch
 from gateway.broker.services.uplink.summary_format import decoded, encoded
 from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, OUT, SUMMARY, SUMMARY_BYTES_MAX, Rule
 from gateway.common.settings.table import Settings
+from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep, unpack
 from gateway.common.util.log import Log
 from gateway.manage.wording import line_text
 from tests.support.core.core_rig import broker, connect
@@ -174,3 +176,10 @@ def test_row_says_why_a_line_is_no_longer_called_complete(monkeypatch, number, m
     assert line_text.state_of(fleet.row()) == "attention" and remark in line_text.remarks_on(fleet.row())[0]
     send_facts(uplink, 0, b"machines")
     assert (line_text.state_of(fleet.row()), line_text.remarks_on(fleet.row())) == ("connected", [])
+
+
+def test_line_gets_the_central_gateways_losses_but_not_its_crashes_or_interruptions():
+    lost = Gap("db", 9, 1, GAP, "", "t", ".*", 1, 2, "table_lost", None, False, False)
+    own = {lost, lost._replace(id=2, cause="crash"), lost._replace(id=3, kind=INTERRUPTION)}
+    (told,) = FromLines().changes({NAME: line_contacts.LineFacts()}, own, Sweep("db", 9, 0, 0))
+    assert (told.gateway, [fact.id for fact in unpack(told.message) if isinstance(fact, Gap)]) == (NAME, [1])
