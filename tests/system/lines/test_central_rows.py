@@ -300,7 +300,10 @@ def test_uplink_is_no_machine_and_a_dead_line_interrupts_no_other(fleet):
     assert "forebay-lyon" not in fleet.central.run("source list").out
 
     fleet.central.run("output set db --topic 'other/#' --yes")
-    send_for(200)
-    print(fleet.central.run("status", code=None).out, fleet.central.run("source list", code=None).out)
-    assert {gap["cause"] for gap in fleet.central.json("report")["gaps"]} == {"no_destination"}
-    assert "forebay-lyon" not in fleet.central.run("source list", code=None).out
+    send_for(380)
+    reasons = [reason for reason in fleet.central.json("status")["health"]["reasons"] if "plant/press" in str(reason)]
+    assert len(reasons) == 1 and "forebay-lyon" not in str(reasons)
+    fleet.central.run("output set db --topic '#' --yes")
+    fleet.central.run("resend db --since 1h", code=None)
+    time.sleep(30)
+    assert len(values_of(fleet, NAMES[0], "n")) == (30 + 90 + 380) // 5  # the history has kept the uncollected ones
