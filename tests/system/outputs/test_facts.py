@@ -283,3 +283,45 @@ def test_the_facts_pass_a_pooler(postgresql):
         client.write_facts(FactBatch("", [], [gap(0, 1)], Sweep(WRITER, T, 0, 0), complete))
         assert client.has_facts(complete)
     assert gaps_in(postgresql, "north") == [("quota", False)]
+
+
+def test_no_value_holds_while_the_output_does_not_take_its_topic(postgresql, tmp_path):
+    (tmp_path / "password").write_text(PASSWORD)
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"\nname = "north"\n')
+    with virtual_outputs(), VirtualGateway(tmp_path, time.time_ns() // 10**6 - 3_600_000) as gateway:
+        login = f"--user {USER} --password-file {tmp_path}/password"
+        gateway.run(f"output add postgresql db {postgresql.url()}/plant {login} --topic '#'")
+        middles = []
+        for topics in ("#", "line/press", "line/#"):
+            gateway.run(f"output set db --topic '{topics}' --yes")
+            device = gateway.wire("device")
+            for second in range(30):
+                for topic in ("line/press", "line/oven"):
+                    device.publish_done(topic, b'{"n": %d}' % second)
+                middles += [gateway.machine.utc_ms / 1000] if second == 15 else []
+                time.sleep(1)
+            device.send(mqtt.disconnect(4))
+        time.sleep(15)
+    period = "to_timestamp({0}), to_timestamp({0} + 3)"
+    query = f"""SELECT DISTINCT source, complete FROM forebay_values_catalog,
+        forebay_values_durations(gateway, source, name, {period}) ORDER BY source"""
+    assert [postgresql.query(query.format(middle)) for middle in middles] == [
+        [("line/oven", is_taken), ("line/press", True)] for is_taken in (True, False, True)
+    ]
+
+
+def test_an_emptied_table_is_not_complete(postgresql):
+    with prepared(postgresql) as client:
+        client.write_facts(FactBatch("", complete=Complete(WRITER, T, T, WRITER)))
+    postgresql.query("TRUNCATE forebay_values_data")
+    assert postgresql.query("SELECT complete_until FROM forebay_values_complete") == [(None,)]
+
+
+def test_the_gap_of_a_removed_output_ends(database):
+    with client_of(database) as client:
+        client.create()
+        assert client.prepare_facts()
+        client.write_facts(FactBatch("", gaps=[gap(5, None)], complete=Complete(WRITER, T, T, WRITER)))
+        assert gaps_in(database, "north") == [("quota", True)]
+        client.write_facts(FactBatch("", complete=Complete("output:new", T + 9000, T, "output:new")))
+    assert gaps_in(database, "north") == [("quota", False)]

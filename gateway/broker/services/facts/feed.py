@@ -14,6 +14,7 @@ from gateway.broker.report.state import Destination
 from gateway.broker.report.summary import summarize
 from gateway.broker.services.base import Context
 from gateway.broker.services.facts import gaps, waiting
+from gateway.broker.services.facts.uncollected import uncollected_in
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep
 from gateway.common.status.report import Report
@@ -30,7 +31,7 @@ def _fingerprint(ledger: Ledger, destination: Destination) -> int:
     state, archive = ledger.state, ledger.archive
     recorded = ([row.number for row in archive.rows], archive.recent.intervals, ledger.pending.intervals)
     lasting = (state.lapses, state.offline, ledger.port.state.cut_off, state.stops, destination.missing)
-    return hash(repr((recorded, lasting, ledger.closures.rows())))
+    return hash(repr((recorded, lasting, destination.taken, ledger.closures.rows())))
 
 
 def _timed_report(stored: Stored, query: Query) -> tuple[Report, float]:
@@ -82,7 +83,7 @@ class Feed:
         fingerprint, now = (_fingerprint(recorder.ledger, destination), id(machines)), self._context.turn.now()
         if fingerprint != self._fingerprint or now >= self._report_due:
             if now >= self._report_allowed:
-                facts += await self._changed_gaps(recorder, query)
+                facts += await self._changed_gaps(recorder, destination, query)
                 self._fingerprint = fingerprint
             else:
                 until = min(until, self._until)
@@ -120,12 +121,14 @@ class Feed:
             working_hours=tuple((row.topic, row.source.hours) for row in inputs if row.source.hours is not None),
         )
 
-    async def _changed_gaps(self, recorder: Recorder, query: Query) -> list[Gap | Sweep]:
+    async def _changed_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> list[Gap | Sweep]:
         live = recorder.snapshot()
         stored = Stored({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
         report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
         now = self._context.turn.now()
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
-        found = gaps.gaps_in(report, self._writer, self._context.machine_records(), query.decoded_prefix)
+        records = self._context.machine_records()
+        report["interruptions"] += uncollected_in(destination.taken, records, self._settings(), self._context.utc())
+        found = gaps.gaps_in(report, self._writer, records, query.decoded_prefix)
         told, self._told_gaps, self._records_from = self._told_gaps, found, report["from"]
         return gaps.changes(told, found, Sweep(self._writer, self._as_of, report["from"], report["from"]))

@@ -74,6 +74,7 @@ class InfluxDb:
         self._is_v3 = row.api_version == 3  # which accepts points beyond its retention, and then hides them
         self._knows_version = self._is_v3
         self._is_dated = self._is_v3
+        self._writers: dict[str, str] = {}  # as last stored, by the tags of their gateway
         self._is_cloud = False
         self._returns_facts = False  # at the last look
 
@@ -250,7 +251,16 @@ class InfluxDb:
             lines = [facts.swept_line(tags, sweep, stored) for stored in outdated]
         self._post_facts(lines)
         if batch.complete is not None:
+            self._end_gaps_of_former_writers(tags, batch.complete)
             self._post_facts([facts.complete_line(tags, batch.complete, can_replace=not self._is_v3)])
+
+    def _end_gaps_of_former_writers(self, tags: str, complete: Complete) -> None:
+        """An output that was removed or renamed can no longer end its gaps."""
+        if self._writers.get(tags) != complete.writers:
+            lasting = self._query_if_possible(facts.lasting_gaps(_conditions_for(tags)))
+            former = [stored for stored in lasting if stored["writer"] not in complete.writers.split("\n")]
+            self._post_facts([facts.ended_line(tags, stored, complete.as_of) for stored in former])
+            self._writers[tags] = complete.writers
 
     def _post_facts(self, lines: list[str]) -> None:
         """A gap may be older than the retention. Some servers then refuse the other lines too."""

@@ -46,6 +46,14 @@ def swept_line(tags: str, sweep: Sweep, stored: Mapping[str, Any]) -> str:
     return f"{GAPS}{tags},writer={escaped(sweep.writer)} {fields} {stored['time']}\n"
 
 
+def lasting_gaps(conditions: list[str]) -> str:
+    return f"SELECT as_of, writer FROM {GAPS} WHERE {' AND '.join([*conditions, 'ongoing = true'])}"
+
+
+def ended_line(tags: str, stored: Mapping[str, Any], until: int) -> str:
+    return f"{GAPS}{tags},writer={escaped(stored['writer'])} ongoing=false,until={until}i {stored['time']}\n"
+
+
 def complete_line(tags: str, complete: Complete, can_replace: bool) -> str:
     utc_ms = complete.as_of // COMPLETE_STEP_MS * COMPLETE_STEP_MS if can_replace else complete.as_of
     fields = f"as_of={complete.as_of}i" + (f",complete_until={complete.until}i" if complete.until else "")

@@ -108,6 +108,9 @@ DECLARE
 BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         TRUNCATE {names.sets}, {names.days};
+        IF to_regclass('{names.writers}') IS NOT NULL THEN
+            UPDATE {names.writers} SET complete_until = NULL;
+        END IF;
         RETURN NULL;
     END IF;
     ids := ARRAY(SELECT id FROM {names.tags}
