@@ -327,12 +327,25 @@ class Recorder:
             del cut_off[client_id]
 
     def source_retired(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
-        """Drop the open interruptions of a machine that will not return."""
-        state, outcomes = self._ledger.state, self._port.state
-        state.forget_offline(is_its_topic)
-        for client_id, (topics, _since) in list(outcomes.cut_off.items()):
-            if client_id in client_ids or all(map(is_its_topic, topics)):
-                del outcomes.cut_off[client_id]
+        """Drop the interruptions that the removal of a machine's sessions has just opened."""
+        self._ledger.state.forget_offline(is_its_topic)
+        for client_id in self._cut_off_among(client_ids, is_its_topic):
+            del self._port.state.cut_off[client_id]
+
+    def source_retiring(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
+        """End the open interruptions of a machine that will not return. Its last values have not held meanwhile."""
+        now = self._ledger.utc()
+        for source in list(filter(is_its_topic, self._ledger.state.offline)):
+            self.node_back(sources.node_of(source), now)
+        for client_id in self._cut_off_among(client_ids, is_its_topic):
+            self.client_replaced(client_id, now)
+
+    def _cut_off_among(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> list[str]:
+        return [
+            client_id
+            for client_id, (topics, _since) in self._port.state.cut_off.items()
+            if client_id in client_ids or all(map(is_its_topic, topics))
+        ]
 
     def may_have_missed(self, client_id: str, node: str, cause: str, since: int) -> None:
         """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""

@@ -8,6 +8,7 @@ from collections import defaultdict
 from typing import Final, final
 
 from gateway.broker.core.model.message import Message
+from gateway.broker.features.conversion.tied_series import tie_source
 from gateway.common.base.carried_decisions import line_in, ties_in
 from gateway.connectors.collect.value_table import Entry, Values
 
@@ -37,7 +38,8 @@ class ExportedValues:
 
         The message's ``ties`` differ if the gateway took equal values with one time for separate events.
         """
-        moments = [_moment_of(value, entry, ties) for value in values]
+        message = hash((entry.place.line, tie_source(entry.topic), ties))  # a resend delivers a birth as data
+        moments = [_moment_of(value, entry, message) for value in values]
         readings: dict[int, list[object]] = defaultdict(list)
         for moment, value in zip(moments, values, strict=True):
             if moment is not None:
@@ -56,7 +58,7 @@ class ExportedValues:
         return self._latest.get(moment, self._earlier.get(moment))
 
 
-def _moment_of(value: Values, entry: Entry, ties: bytes) -> int | None:
+def _moment_of(value: Values, entry: Entry, message: int) -> int | None:
     """Return None for a value that is dated by its arrival, which only its whole message can repeat."""
     time = value.get("timestamp")
-    return None if time in (None, entry.time) else hash((entry.place.line, entry.topic, value.get("name"), time, ties))
+    return None if time in (None, entry.time) else hash((message, value.get("name"), time))

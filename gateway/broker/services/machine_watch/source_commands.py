@@ -89,6 +89,10 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     }
     if is_dry_run or removals["waiting"]:
         return removals
+    its_clients = client_ids | {session.client_id for session in sessions}
+    its_topics = index_of(topic for topic in own if not shared.overlaps(topic))
+    if context.recorder is not None:
+        context.recorder.source_retiring(its_clients, its_topics.overlaps)
     for session in sessions:
         router.remove_session(session.client_id, now)
         port.forget_client(session.client_id)
@@ -98,8 +102,7 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     added.retire(login, name, [*given, *learnt], client_ids)
     context.end_series(list(dict.fromkeys(own)), _texts(request, "shared"))
     if context.recorder is not None:
-        index = index_of(topic for topic in own if not shared.overlaps(topic))
-        context.recorder.source_retired(client_ids | {session.client_id for session in sessions}, index.overlaps)
+        context.recorder.source_retired(its_clients, its_topics.overlaps)
         context.recorder.commit()
     return removals
 

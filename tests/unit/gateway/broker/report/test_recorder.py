@@ -953,6 +953,15 @@ def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
     assert [row["source"] for row in plant.report()["interruptions"]] == ["a/oven", "a/press", "g/oven"]
 
 
+def test_the_time_before_a_dead_machine_is_retired_stays_an_interruption(plant):
+    plant.b.router.port(OutcomePort).state.cut_off = {"press": (["x"], plant.utc), "oven": (["y"], plant.utc)}
+    plant.recorder.node_away("g/press", plant.utc)
+    plant.recorder.source_retiring({"press"}, lambda topic: "press" in topic)
+    plant.recorder.source_retired({"press"}, lambda topic: "press" in topic)
+    ongoing = {row["source"]: row["ongoing"] for row in plant.report()["interruptions"]}
+    assert ongoing == {"x": False, "g/press": False, "y": True}
+
+
 def test_each_pause_ends_at_its_own_time(plant):
     def record(**ends):
         rules = [SourceRule(name=name, topic=name, paused_until=until) for name, until in ends.items()]

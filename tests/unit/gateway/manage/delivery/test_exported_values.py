@@ -21,6 +21,12 @@ def test_only_the_repeat_of_a_dated_value_is_left_out():
     assert exported.new_among(first, Entry("oven", b"", ARRIVED), b"") == first
 
 
+def test_a_birth_that_is_resent_as_data_is_a_repeat():
+    exported = ExportedValues()
+    assert exported.new_among([stroke(1000)], Entry("spBv1.0/g/NBIRTH/n", b"", ARRIVED), b"")
+    assert not exported.new_among([stroke(1000)], Entry("spBv1.0/g/NDATA/n", b"", ARRIVED), b"")
+
+
 def test_device_with_a_stopped_clock_keeps_each_change():
     exported = ExportedValues()
     kept = [value for state in (1, 0, 1) for value in exported.new_among([stroke(1000, state)], ENTRY, b"")]
