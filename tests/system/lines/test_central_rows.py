@@ -242,6 +242,7 @@ def test_heartbeat_and_status_are_no_values_and_no_machine(fleet):
 
     send(fleet.lines[NAMES[0]].wire("oven"), "states/2", {"heat": 2})  # from another sender, it is a machine's
     line.run("uplink remove central --yes")
+    fleet.central.run("resend db --since 1h", code=None)
     time.sleep(10)
     assert fleet.rows(CENTRAL, "gateway, source") == [(NAMES[0], "states/2"), (NAMES[1], "plant/press")]
 
