@@ -185,6 +185,8 @@ def show(
             rows.append(("down since", time_of(status["down_since"])))
         if assurance := status.get("assurance"):
             rows.append(("proof", ": ".join(filter(None, [assurance["proof"], assurance["proof_note"]]))))
+            if assurance["warning"]:
+                rows.append(("warning", assurance["warning"]))
     for key, value in found["settings"].items():
         if key != "name":
             rows.append((key, ", ".join(value) if isinstance(value, list) else value))

@@ -100,7 +100,8 @@ def test_outbound_messages_are_forwarded(far: Server, near: Make, version: str) 
     if version == "5":
         assert got[1].prop(mqtt.CONTENT_TYPE) == "text"
         assert 990 <= got[1].prop(mqtt.MESSAGE_EXPIRY) <= 1000
-        assert users(got[1]).keys() == {"k", "uplink-origin", "uplink-hops"}
+        of_a_backlog = {"forebay-received", "forebay-clock"}  # which another gateway gets after a second's wait
+        assert users(got[1]).keys() - of_a_backlog == {"k", "uplink-origin", "uplink-hops"}
         assert users(got[4])["uplink-hops"] == "1"
     with Wire.connect(far.port, "late", 5) as late:
         late.subscribe("site/#", qos=1)
