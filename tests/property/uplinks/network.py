@@ -9,6 +9,7 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, UNACCEPTABLE_VERSION_V3
 from tests.property.uplinks.peers import now
+from tests.support.mqtt.wire_format import frame_size
 
 LATENCY_S = 0.02
 SLOW_BYTES_S = 400
@@ -66,10 +67,7 @@ class Side(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self.buffer += data
-        while len(self.buffer) >= 2:
-            assert self.buffer[1] < 0x80, "the scenarios use short packets"
-            if len(self.buffer) < (size := 2 + self.buffer[1]):
-                return
+        while 0 < (size := frame_size(self.buffer)) <= len(self.buffer):
             self.put(self.buffer[:size])
             self.buffer = self.buffer[size:]
 

@@ -124,7 +124,8 @@ def test_telegraf_gets_only_line_protocol_whatever_the_size_and_content():
 
 
 def test_sparkplug_that_cannot_be_named_reaches_telegraf_whole_and_is_counted():
-    b = queued(LINE_VALUES, b"\x08\x01", topic="site/spBv1.0/g/NDATA/n")
+    by_alias_alone = b"\x08\x01\x12\x04\x10\x01\x50\x07"
+    b = queued(LINE_VALUES, by_alias_alone, topic="site/spBv1.0/g/NDATA/n")
     assert b"payload_base64" in connect(b, "historian", 4).take().payload
     assert core_of(b).counters.values_unconverted == 1
 

@@ -25,7 +25,6 @@ KIND_TESTS = {
     "client/declared.py": "only a client can be a declared collector",
     "client/policy.py": "finds the engine reader of a client",
     "log/history_scope.py": "of the streams, only the replay to a Sparkplug host has a history",
-    "model/broker_state.py": "tells a heartbeat by its topic",
     "model/backlog.py": "marks the deliveries that come from an external log",
     "outbound/send.py": "counts the drop of such a delivery, although its queue is not in the log",
     "routing/route_cache.py": "ties are decided at arrival, also for the collectors behind the engine",
