@@ -138,8 +138,9 @@ def in_databases(influxdb, postgresql):
 
 
 def shape_of_tables(postgresql):
+    """Leave out the machines and gaps, which an existing database gets beside its tables."""
     query = "SELECT relname, relkind FROM pg_class WHERE relnamespace = 'public'::regnamespace AND NOT relispartition"
-    return sorted(postgresql.query(query))
+    return sorted(postgresql.query(f"{query} AND relname !~ '_(machines|gaps|writers|complete|named|catalog)'"))
 
 
 def take_until(client, batch, lines):
