@@ -13,22 +13,24 @@ import sqlite3
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, tzinfo
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from openpyxl import Workbook
 from openpyxl.cell import WriteOnlyCell
 from openpyxl.styles import Alignment, Font, PatternFill
 from openpyxl.utils import get_column_letter
+from openpyxl.utils.datetime import to_excel
 
 from gateway.common.base.wording import natural_order
 from gateway.common.system import out_of_memory
 from gateway.common.util.safe_csv import original_text
 from gateway.common.util.times import zone_named, zone_text
 from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, Row, TooLargeError
+from gateway.manage.spreadsheet.sheet_rows import NO_STYLE, Content, cell_xml, copy_with_rows, row_xml
 from gateway.manage.spreadsheet.sheets import NOTES_TITLE, OTHERS, MachineFilter, SheetChoice, titles_of
 from gateway.values.model import GOOD, UNCERTAIN
 
@@ -54,6 +56,14 @@ _LEGEND: Final = (
 )
 
 
+class _Styles(NamedTuple):
+    """The workbook's numbers for the styles of the values' cells."""
+
+    time: int
+    bad: int
+    uncertain: int
+
+
 def write(lines: Iterable[str], file: Path, zone: tzinfo | None, machines: list[MachineFilter] | None = None) -> int:
     """Return the number of rows. With ``machines``, each gets a sheet. Raises TooLargeError."""
     csv.field_size_limit(2**31 - 1)
@@ -69,42 +79,52 @@ def write(lines: Iterable[str], file: Path, zone: tzinfo | None, machines: list[
         else:
             titles = titles_of(sorted(columns, key=lambda machine: (machine == OTHERS, natural_order(machine))))
         zones = list(dict.fromkeys(zone_text(_local(seconds, zone)) for seconds in pivot.sample_times()))
-        book, row_count = Workbook(write_only=True), 0
+        time_headings = [f"Time ({', '.join(zones)})" if zones else "Time"]
+        if len(zones) > 1:  # summer time begins or ends, so a second column tells the repeated hour apart
+            time_headings.append("Zone")
+        book = Workbook(write_only=True)
+        rows_of_sheets = []
         for machine, title in titles.items():
             sheet = book.create_sheet(title)
             headings = _headings(columns.get(machine, []), is_one_machine=machine != OTHERS)
-            row_count += _add_values(sheet, headings, pivot.rows(machine), zone, zones)
+            _add_headings(sheet, [*time_headings, *headings.values()])
+            places = {column: place for place, column in enumerate(headings, len(time_headings) + 1)}
+            rows_of_sheets.append((sheet, _rows_xml(pivot.rows(machine), places, _styles_of(sheet), zone, zones)))
             sheet.close()  # each open sheet holds a file
         notes = book.create_sheet(NOTES_TITLE)
         _add_notes(notes, pivot, zone)
         _add_full_names(notes, titles)
-        book.save(file)
-    return row_count
+        without_values = file.with_name("headings.xlsx")
+        book.save(without_values)
+        return copy_with_rows(without_values, file, {sheet.path.lstrip("/"): rows for sheet, rows in rows_of_sheets})
 
 
-def _add_values(
-    sheet: Any, columns: dict[Column, str], rows: Iterable[Row], zone: tzinfo | None, zones: list[str]
-) -> int:
-    """Return the number of rows. If summer time begins or ends, a second column tells the repeated hour apart."""
-    time_headings = [f"Time ({', '.join(zones)})" if zones else "Time", *(["Zone"] if len(zones) > 1 else [])]
-    headings = [*time_headings, *columns.values()]
+def _add_headings(sheet: Any, headings: list[str]) -> None:
     for number in range(1, len(headings) + 1):
         sheet.column_dimensions[get_column_letter(number)].width = _TIME_WIDTH if number == 1 else _VALUE_WIDTH
     sheet.freeze_panes = "B2"
     sheet.append([_heading_cell(sheet, heading) for heading in headings])
-    places = {column: place for place, column in enumerate(columns, len(time_headings))}
-    row_count = 0
-    for row in rows:
-        row_count += 1
+
+
+def _styles_of(sheet: Any) -> _Styles:
+    time, bad, uncertain = (WriteOnlyCell(sheet) for _ in _Styles._fields)
+    time.number_format, bad.fill, uncertain.fill = _TIME_FORMAT, _BAD_FILL, _UNCERTAIN_FILL
+    return _Styles(time.style_id, bad.style_id, uncertain.style_id)
+
+
+def _rows_xml(
+    rows: Iterable[Row], places: dict[Column, int], styles: _Styles, zone: tzinfo | None, zones: list[str]
+) -> Iterator[str]:
+    """``places`` are the numbers of the columns, from 1."""
+    for number, row in enumerate(rows, 2):  # after the headings
         moment = _local(row.time, zone)
-        cells: list[Any] = [None] * (1 + max(places[column] for column in row.readings))
-        cells[0] = _time_cell(sheet, moment)
+        cells = [cell_xml(f"A{number}", to_excel(moment.replace(tzinfo=None)), styles.time)]
         if len(zones) > 1:
-            cells[1] = zone_text(moment)
-        for column, reading in row.readings.items():
-            cells[places[column]] = _value_cell(sheet, reading)
-        sheet.append(cells)
-    return row_count
+            cells.append(cell_xml(f"B{number}", zone_text(moment), NO_STYLE))
+        for place, reading in sorted((places[column], reading) for column, reading in row.readings.items()):
+            content, style = _shown(reading, styles)
+            cells.append(cell_xml(f"{get_column_letter(place)}{number}", content, style))
+        yield row_xml(number, cells)
 
 
 def _add_notes(sheet: Any, pivot: Pivot, zone: tzinfo | None) -> None:
@@ -175,22 +195,16 @@ def _storable(text: str) -> str:
     return text.encode("utf-16-le")[: 2 * _TEXT_CHARS_MAX].decode("utf-16-le", errors="ignore")
 
 
-def _value_cell(sheet: Any, reading: Reading) -> Any:
+def _shown(reading: Reading, styles: _Styles) -> tuple[Content, int]:
+    """Return the content of a value's cell, and its style."""
     text, datatype, quality = reading
-    is_uncertain = quality == _UNCERTAIN
     is_good = quality in _GOOD
     has_value = bool(text) or datatype == "String"
-    if not has_value or not (is_good or is_uncertain):
-        cell = _text_cell(sheet, f"bad ({original_text(text)})" if text else "bad")
-        cell.fill = _BAD_FILL
-        return cell
+    if not has_value or not (is_good or quality == _UNCERTAIN):
+        return _storable(f"bad ({original_text(text)})" if text else "bad"), styles.bad
     number = _number_of(text, datatype)
-    if number is not None and is_good:
-        return number
-    cell = _text_cell(sheet, text) if number is None else WriteOnlyCell(sheet, number)
-    if is_uncertain:
-        cell.fill = _UNCERTAIN_FILL
-    return cell
+    content = _storable(original_text(text)) if number is None else number
+    return content, NO_STYLE if is_good else styles.uncertain
 
 
 def _number_of(text: str, datatype: str) -> float | bool | None:
