@@ -5,7 +5,6 @@ It may end at any moment: what it has not acknowledged stays queued, and writing
 
 import asyncio
 import contextlib
-import gc
 import json
 import logging
 import os
@@ -18,7 +17,7 @@ from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.net.small_client import ClientError
 from gateway.broker.services.outputs.job import Job
 from gateway.common.system.child_process import yield_to_broker
-from gateway.common.system.process import loop_factory, reuse_memory
+from gateway.common.system.process import collect_rarely, loop_factory, reuse_memory
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.database_types import open_connections
 from gateway.connectors.outputs.inbox import BATCH_BYTES
@@ -59,7 +58,7 @@ def main() -> None:
         print(json.dumps(_test(job)))
         return
     yield_to_broker()
-    gc.freeze()  # otherwise the messages of a backlog start collections that walk all modules
+    collect_rarely()  # otherwise the messages of a backlog start collections that walk all modules and points
     reuse_memory(BATCH_BYTES, 2 * BATCH_BYTES)  # otherwise the kernel provides new pages for each copy of a batch
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(_run(job, job.control_socket))

@@ -13,6 +13,7 @@ from gateway.connectors.outputs.points import FIELDS
 SET_SIZE: Final = 60  # the places of a row fit the bits of a machine integer
 NO_QUALITY: Final = 4_294_967_296  # in a cell, for a row that has none; a null there means good
 NULL: Final = b"NULL"
+_COMMA: Final = 0x2C
 _GOOD: Final = b",quality=192i"
 
 
@@ -137,13 +138,28 @@ def _put_plain_number(row: SetRow, tag: Tag, point: bytes) -> bool:
     """Take a point if it is a good number in the tag's usual unit."""
     if not point.startswith(tag.number_start) or not point.endswith(row.ending):
         return False
-    fields = point[len(tag.number_start) : len(point) - len(row.ending)]
-    if not fields.endswith(tag.usual_notes):
+    number_start: i64 = len(tag.number_start)
+    notes_start: i64 = len(point) - len(row.ending) - len(tag.usual_notes)
+    if _first_comma(point, number_start) != notes_start or not _has_at(point, notes_start, tag.usual_notes):
         return False
-    number = fields[: len(fields) - len(tag.usual_notes)]
-    if b"," in number:
-        return False
-    row.put_number(tag.index, number)
+    row.put_number(tag.index, point[number_start:notes_start])
+    return True
+
+
+def _first_comma(point: bytes, start: i64) -> i64:
+    """Return the length of the point if no comma follows. Compiled, this loop is faster than a call of ``find``."""
+    end: i64 = len(point)
+    at = start
+    while at < end and point[at] != _COMMA:
+        at += 1
+    return at
+
+
+def _has_at(point: bytes, start: i64, piece: bytes) -> bool:
+    """Compiled, this loop is faster than a comparison with a slice."""
+    for at in range(i64(len(piece))):
+        if point[start + at] != piece[at]:
+            return False
     return True
 
 
