@@ -4,6 +4,7 @@ The gateway is virtual, and PostgreSQL is real. FOREBAY_WALK_SEEDS=100 runs more
 """
 
 import contextlib
+import json
 import os
 import random
 import time
@@ -23,11 +24,15 @@ pytestmark = pytest.mark.timeout(600)
 
 
 class Walk(contextlib.ExitStack):
-    """The values are 0, 1, 2 and so on. One output writes them to the database ``plant`` or ``spare``."""
+    """The values are 0, 1, 2 and so on. One output writes them to the database ``plant`` or ``spare``.
+
+    With an even seed, each message has its value under four names, so that the tags get a set.
+    """
 
     def __init__(self, folder, server, seed):
         super().__init__()
         self.folder, self.server, self.random = folder, server, random.Random(seed)
+        self.names = "abcd" if seed % 2 == 0 else "a"
         self.arrivals = []  # by value, in UTC ms
         self.due = {"plant": set(), "spare": set()}  # by database: the values that it has had, or was promised
         self.first_value = {}  # by database: from which value on an output has written to it
@@ -52,8 +57,10 @@ class Walk(contextlib.ExitStack):
     def stored(self, database):
         if not self.server.query("SELECT to_regclass('forebay_values')", database)[0][0]:
             return Counter()
-        rows = self.server.query("SELECT value FROM forebay_values WHERE value IS NOT NULL", database)
-        return Counter(int(value) for (value,) in rows)
+        rows = self.server.query("SELECT name, value FROM forebay_values WHERE value IS NOT NULL", database)
+        first, *others = (Counter(int(value) for name, value in rows if name == own) for own in self.names)
+        assert all(other == first for other in others)
+        return first
 
     def report(self):
         return self.gateway.json(f"report --destination {self.output} --since 399d")
@@ -63,7 +70,7 @@ class Walk(contextlib.ExitStack):
     def send(self):
         device = self.gateway.wire("device")
         for _ in range(self.random.randint(1, 6)):
-            payload = b'{"n": %d}' % len(self.arrivals)
+            payload = json.dumps(dict.fromkeys(self.names, len(self.arrivals))).encode()
             self.arrivals.append(self.gateway.machine.utc_ms)
             device.publish_done(self.random.choice(TOPICS), payload, retain=self.random.random() < 0.2)
             time.sleep(self.random.choice((0.01, 0.3)))
