@@ -11,6 +11,8 @@ IDLE_MS: Final = 15_000  # a destination that takes nothing for longer is treate
 UNSENT_BYTES_MAX: Final = 1 << 20  # for such a destination, so that a short resend need not wait for it
 BYTES_MAX: Final = 8 << 20  # with those that await their acknowledgement
 QUOTA_PARTS: Final = 20  # nor do they take more than this part of the quota
+LOOK_BYTES: Final = 16 << 10  # after so many copies, it looks at the queue although there seems to be room
+LOOK_MS: Final = 100  # the same after this time
 _COPY_BYTES: Final = 200  # RAM of a copy, without its content
 
 
@@ -27,6 +29,8 @@ class Window:
         self._unacknowledged: deque[_Copy] = deque()
         self._total = 0
         self._moved_at = now
+        self._progress = port.progress_of(queue)
+        self._total_at_look, self._looked_at = 0, now
 
     def add(self, copy: Message) -> None:
         self._unsent.append(_Copy(copy.offset, self._total))
@@ -34,8 +38,17 @@ class Window:
         self._total += _COPY_BYTES + copy.size
 
     def is_full(self, now: int) -> bool:
-        bytes_max = min(self._port.quota_bytes() // QUOTA_PARTS or BYTES_MAX, BYTES_MAX)
-        progress = self._port.progress_of(self._queue)
+        """A look at the queue walks all its messages in flight, so the last look serves while it shows room."""
+        is_look_recent = self._total - self._total_at_look < LOOK_BYTES and now - self._looked_at < LOOK_MS
+        if is_look_recent and not self._is_at_limit(now):
+            return False
+        self._look(now)
+        return self._is_at_limit(now)
+
+    def _look(self, now: int) -> None:
+        """Forget the copies that the destination has taken."""
+        progress = self._progress = self._port.progress_of(self._queue)
+        self._total_at_look, self._looked_at = self._total, now
         while self._unsent and self._unsent[0].offset < progress.unsent_from:
             self._unsent.popleft()
             self._moved_at = now
@@ -46,6 +59,10 @@ class Window:
             self._unacknowledged.popleft()
         while len(self._unsent) > len(self._unacknowledged):
             self._unsent.popleft()
+
+    def _is_at_limit(self, now: int) -> bool:
+        progress = self._progress
+        bytes_max = min(self._port.quota_bytes() // QUOTA_PARTS or BYTES_MAX, BYTES_MAX)
         if self._bytes_of(self._unacknowledged) >= bytes_max:
             return True
         if progress.is_half_full and len(self._unacknowledged) > progress.count // 4:

@@ -502,3 +502,12 @@ async def test_only_new_damage_becomes_a_hole_of_the_history_and_ends_now(port):
     port.target = find_damage
     await port.resend(stored_at(50))
     port.coverage.add_hole.assert_called_once_with(2 * HOUR, 3 * HOUR, DAMAGE)
+
+
+@pytest.mark.parametrize(
+    ("addressed", "state", "repeats"), [([4], {}, True), ([], {}, False), ([5], {"folder": "card"}, False)]
+)
+async def test_only_a_copy_for_the_queue_of_its_original_keeps_the_ties_of_its_arrival(port, addressed, state, repeats):
+    await port.resend(stored_at(50, addressed=addressed), **state)
+    _target, _original, copy, *_ = port.queue.call_args.args
+    assert copy.repeats_delivery == repeats

@@ -41,3 +41,21 @@ def test_copies_leave_room_for_live_values_and_take_a_twentieth_of_the_quota(cop
     for offset in range(copies):
         window.add(SimpleNamespace(offset=offset, size=size))
     assert window.is_full(now) == is_full
+
+
+def test_small_copies_share_a_look_at_the_queue_and_a_large_copy_gets_its_own():
+    empty = SimpleNamespace(
+        unsent_from=10**6, unsettled_from=10**6, count=0, is_half_full=False, is_stream=False, is_online=True
+    )
+    port = Mock(quota_bytes=lambda: 0, progress_of=Mock(return_value=empty))
+    window = Window(port, "db", 0)
+
+    def looks_for(copies, size):
+        before = port.progress_of.call_count
+        for offset in range(copies):
+            window.add(SimpleNamespace(offset=offset, size=size))
+            assert not window.is_full(0)
+        return port.progress_of.call_count - before
+
+    assert 0 < looks_for(1000, 100) < 25
+    assert looks_for(10, 20_000) == 10
