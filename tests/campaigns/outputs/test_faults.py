@@ -18,7 +18,7 @@ from tests.system.outputs.site import DEAD_LETTERS
 
 SEEDS = range(int(os.environ.get("FOREBAY_OUTPUT_SEEDS", "2")))
 INFLUXDB2_SEEDS = range(int(os.environ.get("FOREBAY_INFLUXDB2_SEEDS", "0")))  # its build is too slow for the gate
-MESSAGES, VALUES = 40, 10
+MESSAGES, STEADY_MESSAGES, VALUES = 40, 8, 10
 FLAGS = [f"flag{number}" for number in range(1000)]
 pytestmark = pytest.mark.timeout(900)
 
@@ -55,7 +55,17 @@ class Campaign:
             batch.append((topic, readings | {"timestamp": time_ms} | ({"running": True} if index < refused else {})))
         self.refused |= {json.dumps(payload) for _, payload in batch[:refused]}
         self.random.shuffle(batch)
-        self.site.publish(batch)
+        self.site.publish(batch + self._steady_messages())
+
+    def _steady_messages(self):
+        """This machine always sends the same tags, so PostgreSQL stores them as a set."""
+        batch = []
+        for number in range(self.messages - STEADY_MESSAGES, self.messages):
+            readings = {f"tag{place}": number + place / 16 + 0.02 for place in range(VALUES)}
+            time_ms = self.began_ms + number
+            self.expected += [Row("plant/steady", name, time_ms, value) for name, value in readings.items()]
+            batch.append(("plant/steady", readings | {"timestamp": time_ms}))
+        return batch
 
     # Each fault begins, and returns what ends it.
 
@@ -187,6 +197,8 @@ class Campaign:
         assert sorted(stored()) == sorted(self.expected)
         self.site.until(is_whole, "the repair has ended")
         assert self.dead_letters() == self.refused
+        if self.database.type == "postgresql":
+            assert self.database.query("SELECT EXISTS (SELECT FROM forebay_values_sets)") == [(True,)]
         report = self.report()
         assert report["filled"] or self.has_crashed
         # The gateway cannot know that its crash has cost the history nothing.

@@ -508,6 +508,7 @@ async def test_only_new_damage_becomes_a_hole_of_the_history_and_ends_now(port):
     ("addressed", "state", "repeats"), [([4], {}, True), ([], {}, False), ([5], {"folder": "card"}, False)]
 )
 async def test_only_a_copy_for_the_queue_of_its_original_keeps_the_ties_of_its_arrival(port, addressed, state, repeats):
+    port.awaits_birth.return_value = False
     await port.resend(stored_at(50, addressed=addressed), **state)
     _target, _original, copy, *_ = port.queue.call_args.args
     assert copy.repeats_delivery == repeats
