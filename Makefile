@@ -1,4 +1,4 @@
-.PHONY: help run demo compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill manual docs lock clean
+.PHONY: help run demo test test-slow lint format test-gate test-all campaign bench compile draft manual docs lock clean keys image container package release-plan release-part release publish
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd docs tools/manual -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
@@ -10,9 +10,17 @@ SUITE = $(PYTEST) -n $(JOBS) --cpu-times=build/cpu-$@.tsv --ignore tests/image
 COMPILED = FOREBAY_EXPECT=compiled $(SUITE) --dist loadfile --no-loadscope-reorder
 BRIEF = --brief --no-header -q -rfE -o console_output_style=classic
 MANUAL = .venv/bin/properdocs build --strict --config-file tools/manual/properdocs.yml
+CAMPAIGNS = tests/campaigns/campaigns.mk
 
-help:  ## show this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 21
+# A gateway lowers the priority of its web process, inputs and outputs, which other workers would then starve.
+# Niceness ends at 19, so from 18 all get nearly equal shares, and a test can still see that a priority was lowered.
+test-gate test-slow: NICE = nice -n 18
+test-gate test-slow: PER_CORE = 3
+
+help:
+	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## /  make \1\t/p' Makefile | expand -t 21 | tail -n +2
+
+##@ Every day
 
 run: .venv/.installed  ## install into .venv and start a local gateway with its web UI, data in ./var
 	@grep -q compiled .venv/.installed || .venv/bin/python tools/compile_memory.py advise
@@ -21,78 +29,12 @@ run: .venv/.installed  ## install into .venv and start a local gateway with its 
 demo: .venv/.installed  ## take a collector away, kill a gateway and count every value, in under a minute
 	@.venv/bin/forebay demo
 
-compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc and 3 GiB of memory, and takes 5 to 17 minutes
-	@grep -q compiled .venv/.installed || tools/setup compile
-
-draft: .venv/.installed  ## compile the core without optimisation, only for the slow tests; keeps a current result of make compile
-	@grep -qE 'compiled|draft' .venv/.installed || tools/setup draft
-
-test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted; ALL=1 adds those of tests/costly.txt
+test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted; ALL=1 adds those of tests/runner/costly.txt
 	@FOREBAY_EXPECT=interpreted PYTHONPATH='$(CURDIR)' $(SUITE) --shares $(BRIEF) $(if $(ALL),,--without-costly) --tier fast -m 'fast or not slow'
-
-# A gateway lowers the priority of its web process, inputs and outputs, which other workers would then starve.
-# Niceness ends at 19, so from 18 all get nearly equal shares, and a test can still see that a priority was lowered.
-test-gate test-slow soak-inputs soak-outputs recovery sweep-store sparkplug-model: NICE = nice -n 18
-test-gate test-slow: PER_CORE = 3
-test-gate: .venv/.peers draft  ## test the compiled build with the slow tests in tests/gate.txt: one for each peer and kind of fault
-	@set -f; $(COMPILED) $$(sed -n 's|^[a-z]|tests/&|p' tests/gate.txt)
 
 test-slow: .venv/.peers draft  ## test the compiled build with all slow tests; FEATURE=inputs selects the files with that word in their path
 	@tools/prepare-debian slow || echo 'forebay: the tests that need a missing package are skipped' >&2
 	$(COMPILED) --tier slow --feature='$(FEATURE)' -m 'slow and not fast or both_builds'
-
-test-all: ALL = 1
-test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
-
-keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
-	@tools/image keys
-
-image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter check test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; TASK=check boots it; TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
-	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
-
-container: $(if $(filter test,$(TASK)),.venv/.peers) $(if $(filter core test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=check runs its demo; TASK=core runs the tests of the compiled core in it; TASK=test tests it with podman
-	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
-
-package:  ## build the Debian package of DEBIAN (bookworm, trixie) and ARCH (amd64, arm64) into build/deb; TASK=check installs it in a clean Debian and runs its demo
-	@tools/package $(or $(TASK),build) $(or $(DEBIAN),trixie) $(or $(ARCH),$$(dpkg --print-architecture))
-
-# TAG, if it is set, must match the version.
-RELEASE = PYTHONPATH='$(CURDIR)' build/release/bin/python tools/release.py
-
-release-plan: build/release/.installed  ## list the parts of a release
-	@$(RELEASE) plan
-
-release-part: build/release/.installed  ## build the part PART of a release into dist/parts, and start it; WHEEL=FILE repairs a compiled wheel instead of running cibuildwheel
-	@$(RELEASE) part --part '$(PART)' $(if $(WHEEL),--wheel '$(WHEEL)')
-
-release: build/release/.installed  ## join the parts in dist/, with third-party sources and signed checksums; fails if a part other than a preview is missing, unless PARTIAL=1
-	@$(RELEASE) assemble $(if $(PARTIAL),--partial)
-
-publish: build/release/.installed  ## upload the complete release of TAG to GitHub, and its container to CONTAINER_REGISTRY
-	@$(RELEASE) publish
-
-soak: .venv/.dev compile  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
-	PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
-
-soak-uplinks: .venv/.dev compile  ## soak-test uplinks with random failures, then run their seeded scenarios in memory and against mosquitto
-	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=compiled $(PYTEST) -s tests/campaigns/test_uplink_chaos.py -k 'not 500'
-	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 2000 --jobs $(JOBS)
-	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 30 --mosquitto --jobs $(JOBS)
-
-soak-inputs: .venv/.peers .venv/.installed  ## kill and cut off an input of four OPC UA servers in 20 seeded combinations (or SEEDS), and count every value
-	FOREBAY_INPUT_SEEDS=$(or $(SEEDS),20) $(PYTEST) -n $(JOBS) tests/campaigns/inputs/test_opcua_faults.py
-
-soak-outputs: .venv/.peers .venv/.installed  ## kill, cut off, restore and fail over the databases of outputs in 50 seeded combinations (or SEEDS), and count every row
-	FOREBAY_OUTPUT_SEEDS=$(or $(SEEDS),50) FOREBAY_INFLUXDB2_SEEDS=$(or $(SEEDS),10) $(PYTEST) -n $(JOBS) tests/campaigns/outputs/test_faults.py
-
-recovery: .venv/.peers .venv/.installed  ## count InfluxDB's rows after each fault behind Telegraf, with default settings, in about 15 minutes
-	FOREBAY_RECOVERY=full $(PYTEST) -n $(JOBS) -rP tests/campaigns/telegraf/test_recovery.py
-
-sweep-settings: .venv/.dev compile  ## give every setting and card key its plausible mistakes, and restart after each
-	SWEEP_ALL=1 FOREBAY_EXPECT=compiled $(PYTEST) -s tests/campaigns/test_mistakes.py
-
-sweep-store: .venv/.dev compile  ## cut the power, fail each disk call and destroy each block of a store in turn, and count what is delivered
-	FOREBAY_CUTS=50 FOREBAY_FAILS=200 FOREBAY_WINDOWS=100 FOREBAY_BLOCKS=all FOREBAY_EXPECT=compiled $(PYTEST) -n $(JOBS) tests/campaigns/crash
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter, and the links of the manual
 	.venv/bin/ruff format --check .
@@ -105,20 +47,28 @@ format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
+##@ Longer tests
+
+test-gate: .venv/.peers draft  ## test the compiled build with the slow tests in tests/runner/gate.txt: one for each peer and kind of fault
+	@set -f; $(COMPILED) $$(sed -n 's|^[a-z]|tests/&|p' tests/runner/gate.txt)
+
+test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
+
+campaign: $(if $(NAME),campaign-$(NAME))  ## run the long campaign NAME, such as drill, soak or tck; without NAME, list the campaigns
+	@$(if $(NAME),true,sed -nE 's/^campaign-([a-z-]+):.*## /  make campaign NAME=\1\t/p' $(CAMPAIGNS) | expand -t 38)
+
 bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto, nats-server and Telegraf, in about an hour; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
-sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model and of the rows, and real hosts with 30,000 values
-	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) --dist worksteal tests/property/sparkplug/test_sparkplug_model.py tests/property/rows tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
+include $(CAMPAIGNS)
 
-tck: .venv/.dev .venv/.installed  ## run the Eclipse Sparkplug TCK from its download TCK_KIT; TCK='mapping/*' selects tests
-	$(if $(TCK_KIT),,$(error set TCK_KIT to a ready-built TCK such as Eclipse-Sparkplug-TCK-3.0.0.zip; see docs/design/sparkplug.md))
-	PYTHONPATH='$(CURDIR)' .venv/bin/python -m tests.tck '$(TCK_KIT)' $(foreach one,$(TCK),'$(one)')
+##@ Building
 
-drill: .venv/.dev compile  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate 20 years and a ten-hour collector outage
-	PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/drill $(SEEDS)
-	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/drill year)
-	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/drill outage)
+compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc and 3 GiB of memory, and takes 5 to 17 minutes
+	@grep -q compiled .venv/.installed || tools/setup compile
+
+draft: .venv/.installed  ## compile the core without optimisation, only for the slow tests; keeps a current result of make compile
+	@grep -qE 'compiled|draft' .venv/.installed || tools/setup draft
 
 manual: .venv/.dev  ## build the manual's site into build/manual; a broken link fails
 	$(MANUAL)
@@ -143,6 +93,35 @@ lock:  ## update the pinned dependencies (needs uv)
 
 clean:  ## remove build output; keeps ./var
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache tests/system/node/node_modules
+
+##@ Images and releases
+
+keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
+	@tools/image keys
+
+image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter check test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; docs/campaigns.md lists the tasks that test it
+	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
+
+container: $(if $(filter test,$(TASK)),.venv/.peers) $(if $(filter core test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=check runs its demo; TASK=core runs the tests of the compiled core in it; TASK=test tests it with podman
+	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
+
+package:  ## build the Debian package of DEBIAN (bookworm, trixie) and ARCH (amd64, arm64) into build/deb; TASK=check installs it in a clean Debian and runs its demo
+	@tools/package $(or $(TASK),build) $(or $(DEBIAN),trixie) $(or $(ARCH),$$(dpkg --print-architecture))
+
+# TAG, if it is set, must match the version.
+RELEASE = PYTHONPATH='$(CURDIR)' build/release/bin/python tools/release.py
+
+release-plan: build/release/.installed  ## list the parts of a release
+	@$(RELEASE) plan
+
+release-part: build/release/.installed  ## build the part PART of a release into dist/parts, and start it; WHEEL=FILE repairs a compiled wheel instead of running cibuildwheel
+	@$(RELEASE) part --part '$(PART)' $(if $(WHEEL),--wheel '$(WHEEL)')
+
+release: build/release/.installed  ## join the parts in dist/, with third-party sources and signed checksums; fails if a part other than a preview is missing, unless PARTIAL=1
+	@$(RELEASE) assemble $(if $(PARTIAL),--partial)
+
+publish: build/release/.installed  ## upload the complete release of TAG to GitHub, and its container to CONTAINER_REGISTRY
+	@$(RELEASE) publish
 
 .venv/.dev: requirements/dev.txt tools/setup
 	@tools/setup dev

@@ -24,13 +24,13 @@ EXPECT = os.environ.get("FOREBAY_EXPECT", "")
 SEED = os.environ.get("FOREBAY_SEED")
 
 pytest_plugins = [
-    "tests.brief",
-    "tests.caches",
-    "tests.costly",
-    "tests.cpu_times",
-    "tests.isolation",
-    "tests.selection",
-    "tests.shares",
+    "tests.runner.brief",
+    "tests.runner.caches",
+    "tests.runner.costly",
+    "tests.runner.cpu_times",
+    "tests.runner.isolation",
+    "tests.runner.selection",
+    "tests.runner.shares",
     "tests.support.aged.fixtures",
     "tests.support.peers.shared_databases",
 ]

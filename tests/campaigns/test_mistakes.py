@@ -1,7 +1,7 @@
 """Try plausible mistakes in every setting and SD card key: the change is refused, is undone, or its cause is reported.
 
 Each mistake is tried through the API and the SD card. Restarts are slow, so the gateway restarts only after a seeded
-sample of the mistakes that were accepted or written into the file by hand. ``make sweep-settings`` restarts after all
+sample of the mistakes that were accepted or written into the file by hand. The whole campaign restarts after all
 of them.
 """
 

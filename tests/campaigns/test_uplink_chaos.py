@@ -1,7 +1,7 @@
 """An uplink carries 2,000 messages/s at QoS 1 through random failures: nothing is lost and order is kept. Only messages
 in flight at a disconnect, or acknowledged just before a kill, are duplicated.
 
-FOREBAY_CHAOS_S sets the duration per remote (default 12 s; ``make soak-uplinks`` takes 150), FOREBAY_SEED the random
+FOREBAY_CHAOS_S sets the duration per remote (default 12 s; the campaign takes 150), FOREBAY_SEED the random
 seed.
 """
 

@@ -1,4 +1,4 @@
-"""Cut the power at any block write of the real image: see "Replay of the image's writes" in docs/contributing.md."""
+"""Cut the power at any block write of the real image: see "Replay of the image's writes" in docs/campaigns.md."""
 
 import itertools
 import os

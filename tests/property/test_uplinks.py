@@ -1,4 +1,4 @@
-"""A sample of the seeded uplink scenarios; ``make soak-uplinks`` runs them all."""
+"""A sample of the seeded uplink scenarios; ``make campaign NAME=soak-uplinks`` runs them all."""
 
 import os
 import subprocess

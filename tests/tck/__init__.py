@@ -1,1 +1,1 @@
-"""Run a ready-built Eclipse Sparkplug TCK against Forebay. See ``make tck``."""
+"""Run a ready-built Eclipse Sparkplug TCK against Forebay. See ``make campaign NAME=tck``."""

@@ -30,8 +30,13 @@ WITH_EARLIER_RELEASES = (
     "store-format.md",
     "history-format.md",
 )
-WITH_MINIMUM_VERSION = ("update.md", "release.md", "contributing.md")  # from which an appliance can update
-FOR_DEVELOPERS = ("contributing.md", "architecture.md")  # they say how to stay compatible, but name no release
+WITH_MINIMUM_VERSION = ("update.md", "release.md", "campaigns.md")  # from which an appliance can update
+FOR_DEVELOPERS = (
+    "contributing.md",
+    "testing.md",
+    "campaigns.md",
+    "architecture.md",
+)  # they say how to stay compatible, but name no release
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
 
 

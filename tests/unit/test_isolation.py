@@ -48,7 +48,15 @@ def test_run_beside_a_gateway_does_not_find_it(tmp_path):
         env = beside_env() | developer | {"FOREBAY_CONFIG": str(settings), "FOREBAY_DATA_DIR": str(settings.parent)}
         env |= {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""}
         env |= {"FORCE_COLOR": "1", "PGSSLMODE": "require", "no_proxy": "mirror.example"}
-        line = [sys.executable, "-m", "pytest", "-p", "tests.isolation", "--basetemp=temporary", "test_careless.py"]
+        line = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-p",
+            "tests.runner.isolation",
+            "--basetemp=temporary",
+            "test_careless.py",
+        ]
         done = subprocess.run(line, cwd=tmp_path, env=env, capture_output=True, text=True, check=False, umask=0o077)
     assert "3 passed" in done.stdout, done.stdout + done.stderr
     assert settings.read_text() == "# the developer's"

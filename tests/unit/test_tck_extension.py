@@ -1,4 +1,4 @@
-"""``make tck`` takes Eclipse's download, the extension inside it, or the extension's jar."""
+"""``make campaign NAME=tck`` takes Eclipse's download, the extension inside it, or the extension's jar."""
 
 import io
 from zipfile import ZipFile

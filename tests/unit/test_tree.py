@@ -45,10 +45,21 @@ def test_no_compiled_modules_are_in_the_source_tree() -> None:
     assert [str(path) for folder in PACKAGES for path in (ROOT / folder).rglob("*.so")] == []
 
 
-def test_make_help_lists_every_target() -> None:
-    targets = re.findall(r"^([a-z-]+):(?!.* =)", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    shown = subprocess.run(["make", "-s", "help"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    assert re.findall(r"^  make ([a-z-]+) +\S", shown, re.MULTILINE) == targets
+def made(*arguments: str) -> str:
+    return subprocess.run(["make", "-s", *arguments], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+
+
+def test_make_help_lists_every_target_and_begins_with_the_daily_ones() -> None:
+    targets = re.findall(r"^(?!help)([a-z-]+):(?!.* =)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert re.findall(r"^  make ([a-z-]+) +\S", made("help"), re.MULTILINE) == targets
+    assert targets[:6] == ["run", "demo", "test", "test-slow", "lint", "format"]
+
+
+def test_make_campaign_lists_every_campaign_and_each_names_tests_that_exist() -> None:
+    recipes = (ROOT / "tests/campaigns/campaigns.mk").read_text()
+    names = re.findall(r"^campaign-([a-z-]+):(?!.* = )", recipes, re.MULTILINE)
+    assert re.findall(r"^  make campaign NAME=([a-z-]+) +\S", made("campaign", "NAME="), re.MULTILINE) == names
+    assert [path for path in re.findall(r" (tests/\S+)", recipes) if not (ROOT / path).exists()] == []
 
 
 def test_requirements_pin_versions_and_contain_no_urls() -> None:

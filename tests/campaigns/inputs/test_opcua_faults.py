@@ -1,4 +1,4 @@
-"""No OPC UA value is lost unnoticed. ``make soak-inputs`` runs more seeds."""
+"""No OPC UA value is lost unnoticed. ``make campaign NAME=soak-inputs`` runs more seeds."""
 
 import os
 

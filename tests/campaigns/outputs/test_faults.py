@@ -1,4 +1,4 @@
-"""Whatever fails, each value is stored once, queued or a dead letter. ``make soak-outputs`` runs more seeds."""
+"""Whatever fails, each value is stored once, queued or a dead letter. The campaign soak-outputs runs more seeds."""
 
 import json
 import os

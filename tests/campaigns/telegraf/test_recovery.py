@@ -1,6 +1,6 @@
 """After a fault behind Telegraf and at most one resend, InfluxDB has every value once, at its time.
 
-The suite runs a few small cases, mostly with a short flush interval. ``make recovery`` runs all, at the defaults.
+The suite runs a few small cases, mostly with a short flush interval. The campaign runs all, at the defaults.
 """
 
 import os
@@ -20,7 +20,7 @@ BACKLOG_VALUES = 1_000_000
 DEFAULT_BUFFER = 10_000  # Telegraf's metric_buffer_limit
 
 pytestmark = pytest.mark.timeout(3000)  # Telegraf may have to be built
-only_full = pytest.mark.skipif(not IS_FULL, reason="make recovery runs it")
+only_full = pytest.mark.skipif(not IS_FULL, reason="make campaign NAME=recovery runs it")
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Every receiver gets each value with the correct name and timestamp, or the gateway reports the missing values.
 
-FOREBAY_SEEDS sets the number of seeds and FOREBAY_FIRST_SEED the first; ``make sparkplug-model`` runs 5,000.
+FOREBAY_SEEDS sets the number of seeds and FOREBAY_FIRST_SEED the first; the campaign runs 5,000.
 """
 
 import os

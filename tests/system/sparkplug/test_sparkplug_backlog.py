@@ -1,6 +1,6 @@
 """With default settings, real hosts behind a default mosquitto get a whole backlog and end with the current values.
 
-FOREBAY_HOST_VALUES sets the backlog's size; ``make sparkplug-model`` uses 30,000.
+FOREBAY_HOST_VALUES sets the backlog's size; ``make campaign NAME=sparkplug-model`` uses 30,000.
 """
 
 import asyncio

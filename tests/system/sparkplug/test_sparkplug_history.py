@@ -1,6 +1,6 @@
 """With default settings, Eclipse Tahu gets every value of a QoS 1 Paho device, and live values during a resend.
 
-FOREBAY_HOST_VALUES sets the size of the resend; ``make sparkplug-model`` uses 30,000.
+FOREBAY_HOST_VALUES sets the size of the resend; ``make campaign NAME=sparkplug-model`` uses 30,000.
 """
 
 import asyncio

@@ -34,10 +34,10 @@ def test_seeds(seed): ...
 
 @pytest.mark.parametrize(("options", "passed"), [([], 302), (["--without-costly"], 2)])
 def test_each_failure_is_shown_and_the_last_line_says_what_was_skipped(tmp_path, options, passed):
-    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/runner").mkdir(parents=True)
     (tmp_path / "tests/test_it.py").write_text(TESTS)
-    (tmp_path / "tests/costly.txt").write_text("test_it.py::test_costly\ntest_it.py::test_seeds\n")
-    plugins = ["-pxdist.plugin", "-ptests.brief", "-ptests.costly", "-ptests.shares"]
+    (tmp_path / "tests/runner/costly.txt").write_text("test_it.py::test_costly\ntest_it.py::test_seeds\n")
+    plugins = ["-pxdist.plugin", "-ptests.runner.brief", "-ptests.runner.costly", "-ptests.runner.shares"]
     line = [sys.executable, "-m", "pytest", *plugins, "-n1", "--shares", "--brief", "-q", "--tb=no", *options]
     env = {"PYTHONPATH": str(REPO), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(line, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)

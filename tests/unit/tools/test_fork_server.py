@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cpu_times import children_of
+from tests.runner.cpu_times import children_of
 from tests.support.process.fork_server import is_forked
 from tests.support.process.harness import Broker, beside_env, free_port, running_first
 from tests.support.process.waiting import wait_for

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.selection import FOLDERS
+from tests.runner.selection import FOLDERS
 from tests.support.peers.required import require
 from tests.support.process.harness import REPO
 
@@ -19,7 +19,7 @@ def collect(folder, files, *options):
         path = folder / f"tests/{name}.py"
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    line = [sys.executable, "-m", "pytest", "-p", "tests.selection", "--co", "-q", *options]
+    line = [sys.executable, "-m", "pytest", "-p", "tests.runner.selection", "--co", "-q", *options]
     env = {"PYTHONPATH": str(REPO), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(line, cwd=folder, env=env, capture_output=True, text=True, check=False)
 
@@ -45,7 +45,7 @@ def test_feature_selects_the_files_with_its_word_in_their_path(tmp_path):
 @pytest.mark.parametrize("name", ["gate.txt", "costly.txt"])
 def test_each_listed_test_exists(name):
     """With several workers, pytest would not say which one is missing."""
-    lines = (REPO / "tests" / name).read_text().splitlines()
+    lines = (REPO / "tests/runner" / name).read_text().splitlines()
     for line in lines:
         if line and not line.startswith("#"):
             file, _, case = line.partition("::")

@@ -15,7 +15,7 @@ def run_in_shares(folder, texts):
     (folder / "tests").mkdir()
     for number, text in enumerate(texts):
         (folder / f"tests/test_{number}.py").write_text(text)
-    line = [sys.executable, "-m", "pytest", "-p", "xdist.plugin", "-p", "tests.shares", "-n2", "--shares", "-rA"]
+    line = [sys.executable, "-m", "pytest", "-p", "xdist.plugin", "-p", "tests.runner.shares", "-n2", "--shares", "-rA"]
     env = {"PYTHONPATH": str(REPO), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(line, cwd=folder, env=env, capture_output=True, text=True, check=False)
 

@@ -1,4 +1,4 @@
-"""A short drill: three nodes, with fewer and longer rounds. ``make drill`` runs the full one."""
+"""A short drill: three nodes, with fewer and longer rounds. ``make campaign NAME=drill`` runs the full one."""
 
 from pathlib import Path
 

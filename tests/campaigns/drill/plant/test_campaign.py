@@ -1,4 +1,4 @@
-"""A sample of the plant campaign. ``make drill`` runs all its seeds."""
+"""A sample of the plant campaign. ``make campaign NAME=drill`` runs all its seeds."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A sample of a year in the plant. ``make drill`` runs twenty whole ones."""
+"""A sample of a year in the plant. ``make campaign NAME=drill`` runs twenty whole ones."""
 
 import pytest
 

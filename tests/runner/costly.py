@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-LIST = Path("tests/costly.txt")
+LIST = Path("tests/runner/costly.txt")
 
 
 def pytest_addoption(parser):
