@@ -68,7 +68,7 @@ def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
         "effects": wording.effects(differences),
         "lasting": beyond_undo(record),
         "not_returned": record.get("not_returned", []),
-        "digest": digest(public([{**one, "effect": ""} for one in differences])),  # a new value must not outdate it
+        "digest": digest(public(list(map(_as_agreed, differences)))),
         "differences": [
             {
                 "path": difference["path"],
@@ -80,6 +80,12 @@ def shown_change(record: Record, most: int | None = DIFFERENCES_MAX) -> Change:
         ],
         "undoes": record.get("undoes"),
     }
+
+
+def _as_agreed(difference: Difference) -> Difference:
+    """Leave out what a new value changes, since that must not outdate a preview: the effect, and a PLC's last count."""
+    is_count = difference["path"][0] == "input" and difference["path"][-1] == "counts"
+    return {**difference, "effect": "", "after": None if is_count else difference["after"]}
 
 
 def beyond_undo(record: Record) -> list[str]:
@@ -108,4 +114,5 @@ class Draft:
     not_returned: list[str] = dataclasses.field(default_factory=list)  # sentences: what this undo leaves
     examples: list[Example] = dataclasses.field(default_factory=list)  # for the preview of the rows
     notes: list[str] = dataclasses.field(default_factory=list)  # sentences for the preview of the rows
+    plc_rows: RowPreview | None = None  # of a replaced PLC, which the settings alone do not tell
     change: Change | None = None  # the outcome, if anything differs

@@ -115,7 +115,8 @@ class ForeignPolicy(Policy):
         """Tell whether a delivery is worth a try. The same rules would refuse the same messages again."""
         acl = self._core.limits.acl
         was_tried = acl is self._refusing_acl and filter in self._still_refused
-        return acl is not None and not was_tried and acl.may_lift(self.login, filter)
+        is_own = self._core.limits.owners.has_taken_over(self.login, filter)
+        return not was_tried and (is_own or (acl is not None and acl.may_lift(self.login, filter)))
 
     def is_delivering(self) -> bool:
         has_allowed = self.session.backlog_length() > 0 and any(self.is_allowed(filter) for filter in self.claims)
@@ -153,7 +154,8 @@ class ForeignPolicy(Policy):
         if claim is not None:  # the topic may have got another owner since
             filter, machine = claim.filter, claim.machine
         acl = self._core.limits.acl
-        if acl is not None and acl.lifts(self.login, sender_id, filter, topic):
+        is_own = self._core.limits.owners.has_taken_over(self.login, filter)
+        if is_own or (acl is not None and acl.lifts(self.login, sender_id, filter, topic)):
             return Message(message.topic, message.payload, message.qos, message.retain, message.props[:marks_at])
         self._note(filter, machine)
         if acl is not self._refusing_acl:

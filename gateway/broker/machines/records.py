@@ -4,7 +4,7 @@ A declaration belongs to the input or login that it names, to the login of the s
 sends nothing else. Otherwise it is the client that carries it, a part of a hub, or a group of machines.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, final
 
@@ -99,8 +99,11 @@ class Records:
         self._of_logins = FilterIndex[Record]()  # by their learnt topics
         self._owned = FilterIndex[Owned]()
         self._sent = FilterIndex[Sent]()
-        for login in _devices_in(self._known) if devices is None else devices:
+        logins = dict.fromkeys(_devices_in(self._known) if devices is None else devices)
+        successors = self._successors_among(logins, declared)
+        for login in (login for login in logins if login not in successors):
             self._add_login(login, login)
+        self._by_login |= {former: self._by_login[login] for former, login in successors.items()}
         for row in declared.inputs():
             record = self._add_login(row.user_name, row.name)
             record.input = row.name
@@ -109,6 +112,19 @@ class Records:
         self._add_clients()
         self._by_name = {name: record for record in reversed(self.all) for name in record.names()}
         self._by_name |= {record.name: record for record in reversed(self.all)}
+
+    def _successors_among(self, logins: Container[str], declared: DeclaredMachines) -> dict[str, str]:
+        """Return a machine's login by each former login that still has the machine's name. A shared login has not."""
+
+        def name_of(login: str) -> str:
+            return (self._known.get(login) or KnownSource()).name or login
+
+        pairs = {former: machine.login for machine in declared for former in machine.source.former_logins}
+        return {
+            former: login
+            for former, login in pairs.items()
+            if former in logins and login in logins and login not in pairs and name_of(former) == name_of(login)
+        }
 
     def _new(self, name: str) -> Record:
         self.all.append(Record(name))
@@ -224,7 +240,8 @@ class Records:
     def is_foreign(self, sent: Sent, owner: Record, part: Part) -> bool:
         """Tell whether a topic within a machine's filter is that of another login, or of another client."""
         if sent.login:
-            return bool(owner.login) and sent.login != owner.login
+            former_logins = owner.rule.former_logins if owner.rule else ()
+            return bool(owner.login) and sent.login not in (owner.login, *former_logins)
         client = owner.rule.seen_as if owner.rule else ""
         return bool(client) and client not in sent.sender.names() and self.names.is_shared(part.filter)
 

@@ -28,6 +28,9 @@ def replace(
         list[str] | None,
         typer.Option(metavar="NAME", help="Continue this count from the former device's last value. Repeatable."),
     ] = None,
+    added: Annotated[
+        str, typer.Option(metavar="NAME", help="The new device, if it was added as a source or has its own login.")
+    ] = "",
 ) -> None:
     """Continue a source's series with a new device, or with a field that its firmware has renamed."""
     fields = {}
@@ -36,7 +39,7 @@ def replace(
         if not separator:
             raise UsageError(f"--field {given}: expected OLD=NEW, such as ai1=analog1")
         fields[former.strip()] = new.strip()
-    replaced = cli.call(replacement.replace, name, topic, node, address, fields or None, counter or None)
+    replaced = cli.call(replacement.replace, name, topic, node, address, fields or None, counter or None, added)
     lines = [f"{replaced['name']}: its values continue the series of {replaced['series']}", *replaced["notes"]]
     lines += [f"  {for_target(command)}" for command in replaced["resends"]]
     for found in replaced["counters"]:

@@ -14,6 +14,7 @@ from gateway.common.base.acl import ROLES
 from gateway.common.settings.sources import SettingsOrigins
 from gateway.common.util.units import span
 from gateway.manage.operations import users
+from gateway.manage.wording.login_text import cut_off_text
 
 app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
 
@@ -56,9 +57,12 @@ def add(
 @command(app)
 def remove(cli: Invocation, name: NameArgument) -> None:
     """Remove a user and close its connections. Its queues stay, but receive no new messages."""
+    machines = cli.call(users.machines, name)
     result = cli.call(users.remove, name)
     sessions = result["sessions"]
     cli.say(f"{name}: removed", **result)
+    if machines:
+        print_error(cut_off_text(name, machines))
     for client_id in sessions or ():
         print_error(f"the queue of {client_id} stays, but receives no new messages")
     if sessions:

@@ -19,10 +19,14 @@ class Claim(NamedTuple):
 
 @final
 class Owners:
-    """``devices`` has the name for people of each login with the role device."""
+    """``devices`` has the name for people of each login with the role device.
 
-    def __init__(self, claims: list[Claim], devices: dict[str, str]) -> None:
+    ``successors`` are the logins that have taken the place of another login on their machines.
+    """
+
+    def __init__(self, claims: list[Claim], devices: dict[str, str], successors: frozenset[str] = frozenset()) -> None:
         self.claims = claims
+        self.successors = successors
         self._devices = devices
         self._by_filter = Trie()
         for number, claim in enumerate(claims):
@@ -35,6 +39,10 @@ class Owners:
             return claims
         narrowest = min([breadth_of(claim.filter) for claim in claims])
         return [claim for claim in claims if breadth_of(claim.filter) == narrowest]
+
+    def has_taken_over(self, login: str, filter: str) -> bool:
+        """Tell whether a login has got a machine's filter as the successor of another login."""
+        return login in self.successors and any(own.login == login and own.filter == filter for own in self.claims)
 
     def refusing(self, permissions: Permissions | None, topic: str) -> Claim | None:
         """Return the claim that keeps a client from publishing on a topic. Only devices are kept from that."""

@@ -303,10 +303,11 @@ class SourceFilters:
         return sorted([found.sid for found in self._trie.match(topic) if is_of_source(found.filter, topic)])
 
 
-def breadth_of(filter: str) -> tuple[int, int]:
-    """Return a key that sorts the narrowest filter first."""
+def breadth_of(filter: str) -> tuple[int, int, int]:
+    """Return a key that sorts the narrowest filter first. Of a/# and +/b/#, that is the first."""
     levels = filter.split("/")
-    return -len([level for level in levels if level not in _WILDCARDS]), levels.count("#")
+    named = len([level for level in levels if level not in _WILDCARDS])
+    return -named, levels.count("#"), levels.count("+") if levels[-1] == "#" else 0
 
 
 def _is_selected(narrowing: str, topic: str) -> bool:

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -62,6 +63,7 @@ def _told(differences: Sequence[Difference]) -> Iterator[Difference]:
     """Yield what the owner has changed, without the keys that the gateway writes down along with it."""
     edits = [one["path"] for one in differences if len(one["path"]) >= KEY and one["path"][0] == "source"]
     edited = {path[ROW - 1] for path in edits if path[KEY - 1] not in LINKS}
+    edits_of = Counter(path[ROW - 1] for path in edits)
     with_new_topics = {path[ROW - 1] for path in edits if path[KEY - 1] in ("topic", "node")}
     had_topics = {one["path"][ROW - 1] for one in differences if _is_of_topics(one) and one["before"]}
     for difference in differences:
@@ -69,6 +71,8 @@ def _told(differences: Sequence[Difference]) -> Iterator[Difference]:
         if len(path) == KEY and path[0] == "source":
             name, key = path[ROW - 1], path[-1]
             if key in LINKS and name in edited and values in ((None, name), (name, None)):  # that is the default
+                continue
+            if key in ("own_levels", "former_logins") and edits_of[name] > 1:
                 continue
             if key == "silence" and name in with_new_topics and values in ((None, "never"), ("never", None)):
                 continue  # a source without topics has no silence alarm either
@@ -130,11 +134,25 @@ def line(difference: Difference) -> str:
     return f"{place_of(path)}{':' if len(path) == SETTING else ''} {_from_to(path, before, after)}"
 
 
+def _of_counts(before: list[Cells], after: list[Cells]) -> str:
+    added, removed = (
+        [str(count.get("field")) for count in own if count not in other]
+        for own, other in ((after, before), (before, after))
+    )
+    if added and not removed:
+        return f"count of {first_few(added, _NAMES_MAX)} continued"
+    return (
+        f"count of {first_few(removed, _NAMES_MAX)} no longer continued" if removed and not added else "counts changed"
+    )
+
+
 def _as_action(difference: Difference) -> str:
     """Word a difference whose key would tell the owner little, or return ""."""
     path, before, after = difference["path"], difference["before"], difference["after"]
     if len(path) == KEY and (path[0], path[-1]) == ("output", "paused") and bool(before) != bool(after):
         return "delivery paused" if after else "delivery resumed"
+    if len(path) == KEY and path[-1] == "counts" and path[0] in ("source", "input"):
+        return _of_counts(before or [], after or [])
     if path[0] != "source":
         return ""
     if len(path) == KEY and path[-1] in ("login", "input") and None in (before, after):

@@ -36,7 +36,7 @@ if TYPE_CHECKING:  # a short-lived command need not load every record
     from gateway.common.status.inputs import Probe, Progress
     from gateway.common.status.outputs import LastRun, Writing
     from gateway.common.status.process import Bans
-    from gateway.common.status.resend import Resend, UnnamedRun
+    from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
     from gateway.common.status.sessions import AbandonedRow, EditProgress, SessionRow
     from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
     from gateway.common.status.sparkplug import NodeMessages, NodeRow
@@ -294,6 +294,7 @@ def resend(
     correct_times: bool = False,
     reread: list[str] | None = None,
     takeovers: dict[str, tuple[int, int]] | None = None,
+    count_periods: list[CountPeriod] | None = None,
 ) -> Resend:
     """Begin to queue a period again."""
 

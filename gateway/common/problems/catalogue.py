@@ -606,13 +606,13 @@ TABLE_COVERS_OTHER: Final = _surveyed(
 )
 COUNT_RESTARTED: Final = _surveyed(
     name="count_restarted",
-    message="the new device of {subject} counts {names} from a lower value, so the series runs backwards",
+    message="{subject} counts {names} from a lower value, as a new meter does, so the series runs backwards",
     step="continue the count: `forebay source replace {arg} --counter {counter}`; "
     "its result gives the resend that corrects the rows since the swap",
     general_step="continue the count with `forebay source replace NAME --counter NAME`",
     ends="when the count is continued, or a day after the swap",
-    begins="a meter that was [replaced before the swap](../change/machines.md#continue-the-count-of-a-meter) "
-    "has a successor with a lower count",
+    begins="a [counter](../change/machines.md#continue-the-count-of-a-meter) falls to near zero, "
+    "or a meter that was replaced before the swap has a successor with a lower count",
     recovery="the count of {subject} needs no further step",
     link=Link(
         "Continue the count",

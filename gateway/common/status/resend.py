@@ -32,6 +32,16 @@ class Difference(Period):
     doubled: NotRequired[list[str]]  # those of ``left`` whose readings also get new rows, with other names or times
 
 
+class CountPeriod(TypedDict):
+    """A period whose rows of a counter need another count than today's table gives."""
+
+    topic: str
+    field: str
+    add: str  # a number, before the scale
+    first: tuple[int, int]  # a log offset and its time
+    end: tuple[int, int]
+
+
 class Resend(Period):
     id: int
     queues: list[str]
@@ -61,6 +71,7 @@ class Resend(Period):
     original: NotRequired[bool]  # each message is read by the reading options of its arrival, not by today's
     reread: NotRequired[list[str]]  # the sources that it resends, with today's reading options and tags
     takeovers: NotRequired[dict[str, tuple[int, int]]]  # by a new device's filter: the offset and time of its takeover
+    count_periods: NotRequired[list[CountPeriod]]
     only_topics: NotRequired[list[str]]  # the present and former topic filters of these sources, unless it is for all
     folder: NotRequired[str]  # the data folder of another gateway, which it reads in place of the history
     covered: NotRequired[Period]  # of which that folder has all that its gateway has not delivered

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import final
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.settings.plc.scaling import Scaling, linear_scaling_of
+from gateway.common.settings.plc.scaling import Scaling
 from gateway.connectors.inputs.model import Sample, Sink
 from gateway.values.failures import is_impossible, is_usual_marker
 from gateway.values.model import BAD, UNCERTAIN
@@ -15,7 +15,9 @@ from gateway.values.model import BAD, UNCERTAIN
 class Scaler:
     def __init__(self, row: InputRow) -> None:
         self.failures: dict[str, str] = {}  # why a tag's value cannot be scaled, by its name
-        scalings = {tag.name: linear_scaling_of(tag) for tag in row.tags if tag.scale or tag.offset}
+        counters = {count.field for count in row.counts}
+        scaled = (tag for tag in row.tags if tag.scale or tag.offset or tag.name in counters)
+        scalings = {tag.name: row.scaling_of(tag) for tag in scaled}
         self._scalings = {name: scaling for name, scaling in scalings.items() if scaling != Scaling()}
         self._with_markers = {tag.name for tag in row.tags if tag.no_value}  # the user has listed their fault codes
 

@@ -1,7 +1,7 @@
 """Say which rows a resend with today's rules would overwrite, leave and add, from samples of the stored messages."""
 
 from collections.abc import Callable, Iterator
-from itertools import islice, pairwise
+from itertools import islice
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
@@ -15,6 +15,7 @@ from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Difference
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.count_periods import count_periods
 from gateway.manage.machines.takeovers import takeovers
 from gateway.values.model import Scalar
 
@@ -60,7 +61,7 @@ def differences(
     corrected = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     corrections = [
         correction._replace(start=max(correction.start, starts.get(correction.filter, correction.start)))
-        for correction in corrected.corrections(receiver, reread)
+        for correction in corrected.corrections(receiver, reread, count_periods(gateway, reread))
     ]
     periods = {period for correction in corrections for period in _periods(correction, since, until)}
     for correction in corrections:
@@ -90,8 +91,9 @@ def _add(found: list[Difference], later: Difference) -> None:
 
 def _periods(correction: Correction, since: int, until: int) -> Iterator[_Period]:
     steps = correction.timeline.by_time
-    for step, following in pairwise(steps):
-        first, last = max(step.start, since, correction.start.utc), min(following.start - 1, until)
+    until = min(until, correction.end.utc - 1) if correction.end else until
+    for step, end in zip(steps, [*(later.start for later in steps[1:]), until + 1], strict=True):
+        first, last = max(step.start, since, correction.start.utc), min(end - 1, until)
         if step.digest != correction.digest and first <= last:
             yield _Period(last, first, correction.filter, correction.source)
 

@@ -11,9 +11,9 @@ from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.revisions.revisions import NOBODY
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.records import Record, Records
-from gateway.broker.machines.sources import of_topic, topics_text
+from gateway.broker.machines.sources import ANY, of_topic, topics_text
 from gateway.common.base.acl import covers
-from gateway.common.base.source_tags import ALL_PARTS
+from gateway.common.base.source_tags import ALL_PARTS, SPARKPLUG
 from gateway.common.base.topics import overlap, without_share
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
@@ -24,7 +24,9 @@ from gateway.common.util.filter_index import index_of
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import utc_ms
 from gateway.manage.doctor.table_findings import TableFault
+from gateway.manage.editing.current_messages import current_messages
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.counter_names import is_named_like_counter, may_have_counter
 from gateway.manage.machines.source_directory import LISTED_MS
 from gateway.manage.machines.source_lookup import read_records, traffic_rows
 from gateway.manage.machines.table_faults import Intrusion, intruders_of, shadowed_tables
@@ -35,8 +37,9 @@ _NAMED_MAX: Final = 3
 
 def problems(gateway: Gateway, settings: Settings) -> list[Found]:
     with_tables = [rule for rule in settings.source if rule.has_table]
+    fallen = _fallen_counts(gateway, settings)
     if not with_tables:
-        return []
+        return fallen
     records = read_records(gateway)
     found = [
         catalogue.TABLE_COVERS_OTHER.found(
@@ -48,7 +51,7 @@ def problems(gateway: Gateway, settings: Settings) -> list[Found]:
         )
         for record, own in _intrusions(records, with_tables, utc_ms() - LISTED_MS, of_logins=True)
     ]
-    found += _restarted_counts(gateway, records, with_tables)
+    found += {one.subject: one for one in (*_restarted_counts(gateway, records, with_tables), *fallen)}.values()
     return [*found, *_stopped_fields(gateway, records, settings)]
 
 
@@ -84,12 +87,38 @@ def _restarted_counts(gateway: Gateway, records: Records, rules: list[SourceRule
         from gateway.manage.machines.counters import restarted_counters  # it loads the Sparkplug decoder
 
         if names := restarted_counters(gateway, feeding, rule.present_parts):
-            yield catalogue.COUNT_RESTARTED.found(
-                records.of_declaration(rule.name).name,
-                names=first_few(names, _NAMED_MAX),
-                name=names[0],
-                counter=" --counter ".join(map(argument, names)),
-            )
+            yield _count_restarted(records.of_declaration(rule.name).name, names)
+
+
+def _fallen_counts(gateway: Gateway, settings: Settings) -> list[Found]:
+    """Find the meters that were swapped without a change of their topic or address."""
+    named = (
+        rule for rule in settings.source if any(is_named_like_counter(tag.name, "", tag.unit) for tag in rule.tags)
+    )
+    with_named_counters = index_of(filter for rule in named for filter in rule.filters)
+    current = [
+        stored
+        for stored in current_messages(gateway, [ANY, SPARKPLUG + ANY])
+        if may_have_counter(stored.message.topic, stored.message.payload)
+        or with_named_counters.overlaps(stored.message.topic.decode())
+    ]
+    if not current:
+        return []
+    from gateway.manage.machines.counters import fallen_counters  # it loads the Sparkplug decoder
+
+    fallen = fallen_counters(gateway, settings, current, FAULTS_MAX)
+    if not fallen:
+        return []
+    records, by_machine = read_records(gateway), dict[str, list[str]]()
+    for field, name in fallen.items():
+        for machine in records.names.names_of(of_topic(field.topic))[:1]:
+            by_machine.setdefault(records.common_names().get(machine, machine), []).append(name)
+    return [_count_restarted(machine, list(dict.fromkeys(names))) for machine, names in by_machine.items()]
+
+
+def _count_restarted(machine: str, names: list[str]) -> Found:
+    counters = " --counter ".join(map(argument, names))
+    return catalogue.COUNT_RESTARTED.found(machine, names=first_few(names, _NAMED_MAX), name=names[0], counter=counters)
 
 
 def _stopped_fields(gateway: Gateway, records: Records, settings: Settings) -> Iterator[Found]:
@@ -114,7 +143,6 @@ def _lacking_fields(gateway: Gateway, settings: Settings) -> list[SourceRule]:
     if not rules:
         return []
     from gateway.broker.services.series.stored_values import StoredValues  # it loads the Sparkplug decoder
-    from gateway.manage.editing.last_messages import current_messages
 
     options, values = settings.source_options, StoredValues()
     given: dict[str, set[str]] = {}  # the stored names, by topic or node

@@ -38,7 +38,7 @@ def _rules_by_filter(rules: list[SourceRule]) -> dict[str, object]:
         part.filter: (rule.values and rule.values._replace(zone=None), rule.table_of(part))
         for rule in rules
         if rule.has_table or rule.values is not None
-        for part in rule.parts
+        for part in rule.parts_with_later
     }
 
 

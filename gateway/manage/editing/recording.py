@@ -46,7 +46,9 @@ class Recording:
         )
         for name, sentences in rows.effects.items() if rows else ():
             of_sources = [
-                one for one in self._record["differences"] if one["path"][0] == "source" and "text" not in one
+                one
+                for one in self._record["differences"]
+                if one["path"][0] in ("source", "input") and "text" not in one
             ]
             for difference in ([one for one in of_sources if one["path"][1:2] == [name]] or of_sources)[:1]:
                 difference["effect"] = " ".join(filter(None, [difference.get("effect"), *sentences]))

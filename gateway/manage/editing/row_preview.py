@@ -131,11 +131,11 @@ def _out_of_use(changed: ChangedSources, messages: list[StoredMessage]) -> set[s
         filters = [part.filter for part in parts]
         return max((at for topic, at in arrivals.items() if any(matches(own, topic) for own in filters)), default=0)
 
-    earlier = {part for rule in changed.before for part in rule.also if part.is_former}
+    earlier = {part for rule in changed.before for part in rule.parts_with_later if part.is_former}
     return {
         part.filter
         for rule in changed.after
-        for part in earlier.intersection(rule.also)
+        for part in earlier.intersection(rule.parts_with_later)
         if part.is_set_apart or last_of(rule.present_parts) > last_of([part])
     }
 
@@ -233,13 +233,12 @@ def _options_around(filters: list[str], *versions: Sequence[SourceRule]) -> list
     index, near = index_of(filters), beginnings_around(filters)
 
     def concerns(rule: SourceRule) -> bool:
-        return any(index.overlaps(part.filter) or index.overlaps(part.stored_filter) for part in rule.parts)
+        return any(index.overlaps(part.filter) or index.overlaps(part.stored_filter) for part in rule.parts_with_later)
 
-    found = []
-    for rules in versions:
-        candidates = [rule for rule in rules if rule.topic.startswith(near) or rule.node or rule.also or rule.series]
-        found.append(options_of(list(filter(concerns, candidates))))
-    return found
+    def may_concern(rule: SourceRule) -> bool:
+        return bool(rule.topic.startswith(near) or rule.node or rule.also or rule.series or rule.own_levels)
+
+    return [options_of([rule for rule in rules if may_concern(rule) and concerns(rule)]) for rules in versions]
 
 
 def _outcomes(messages: list[StoredMessage], settings: Settings, options: SourceOptions) -> dict[_Field, _Outcome]:
@@ -282,7 +281,7 @@ def _place_of(topic: str) -> str:
 
 def _rule_around(topic: str, changed: ChangedSources) -> tuple[SourceRule, Part]:
     """Return the changed source with the narrowest filter for a topic. The new version comes first."""
-    parts = [(rule, part) for rule in (*changed.after, *changed.before) for part in rule.parts]
+    parts = [(rule, part) for rule in (*changed.after, *changed.before) for part in rule.parts_with_later]
     return min((pair for pair in parts if matches(pair[1].filter, topic)), key=lambda pair: breadth_of(pair[1].filter))
 
 

@@ -15,6 +15,7 @@ from gateway.common.base.source_tags import breadth_of
 from gateway.common.base.topics import overlap
 from gateway.common.errors import UsageError
 from gateway.common.messages import message
+from gateway.common.settings.groups.counts import Count, table_of_count
 from gateway.common.settings.groups.source import SourceRule, table_of_part
 from gateway.common.settings.groups.source_parts import Part, rebased
 from gateway.common.settings.groups.source_tags import SourceTag, write_source_tags
@@ -38,6 +39,15 @@ def keys_of_parts(parts: Sequence[Part]) -> dict[str, Any]:
 
 def key_of_tags(tags: Sequence[SourceTag]) -> dict[str, Any]:
     return {"tags": tomlkit.string(write_source_tags(tags), multiline=True) if tags else None}
+
+
+def key_of_counts(counts: Sequence[Count]) -> dict[str, Any]:
+    tables = tomlkit.array().multiline(True)
+    for count in counts:
+        table = tomlkit.inline_table()
+        table.update(table_of_count(count))
+        tables.append(table)
+    return {"counts": tables if counts else None}
 
 
 def keys_of_own_topics(records: Records, source: SourceSummary) -> dict[str, Any]:
@@ -77,7 +87,7 @@ class Claim:
             series = [Part(own.stored_filter) for own in rule.present_parts if own.series]
             is_its_series = any(_is_same_device(part, own, rule) for own in series)
             if formers and not all(own.is_set_apart for own in formers) and not self._has_successor(rule):
-                raise self._refusal(part, record, "; its new device has not sent anything yet")
+                raise self.refusal(part, record, "; its new device has not sent anything yet")
             if formers:
                 released = {own.filter for own in formers if covers(part.filter, own.filter)}
                 self._released.setdefault(rule.name, (rule, set()))[1].update(released)
@@ -101,7 +111,12 @@ class Claim:
         return any(True for part in rule.present_parts for _ in self._records.sent_within(part.filter))
 
     def require_free(self, like: Sequence[Part] = ()) -> None:
-        """Raise UsageError if a new filter, or a new series, has topics of another added machine.
+        """Raise UsageError if a new filter, or a new series, has topics of another added machine."""
+        for owner, claimed in self.other_owners(like).items():
+            raise self.refusal(claimed, owner)
+
+    def other_owners(self, like: Sequence[Part] = ()) -> dict[Record, Part]:
+        """Return the other added machines that have topics of a new filter or a new series.
 
         ``like`` are the parts that are replaced or copied. Their hub and their group may have the new topics too.
         """
@@ -109,12 +124,16 @@ class Claim:
         known = {own for part in (rule.parts if rule else ()) for own in (part.filter, part.stored_filter)}
         known |= {own.stored_filter for own in like}
         senders = {sent.sender for own in like for sent in records.sent_within(own.filter)}
+        logins = {sent.login for own in like for sent in records.sent_within(own.filter)}
         hubs = {sender for sender in senders if sender.rule is None or sender.rule.parts[:1] != tuple(like[:1])}
+        hubs |= {device for login in logins if (device := records.of_login(login)) and device.rule is None}
+        found: dict[Record, Part] = {}
         for part in (part for part in self.parts if not part.is_former):
             for claimed in (Part(own) for own in dict.fromkeys((part.filter, part.stored_filter)) if own not in known):
                 for owner in self._owners_within(claimed, like):
                     if owner is not self._record and owner not in self._left and owner not in hubs:
-                        raise self._refusal(claimed, owner)
+                        found.setdefault(owner, claimed)
+        return found
 
     def _owners_within(self, part: Part, like: Sequence[Part]) -> Iterable[Record]:
         records = self._records
@@ -128,19 +147,12 @@ class Claim:
 
         declared = [owned for owned in records.owned_around(part.filter) if not owned.part.is_former]
         yield from (owned.owner for owned in declared if not is_around(owned) and not records.is_group(owned.owner))
-        for sent in records.sent_within(part.filter):
-            if sent.login and (device := records.of_login(sent.login)) and not device.input:
-                yield sent.sender if sent.sender.is_added else device
-            elif sent.login:
-                yield sent.sender
+        # A further client of a login is a machine of its own, which was not added.
+        yield from (sent.sender for sent in records.sent_within(part.filter) if sent.login and sent.sender.is_added)
 
-    def _refusal(self, part: Part, owner: Record, why: str = "") -> UsageError:
-        text = "{subject} belongs to the source {other}" + why
-        advice = "" if why else "; if that is the new device, first run forebay source retire {other}"
-        about = "node" if part.is_node else "topic"
-        return UsageError(
-            message("name_taken", text, about=about, advice=advice, subject=part.subject, other=owner.name)
-        )
+    def refusal(self, part: Part, owner: Record, why: str = "") -> UsageError:
+        text, about = "{subject} belongs to the source {other}" + why, "node" if part.is_node else "topic"
+        return UsageError(message("name_taken", text, about=about, subject=part.subject, other=owner.name))
 
     def inherit(self) -> list[SourceTag]:
         """Return the rows that wider tables apply to the parts, and give the parts the series of these tables."""
@@ -155,7 +167,7 @@ class Claim:
                     rebased(part.head, table.part.head, table.part.series) or part.head
                 )
             tags = table.owner.rule.table_of(table.part)[1]
-            for tag in sorted(tags, key=lambda tag: breadth_of(tag.topic) if tag.topic else (1, 0), reverse=True):
+            for tag in sorted(tags, key=lambda tag: breadth_of(tag.topic) if tag.topic else (1, 0, 0), reverse=True):
                 topics = (part.filter, part.stored_filter)
                 if not tag.topic and is_one_table:
                     rows[tag.address, ""] = tag

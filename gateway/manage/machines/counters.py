@@ -11,22 +11,25 @@ from gateway.broker.features.conversion.rules_in_force import place_of
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.net import history_flush
 from gateway.broker.services.series.last_rows import REACH_MS, data_topic
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import SPARKPLUG, is_of_source
 from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
 from gateway.common.settings.groups.source_tags import SourceTag, tag_set_of
+from gateway.common.settings.table import Settings
 from gateway.common.util.times import utc_ms
 from gateway.manage.editing.last_messages import last_messages
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.counter_names import is_named_like_counter, is_named_like_meter
 from gateway.manage.machines.device_moves import in_force
+from gateway.manage.machines.restarts import NEAR_ZERO, CountHistory, CountReading, Field, Restart
 
 RISES_MIN: Final = 5  # that show a value to be a counter, whatever its name is
 STEADY_MESSAGES_MAX: Final = 10_000  # of a node, in which the last change of a counter is looked for
 FIRST_MESSAGES_MAX: Final = 2000  # of a new device, in which its first count is looked for
-NEAR_ZERO: Final = Decimal("0.01")  # of the former count: a first count up to this was counted on the machine itself
+_FLUSH_S: Final = 5.0
 _MEASUREMENTS: Final = re.compile(r"power|volt|current|temp|pressure|humid|freq|rssi", re.IGNORECASE)
-_COUNTS: Final = re.compile(r"total|energy$|count|kwh|\bwh\b|consum|volume|m3|m³|parts|cycles", re.IGNORECASE)
 _TIMES: Final = re.compile(r"time|seq|\bts\b", re.IGNORECASE)
 
 
@@ -40,11 +43,19 @@ class Number(NamedTuple):
     values: list[int | float]
     only_in: str = ""  # the topic of the Sparkplug birth that has the last value, if no later message has one
     arrived: int = 0  # UTC ms of the last value
+    sent_on: str = ""  # the topic of its device; for Sparkplug that of the data
 
     @property
     def key(self) -> tuple[str, str]:
         """No two numbers of a device have the same."""
         return self.topic, self.address
+
+    @property
+    def field(self) -> Field:
+        return Field(self.sent_on, self.address)
+
+    def is_one_of(self, names: Collection[str]) -> bool:
+        return self.name in names or self.address in names
 
     @property
     def last_text(self) -> str:
@@ -61,8 +72,7 @@ class Number(NamedTuple):
 
     @property
     def is_named_like_counter(self) -> bool:
-        is_named = any(_COUNTS.search(text) for text in (self.name, self.address, self.unit))
-        return is_named and "power" not in self.name.lower()
+        return is_named_like_counter(self.name, self.address, self.unit)
 
 
 def last_numbers(gateway: Gateway, parts: Sequence[Part], counters: Collection[str] = ()) -> list[Number]:
@@ -74,7 +84,7 @@ def last_numbers(gateway: Gateway, parts: Sequence[Part], counters: Collection[s
     """
     messages = last_messages(gateway, gateway.settings, [part.filter for part in parts], ())
     numbers = _numbers_in(gateway, messages)
-    counts = [one for one in numbers.values() if one.is_named_like_counter or {one.name, one.address} & set(counters)]
+    counts = [one for one in numbers.values() if one.is_named_like_counter or one.is_one_of(counters)]
     for birth_topic in {count.only_in for count in counts} - {""}:
         birth = next(stored for stored in reversed(messages) if _topic_of(stored) == birth_topic)
         data = last_messages(gateway, gateway.settings, [data_topic(birth_topic)], (), STEADY_MESSAGES_MAX)
@@ -96,6 +106,7 @@ def _topic_of(stored: StoredMessage) -> str:
 
 def _numbers_in(gateway: Gateway, messages: Iterable[StoredMessage]) -> dict[tuple[str, str], Number]:
     rules_of, values = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored(), StoredValues()
+    today = gateway.settings.source_options  # a count must go on with today's name and scale
     found: dict[tuple[str, str], Number] = {}
     for stored in messages:
         topic = _topic_of(stored)
@@ -104,15 +115,51 @@ def _numbers_in(gateway: Gateway, messages: Iterable[StoredMessage]) -> dict[tup
         if series.startswith((FORMER, SPARKPLUG + FORMER)):
             continue
         birth_topic = "" if data_topic(topic) == topic else topic
-        for read, tagged in values.pairs(stored, topic, rules):
+        for read, tagged in values.pairs(stored, topic, rules._replace(tags=today.tags_for(topic) or rules.tags)):
             if isinstance(tagged.value, int | float) and not isinstance(tagged.value, bool):
                 known = found.get((series, read.name))
                 own = known.values if known is not None and known.name == tagged.name else []
                 own.append(tagged.value)
                 found[series, read.name] = Number(
-                    series, tagged.name, read.name, tagged.unit, own, birth_topic, stored.arrived
+                    series, tagged.name, read.name, tagged.unit, own, birth_topic, stored.arrived, data_topic(topic)
                 )
     return found
+
+
+def restarts_of(gateway: Gateway, parts: Sequence[Part], numbers: Sequence[Number]) -> list[Restart]:
+    """Return where these numbers of a device have begun again on the same topic, without being continued."""
+    if not numbers:
+        return []
+    latest = last_messages(gateway, gateway.settings, [part.filter for part in parts], ())
+    return CountHistory(gateway, gateway.settings).restarts([number.field for number in numbers], latest)
+
+
+def before_restart(settings: Settings, number: Number, restart: Restart) -> Number:
+    """Return a counter with the last value of its former meter, as today's tags store it."""
+    count, plc = float(restart.last.total), next((row for row in settings.input if row.topic == number.sent_on), None)
+    if plc is not None:
+        return number._replace(values=[plc.scaling_of(number.address).apply(count)])
+    tags = settings.source_options.tags_for(number.sent_on)
+    rule = None if tags is None else tags.rule_of(number.address)
+    return number._replace(values=[(rule and rule.scaled(count)) or count])
+
+
+def fallen_counters(
+    gateway: Gateway, settings: Settings, current: Sequence[StoredMessage], most: int
+) -> dict[Field, str]:
+    """Name the counters in these messages that have fallen to near zero in the last day, and usually only rise."""
+    history, options = CountHistory(gateway, settings), settings.source_options
+    latest: dict[Field, CountReading] = {}
+    names: dict[Field, str] = {}
+    for field, reading in history.readings_in(sorted(current, key=lambda stored: stored.arrived)):
+        tags = options.tags_for(field.topic)
+        rule = None if tags is None else tags.rule_of(field.address)
+        name, unit = (field.address, "") if rule is None else (rule.name, rule.unit)
+        if is_named_like_meter(name, field.address, unit) and (rule is None or rule.is_stored):
+            latest[field], names[field] = reading, name
+    if latest:
+        history_flush.flush(gateway.ask, _FLUSH_S)
+    return {restart.field: names[restart.field] for restart in history.unusual_restarts(latest, most)}
 
 
 def restarted_counters(gateway: Gateway, former: Sequence[Part], present: Sequence[Part]) -> list[str]:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import breadth_of
-from gateway.common.settings.groups.source_parts import Part, rebased
+from gateway.common.settings.groups.source_parts import Part, distance, rebased
 from gateway.common.settings.groups.source_tags import SourceTag
 from gateway.manage.draft import Example
 from gateway.manage.machines.own_filters import is_serial
@@ -31,6 +31,10 @@ class Move(NamedTuple):
         pairs = [(one, other) for one, other in zip(old, new, strict=True) if one != other]
         return "/".join(_moved_level(level, pairs) for level in head.split("/"))
 
+    def applied_to_level(self, level: str) -> str:
+        pairs = zip(reversed(self.old.split("/")), reversed(self.new.split("/")), strict=False)
+        return _moved_level(level, [(one, other) for one, other in pairs if one != other])
+
 
 def _moved_level(level: str, pairs: list[tuple[str, str]]) -> str:
     """Beside saw, that is saw-status. Beside tasmota_5C0003, it is also a MAC address that ends with 5C0003."""
@@ -47,6 +51,28 @@ def _moved_level(level: str, pairs: list[tuple[str, str]]) -> str:
     return level
 
 
+def fitted(typed: Part, parts: Sequence[Part]) -> Part:
+    """Give a typed filter the wildcards of the most similar part: +/new/# stands for tele/new/# beside tele/old/#."""
+    if typed.is_node or not parts:
+        return typed
+    new = typed.head.split("/")
+
+    def difference(old: list[str]) -> tuple[int, int]:
+        pairs = zip(old, new, strict=False)
+        return sum(one != other and "+" not in (one, other) for one, other in pairs), abs(len(old) - len(new))
+
+    old = min((part.head.split("/") for part in parts), key=difference)
+    levels = [one if "+" in (one, other) else other for one, other in zip(old, new, strict=False)]
+    return Part("/".join([*levels, *new[len(old) :]]) + typed.filter.removeprefix(typed.head))
+
+
+def levels_of_new_device(typed: Part, move: Move, own_levels: Sequence[str]) -> list[str]:
+    """Return the levels that name the new device. After a typed +, that is the one level in which it differs."""
+    levels = [move.applied_to_level(level) for level in own_levels]
+    is_told = "+" in typed.head.split("/") and len(move.new_levels()) == 1
+    return list(dict.fromkeys([*levels, *(move.new_levels() if is_told else ())]))
+
+
 def move_to(typed: Part, parts: Sequence[Part], has_topics_below: bool = False) -> Move:
     """Compare a filter or topic of the new device with the most similar part. Of equal parts, the first counts."""
 
@@ -56,6 +82,7 @@ def move_to(typed: Part, parts: Sequence[Part], has_topics_below: bool = False) 
 
     if typed.is_node:
         return Move(parts[0].head, typed.head)
+    typed = fitted(typed, parts)
     return _move_from(min(parts, key=difference), typed, has_topics_below, has_other_parts=len(parts) > 1)
 
 
@@ -108,6 +135,15 @@ def is_device_row(tag: SourceTag, parts: Sequence[Part]) -> bool:
         return "/" in tag.topic
     is_of_series = any(rebased(tag.topic, part.stored_head, "") is not None for part in parts if not part.is_former)
     return not is_of_series and any(rebased(tag.topic, part.head, "") is not None for part in parts if part.series)
+
+
+def series_topic_of(tag: SourceTag, parts: Sequence[Part]) -> str:
+    """Return the topic of the machine's series, or the Sparkplug device, for which a device has a row of its own."""
+    if parts[0].is_node:
+        return "/".join(tag.topic.split("/")[2:])
+    part = next(part for part in parts if part.series and rebased(tag.topic, part.head, "") is not None)
+    series = min((own.stored_head for own in parts if not own.is_former), key=lambda head: distance(head, part.head))
+    return rebased(tag.topic, part.head, series if part.is_former else part.series) or tag.topic
 
 
 def in_force(tags: Sequence[SourceTag], address: str, topic: str) -> SourceTag:

@@ -15,7 +15,7 @@ from gateway.common.base.source_tags import SPARKPLUG, breadth_of
 from gateway.common.base.topics import overlap
 from gateway.common.errors import UsageError
 from gateway.common.messages import message
-from gateway.common.settings.groups.source_parts import FILTERS_MAX, Part
+from gateway.common.settings.groups.source_parts import FILTERS_MAX, Part, with_later_parts
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.machines.former_names import is_several
 
@@ -77,6 +77,30 @@ def _below_device(topic: str, names: Iterable[list[str]]) -> str:
     levels = topic.split("/")
     naming = [at for at, level in enumerate(levels) if any(_is_named(words_of(level), name) for name in names)]
     return "/".join([*levels[: naming[-1] + 1], "#"]) if naming and naming[-1] < len(levels) - 1 else ""
+
+
+def naming_levels(records: Records, source: SourceSummary, parts: Sequence[Part]) -> list[str]:
+    """Return the levels that name a machine's device, so that its table can apply to its later topics."""
+    record = record_of(records, source)
+    if is_several(source) or (record is not None and records.is_group(record)):
+        return []
+    names = _names_of(source, record)
+    levels = dict.fromkeys(level for part in parts if not part.is_node for level in part.head.split("/"))
+    return free_levels(records, parts, [own for own in levels if any(_is_named(words_of(own), name) for name in names)])
+
+
+def free_levels(records: Records, parts: Sequence[Part], levels: Iterable[str]) -> list[str]:
+    """Keep the levels that widen the parts, but to no topic that another machine sends or has declared."""
+    senders = {sent.sender for part in parts for sent in records.sent_within(part.filter)}
+
+    def is_free(later: Part) -> bool:
+        declared = (own for own, _ in records.owned_around(later.filter) if covers(later.filter, own.filter))
+        foreign = (sent.topic for sent in records.sent_within(later.filter) if sent.sender not in senders)
+        known = [*(own.filter for own in declared if not own.is_former), *foreign]
+        return all(any(covers(part.filter, topic) for part in parts) for topic in known)
+
+    widened = {level: with_later_parts(parts, [level])[len(parts) :] for level in levels}
+    return [level for level, later in widened.items() if later and all(map(is_free, later))]
 
 
 def _is_named(level: list[str], name: list[str]) -> bool:

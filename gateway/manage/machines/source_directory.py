@@ -177,17 +177,14 @@ class _Directory:
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
         self._latest_clients: dict[str, KnownClient] = {}  # the one heard last, by the name of its source
         self._cut_off = set(facts["cut_off"])
-        for login in accounts.devices:
-            self._add_login(login, login, DEVICE)["has_account"] = True
-        for login in accounts.without_role:
-            self._add_login(login, login, DEVICE)
+        self._declared = settings.machines
+        self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
+        self._add_devices()
         for row in settings.input:
             source = self._add_login(row.user_name, row.name, INPUT)
             source["input"] = row.name
             self._claim(source, row.topic)
         self._claims = owners_of(settings, (), dict.fromkeys(accounts.devices, acl.DEVICE))
-        self._declared = settings.machines
-        self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
         self._by_declaration: dict[str, SourceSummary] = {}
         for rule in settings.source:
             if rule.has_topics or not rule.seen_as:
@@ -231,6 +228,17 @@ class _Directory:
     def _owners(self, topic: str) -> list[SourceSummary]:
         found = {id(source): source for filter, source in self._index.overlapping(topic) if acl.covers(filter, topic)}
         return list(found.values())
+
+    def _add_devices(self) -> None:
+        """The login of a replaced device is listed with its machine."""
+        with_account, successors = set(self._accounts.devices), {}
+        for login in (*self._accounts.devices, *self._accounts.without_role):
+            record = self._records.of_login(login)
+            if record is not None and record.login != login:
+                successors[login] = record.login
+            else:
+                self._add_login(login, login, DEVICE)["has_account"] = login in with_account
+        self._by_login |= {former: self._by_login[login] for former, login in successors.items()}
 
     def _add_login(self, login: str, name: str, kind: str) -> SourceSummary:
         known = self._known.get(login)

@@ -40,16 +40,16 @@ def has_taken_over(
     return is_online or (is_connected and utc_ms() - new_last < QUIET_MS)
 
 
-def _last_of(sent: Sent, seen: Mapping[str, Seen]) -> int:
+def last_of(sent: Sent, seen: Mapping[str, Seen]) -> int:
     """The records note a collected topic of a client that was not added only once for each connection."""
     return max(sent.times.last, seen[sent.topic].last if sent.topic in seen else 0)
 
 
 def sent_beside(records: Records, seen: Mapping[str, Seen], new: Sequence[Part], old: Sequence[Part]) -> list[Sent]:
     """Return the topics of the new device that began before the old device had stopped, and did not end long before."""
-    stopped = max((_last_of(one, seen) for part in old for one in records.sent_within(part.filter)), default=0)
+    stopped = max((last_of(one, seen) for part in old for one in records.sent_within(part.filter)), default=0)
     sent = (one for part in new for one in records.sent_within(part.filter))
-    return [one for one in sent if one.times.first + OVERLAP_MS < stopped < _last_of(one, seen) + QUIET_MS]
+    return [one for one in sent if one.times.first + OVERLAP_MS < stopped < last_of(one, seen) + QUIET_MS]
 
 
 def parts_of_old_device(records: Records, source: SourceSummary, typed: Part | None) -> list[Part]:
@@ -59,7 +59,7 @@ def parts_of_old_device(records: Records, source: SourceSummary, typed: Part | N
         return own_parts(records, source, topics)
     others = [topic for topic in topics if not overlap(topic, typed.filter) and not covers(f"{typed.head}/#", topic)]
     if not others or typed.is_node:
-        return own_parts(records, source, others)
+        return own_parts(records, source, others or topics)
     firsts = {sent.topic: sent.times.first for topic in others for sent in records.sent_within(topic)}
     oldest_first = sorted(others, key=lambda topic: firsts.get(topic, 0))
     move = move_to(typed, [Part(topic) for topic in oldest_first], len(others) < len(topics))
@@ -123,7 +123,7 @@ def likely_successor(records: Records, seen: Mapping[str, Seen], source: SourceS
         if _has_followed(new, own, seen)
     ]
     best = max(
-        candidates, key=lambda new: (new.sender is record, _last_of(new, seen), new.times.was_collected), default=None
+        candidates, key=lambda new: (new.sender is record, last_of(new, seen), new.times.was_collected), default=None
     )
     return "" if best is None else node_of(best.topic) or best.topic
 
@@ -143,7 +143,7 @@ def _has_followed(new: Sent, own: list[Sent], seen: Mapping[str, Seen]) -> bool:
         levels = Move(new.topic, old.topic).new_levels()
         of_old = [sent for sent in own if not levels.isdisjoint(sent.topic.split("/"))]
         is_other_client = new.sender is not old.sender or new.times.client != old.times.client
-        has_stopped = all(_last_of(sent, seen) <= new.times.first + OVERLAP_MS for sent in of_old)
+        has_stopped = all(last_of(sent, seen) <= new.times.first + OVERLAP_MS for sent in of_old)
         is_last_level = old.topic.rpartition("/")[0] == new.topic.rpartition("/")[0]
         if has_stopped and new.times.first > old.times.first and (is_other_client or not is_last_level):
             return True

@@ -27,9 +27,10 @@ def takeovers(gateway: Gateway, sources: Collection[str], since: int) -> dict[st
     for rule in gateway.settings.source:
         if rule.name not in sources and ALL_SOURCES not in sources:
             continue
-        formers = {part.filter for part in rule.parts if part.is_former}
-        formers |= {part.stored_filter for part in rule.present_parts if part.series}  # the series' first device
-        filters = {*formers, *(part.filter for part in rule.parts)}
+        parts = rule.parts_with_later
+        formers = {part.filter for part in parts if part.is_former}
+        formers |= {part.stored_filter for part in parts if part.series and not part.is_former}  # its first device
+        filters = {*formers, *(part.filter for part in parts)}
         given = {filter: _given_at(revisions, rule, filter) for filter in filters}
         for filter, given_at in given.items():
             if since < given_at.utc:
@@ -41,7 +42,7 @@ def takeovers(gateway: Gateway, sources: Collection[str], since: int) -> dict[st
 def _feeds(revisions: Revisions, rule: SourceRule, filter: str, digest: str) -> bool:
     """Tell whether a filter's values go into one of the machine's series with this table."""
     series = "" if digest == UNSET else revisions.texts.tag_set(filter, digest).series
-    return (series or head_of(filter)) in {part.stored_head for part in rule.present_parts}
+    return (series or head_of(filter)) in {part.stored_head for part in rule.parts_with_later if not part.is_former}
 
 
 def _timeline_of(revisions: Revisions, filter: str) -> Timeline:

@@ -16,15 +16,34 @@ from gateway.common.status.sources import ADDED, DEVICE, SourceSummary
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
-from gateway.manage.machines.device_moves import example_for, move_to, moved_parts, passed_on, with_topics_of
+from gateway.manage.machines.device_moves import (
+    example_for,
+    fitted,
+    levels_of_new_device,
+    move_to,
+    moved_parts,
+    passed_on,
+    with_topics_of,
+)
 from gateway.manage.machines.machine_rows import says_nothing
-from gateway.manage.machines.own_filters import own_parts, record_of
+from gateway.manage.machines.own_filters import free_levels, own_parts, record_of
 from gateway.manage.machines.source_directory import find_source
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.operation import operation
 
-_OWN_SOURCE_KEYS: Final = ("label", *LINKS, "topic", "node", "series", "also", "paused_until", "stop_polling")
-_OWN_INPUT_KEYS: Final = ("trust", "password")
+_OWN_SOURCE_KEYS: Final = (
+    "label",
+    *LINKS,
+    "topic",
+    "node",
+    "series",
+    "also",
+    "paused_until",
+    "stop_polling",
+    "former_logins",
+    "counts",
+)
+_OWN_INPUT_KEYS: Final = ("trust", "password", "counts")
 
 
 class Copied(TypedDict):
@@ -132,7 +151,9 @@ def _keys_of_device(
     else:
         tags = Claim(records, record, source["name"], parts).inherit()
     present = [part for part in parts if not part.is_former and part.is_node == typed.is_node]
-    moved = moved_parts(present, typed, move_to(typed, present)) if present and typed.head else {}
+    given, typed = typed, fitted(typed, present)
+    move = move_to(typed, present) if present and typed.head else None
+    moved = moved_parts(present, typed, move) if move else {}
     new = {old: Part(own.filter) for old, own in moved.items() if own.filter != old.filter}
     if not any(overlap(own.filter, typed.filter) or own.head.startswith(f"{typed.head}/") for own in new.values()):
         new = {present[0]: typed} if present else {}
@@ -143,11 +164,15 @@ def _keys_of_device(
             raise UsageError(message("name_taken", text, about=about, subject=part.subject, other=source["name"]))
     claim.require_free(present)
     claim.release(edit)
-    gateway.draft.examples += [example_for(old, moved[old]) for old in new if old in moved]
+    gateway.draft.examples += [
+        example_for(old, moved[old]) for old in new if old in moved and moved[old].filter == new[old].filter
+    ]
     if not typed.is_node:
         stored = {part.filter: part.stored_head for part in claim.parts}
         tags = with_topics_of(tags, {moved.get(old, old).stored_head: stored[own.filter] for old, own in new.items()})
     gateway.draft.notes += claim.notes
     if not (rule and rule.has_table) and not any(part.series for part in claim.parts) and tags == claim.inherit():
         tags = []  # it stays in the group whose table the original has
-    return keys_of_parts(claim.parts) | key_of_tags(tags)
+    levels = levels_of_new_device(given, move, rule.own_levels if rule else ()) if tags and move else []
+    levels = free_levels(records, claim.parts, levels)
+    return keys_of_parts(claim.parts) | key_of_tags(tags) | {"own_levels": levels or None}

@@ -25,7 +25,7 @@ from gateway.manage.editing.row_editor import INPUTS, SOURCES, ChangedRow, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines import input_probe
 from gateway.manage.machines.machine_rows import checked_group, says_nothing
-from gateway.manage.machines.source_lookup import look_up, read_titles, renamed_to
+from gateway.manage.machines.source_lookup import look_up, read_titles, require_free_name
 from gateway.manage.operation import operation
 from gateway.manage.tag_import.advice import without_options
 from gateway.manage.tag_import.answers import Answers
@@ -111,8 +111,7 @@ def add(gateway: Gateway, input: dict[str, Any], group: str = "") -> ChangedInpu
     """Add an input, which has the keys of an `[[input]]` table, to a `group`. The PLC need not be reachable."""
     row = _usable(gateway, input)
     edit = Edit(gateway).add(INPUTS, _for_file(input, row))
-    if renamed_to(gateway, row.name):
-        raise UsageError(message("name_taken", "{name}: source already exists", about="name", name=row.name))
+    require_free_name(gateway, row.name, row.topic)
     _refuse_doubts(row, None)
     if group:
         sources = gateway.settings.source

@@ -2,8 +2,9 @@
 
 import contextlib
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final, TypedDict, final
+from typing import TYPE_CHECKING, Any, Final, TypedDict, final
 
+from gateway.broker.machines.records import Record
 from gateway.broker.machines.sources import node_of, topics_text
 from gateway.broker.report.state import NEVER
 from gateway.broker.report.traffic import Run
@@ -15,31 +16,42 @@ from gateway.common.base.destinations import output_name
 from gateway.common.base.topics import overlap
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
-from gateway.common.settings.groups.source_parts import FORMER, Part, node_filter
+from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.groups.source_parts import FORMER, Part, distance, node_filter
 from gateway.common.settings.groups.source_tags import SourceTag, checked_source_tags
 from gateway.common.settings.plc.tag_table import TagError
-from gateway.common.status.sources import SourceSummary
+from gateway.common.status.sources import DEVICE, SourceSummary
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.safe_csv import utc_text
 from gateway.manage.delivery.destination_names import label_of
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines import swaps
-from gateway.manage.machines.claims import NAMED_MAX, Claim, filters_text, key_of_tags, keys_of_parts
-from gateway.manage.machines.device_moves import example_for, is_device_row, move_to, moved_parts, passed_on
+from gateway.manage.machines import merging, swaps
+from gateway.manage.machines.claims import NAMED_MAX, Claim, filters_text, key_of_counts, key_of_tags, keys_of_parts
+from gateway.manage.machines.device_moves import (
+    example_for,
+    fitted,
+    is_device_row,
+    levels_of_new_device,
+    move_to,
+    moved_parts,
+    passed_on,
+)
 from gateway.manage.machines.machine_rows import keys_of_first_topics, new_row, with_keys
-from gateway.manage.machines.own_filters import record_of
+from gateway.manage.machines.own_filters import free_levels, naming_levels, own_parts, record_of
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source, traffic_rows
 from gateway.manage.operation import operation
-from gateway.manage.operations import inputs, sources
+from gateway.manage.operations import source_changes, sources
 
 if TYPE_CHECKING:
     from gateway.manage.machines.counters import Number
+    from gateway.manage.machines.restarts import Restart
 
 COUNTERS_MAX: Final = 20  # that are offered
 _COUNT_IS_OPEN: Final = (
     "the former device still feeds the series, so its last count is not known. Continue the count after the swap"
 )
+_WITHOUT_OFFSET: Final = "The counts that the new device has sent since {} are stored without the offset."
 _UNDO_INSTEAD: Final = "If the last replacement was a mistake, undo that change first, and then replace the device."
 
 
@@ -61,18 +73,22 @@ class Replaced(TypedDict):
 class Outlook(TypedDict):
     topics: list[str]  # the filters or the node of its present device
     successor: str  # a topic or node that may be the new device's, or ""
+    added: str  # the name of the added device that may be the new one, or ""
     counters: list[Counter]
+    restarted: list[str]  # the names of the counters that have begun again on the same topic or address
 
 
 @operation("GET", "/sources/replace", ADMIN)
 def outlook(gateway: Gateway, name: str) -> Outlook:
-    """Return what a replacement of an MQTT device or a Sparkplug node would move, and who may be its successor."""
+    """Return what a replacement would move, who may be the successor, and which counts could go on."""
     source, records = require_source(read_overview(gateway)["sources"], name), read_records(gateway)
     rule, successor = (
         SOURCES.find(gateway.settings, source["declaration"] or ""),
         swaps.likely_successor(records, _seen(gateway), source),
     )
-    if rule is not None and rule.has_topics:
+    if source["input"]:
+        parts, successor = [Part(INPUTS.named(gateway.settings, source["input"]).topic)], ""
+    elif rule is not None and rule.has_topics:
         parts = rule.present_parts
     else:
         is_node = any(map(node_of, source["topics"]))
@@ -80,8 +96,24 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
         parts = swaps.parts_of_old_device(records, source, typed)
     if successor and parts and not parts[0].is_node:  # offer the filter for the whole device
         successor = moved_parts(parts, Part(successor), move_to(Part(successor), parts))[parts[0]].filter
-    counters = [_counter(number) for number in _counters_among(_last_numbers(gateway, parts))]
-    return {"topics": [part.subject for part in parts], "successor": successor, "counters": counters[:COUNTERS_MAX]}
+    numbers = _last_numbers(gateway, parts)
+    restarts = _restarts_among(gateway, parts, [number for number in numbers if number.is_named_like_counter])
+    counters = _offered(gateway, numbers, restarts) or _offered(gateway, _before_swap(gateway, rule) or numbers, [])
+    added = None if source["input"] else merging.refused_newcomer(gateway, records, source, parts)
+    return {
+        "topics": [part.subject for part in parts],
+        "successor": successor,
+        "added": added.name if added else "",
+        "counters": counters,
+        "restarted": [counter["name"] for counter in counters] if restarts else [],
+    }
+
+
+def _before_swap(gateway: Gateway, rule: SourceRule | None) -> "list[Number]":
+    """Return the numbers of the former device, while the count of its successor was not continued."""
+    if rule is None or any(is_device_row(tag, rule.parts) for tag in rule.tags):
+        return []
+    return _last_numbers(gateway, [part for part in rule.also if part.is_former and not part.is_set_apart])
 
 
 @operation("POST", "/sources/replace", ADMIN, edits=True)
@@ -93,51 +125,139 @@ def replace(
     address: str = "",
     fields: dict[str, str] | None = None,
     counters: list[str] | None = None,
+    added: str = "",
 ) -> Replaced:
-    """Continue a source's series with a new device, which has another `topic` filter, `node` or PLC `address`.
+    """Continue a source's series with a new device, which may have another `topic` filter, `node` or PLC `address`.
 
     One topic or filter of the new device is enough: the machine's other filters move likewise.
+    `added` names the new device if it was added as a source or has a login of its own. It is merged into this source.
     `fields` gives the new name of each field that the device now calls otherwise, by its former name.
     `counters` names the values that the new device counts from zero, and that are to continue from the former count.
     That count is known only after the swap, so until then a replacement leaves them out.
     """
-    if sum(map(bool, (topic, node, address))) > 1 or not (topic or node or address or fields or counters):
-        text = "{name}: expected one of {option[topic]}, {option[node]} and {option[address]}, or {option[fields]}"
+    if sum(map(bool, (topic, node, address))) > 1:
+        text = "{name}: expected only one of {option[topic]}, {option[node]} and {option[address]}"
         raise UsageError(message("exclusive_options", text, name=name))
     everyone = read_overview(gateway)["sources"]
     source = require_source(everyone, name)
+    successor = require_source(everyone, added) if added else None
+    if successor is not None and (successor is source or bool(successor["input"]) != bool(source["input"])):
+        text = "{added}: expected another source of the same kind as {name}"
+        raise UsageError(message("invalid_value", text, about="added", added=added, name=name))
     if source["input"]:
-        has_more = bool(topic or node or fields or counters)
-        return _replace_plc(gateway, source["name"], source["input"], address, has_more)
+        if topic or node or fields:
+            raise UsageError(
+                f"{name}: a PLC keeps its topic and its tags; give its new address, or edit a tag's address"
+            )
+        return _replace_plc(gateway, source, address, successor, counters or [])
     if address:
         raise UsageError(f"{name}: only a PLC has an address; give the new device's topic filter or node")
 
     typed = SOURCES.parsed({"name": "new", "topic": topic, "node": node}).parts[0] if topic or node else None
-    machine = _Machine(gateway, everyone, source, typed)
+    machine = _Machine(gateway, everyone, source, typed, successor)
     replaced = Replaced(name=source["name"], series="", notes=[], resends=[], counters=[])
-    if typed is not None and machine.move_to(typed):
-        _warn_of_obstacles(gateway, source, machine.moved)
+    if machine.move_to(typed):
+        _warn_of_obstacles(gateway, machine.source, machine.moved)
         _note_other_values(gateway, machine, replaced)
     elif fields:
         _note_earlier_fields(gateway, machine, fields, replaced)
-    if counters and machine.has_new_device():
-        parts = [*machine.parts, *swaps.implied_formers(machine.parts, read_records(gateway))]
-        machine.parts = [part.set_apart() if part.is_former else part for part in parts]
     if fields:
         machine.tags = _with_fields(machine.name, machine.tags, fields)
-    if counters and machine.is_before_swap:
+    names = counters or []
+    if not machine.moved and (names or not fields):
+        names = _continue_on_same_topics(gateway, machine, names, replaced)
+    if names or machine.moved:
+        _continue_on_new_topics(gateway, machine, names, replaced)
+    if machine.moved or machine.merged or fields or counters:
+        machine.save()
+    return replaced | {"series": machine.parts[0].stored_head}
+
+
+def _continue_on_same_topics(gateway: Gateway, machine: "_Machine", names: list[str], replaced: Replaced) -> list[str]:
+    """Continue the counts that have begun again on the present topics, and return the other names."""
+    present = [part for part in machine.parts if not part.is_former]
+    numbers = _last_numbers(gateway, present, names)
+    asked = [number for number in numbers if number.is_one_of(names)]
+    candidates = [number for number in numbers if number in asked or number.is_named_like_counter]
+    restarts = _restarts_among(gateway, present, candidates)
+    chosen = [restart for restart in restarts if any(number.field == restart.field for number in asked)]
+    machine.counts += [restart.as_count() for restart in chosen]
+    others = [number for number in numbers if number not in asked]
+    if restarts or not names:
+        replaced["counters"] = _offered(gateway, others, restarts)
+    _note_restarts(gateway, machine.name, [part.filter for part in present], asked, chosen, replaced)
+    continued = [number for number in asked if any(number.field == restart.field for restart in chosen)]
+    left = [name for name in names if not any(number.is_one_of([name]) for number in continued)]
+    has_former_device = any(part.series or part.is_former for part in machine.parts)
+    if left and machine.merged:  # the new login's messages are delivered only after this change
+        gateway.warn(f"The count of {', '.join(left)} is not continued yet: {_COUNT_IS_OPEN}.")
+        replaced["counters"] = _offered(gateway, numbers, [])
+        return []
+    if left and not has_former_device:
+        raise _no_restart(machine.name, left[0], asked)
+    return left
+
+
+def _continue_on_new_topics(gateway: Gateway, machine: "_Machine", names: list[str], replaced: Replaced) -> None:
+    if names and machine.has_new_device():
+        parts = [*machine.parts, *swaps.implied_formers(machine.parts, read_records(gateway))]
+        machine.parts = [part.set_apart() if part.is_former else part for part in parts]
+    if names and machine.is_before_swap:
         if not machine.moved:
             raise UsageError(f"{machine.name}: {_COUNT_IS_OPEN}")
-        gateway.warn(f"The count of {', '.join(counters)} is not continued yet: {_COUNT_IS_OPEN}.")
-        counters = None
-    if counters and machine.corrects_a_mistake:
+        gateway.warn(f"The count of {', '.join(names)} is not continued yet: {_COUNT_IS_OPEN}.")
+        names = []
+    if names and machine.corrects_a_mistake:
         raise UsageError(f"{machine.name}: that may be the count of another machine. {_UNDO_INSTEAD}")
-    if (counters or machine.moved) and not machine.corrects_a_mistake:
-        replaced["counters"] = _continue_counts(gateway, machine, counters or [])
-    if counters and not machine.moved:
+    if not machine.corrects_a_mistake:
+        replaced["counters"] = _continue_counts(gateway, machine, names)
+    if names and not machine.moved:
         _note_earlier_counts(gateway, machine, replaced)
-    machine.save()
-    return replaced | {"series": machine.parts[0].stored_head}
+
+
+def _no_restart(name: str, counter: str, asked: "list[Number]") -> UsageError:
+    text = "{name}: it has sent no number with the name {counter}"
+    if any(number.is_one_of([counter]) for number in asked):
+        text = (
+            "{name}: the count of {counter} has not fallen, or was continued already. Continue the count after the swap"
+        )
+    return UsageError(message("not_found", text, about="counters", name=name, counter=counter))
+
+
+def _restarts_among(gateway: Gateway, parts: list[Part], numbers: "list[Number]") -> "list[Restart]":
+    from gateway.manage.machines.counters import restarts_of  # it loads the Sparkplug decoder
+
+    return restarts_of(gateway, parts, numbers)
+
+
+def _offered(gateway: Gateway, numbers: "list[Number]", restarts: "list[Restart]") -> list[Counter]:
+    """Return the counters that have begun again, with their former counts. Before a swap, return all counters."""
+    if not restarts:
+        return [_counter(number) for number in _counters_among(numbers)][:COUNTERS_MAX]
+    from gateway.manage.machines.counters import before_restart
+
+    pairs = ((number, restart) for number in numbers for restart in restarts if number.field == restart.field)
+    return [_counter(before_restart(gateway.settings, *pair)) for pair in pairs][:COUNTERS_MAX]
+
+
+def _note_restarts(
+    gateway: Gateway,
+    name: str,
+    filters: list[str],
+    numbers: "list[Number]",
+    restarts: "list[Restart]",
+    replaced: Replaced,
+) -> None:
+    """Tell from where the counts go on, and offer to correct the rows since the swap."""
+    if not restarts:
+        return
+    gateway.draft.notes += [_going_on(counter) for counter in _offered(gateway, numbers, restarts)]
+    since = _in_seconds(min(restart.first.arrived for restart in restarts))
+    _offer_resends(gateway, name, filters, since, _WITHOUT_OFFSET.format(since), replaced, "To correct them")
+
+
+def _going_on(counter: Counter) -> str:
+    return f"The count of {counter['name']} goes on from {counter['last']}."
 
 
 @final
@@ -145,7 +265,12 @@ class _Machine:
     """The parts and tags of a machine while its device is being replaced."""
 
     def __init__(
-        self, gateway: Gateway, everyone: list[SourceSummary], source: SourceSummary, typed: Part | None
+        self,
+        gateway: Gateway,
+        everyone: list[SourceSummary],
+        source: SourceSummary,
+        typed: Part | None,
+        successor: SourceSummary | None,
     ) -> None:
         self._gateway, self._everyone, self._source = gateway, everyone, source
         self._records, self._edit = read_records(gateway), Edit(gateway)
@@ -154,6 +279,10 @@ class _Machine:
         self.name = rule.name if rule else new_row(gateway, source)["name"]
         self.parts = list(rule.parts) if rule else []
         self.tags = list(rule.tags) if rule else []
+        self.counts = list(rule.counts) if rule else []
+        self._own_levels = list(rule.own_levels) if rule else []
+        self.merged = record_of(self._records, successor) if successor else None  # the new device, if it was added
+        self._of_successor = own_parts(self._records, successor) if successor and successor["topics"] else []
         self.moved: dict[Part, Part] = {}  # the new device's version of each part that differs
         self.corrects_a_mistake = False  # the device that is being replaced seems to be on another machine
         self.parts = self.parts or swaps.parts_of_old_device(self._records, source, typed)
@@ -164,14 +293,27 @@ class _Machine:
         if rule is None or not rule.has_table:
             self._first = Claim(self._records, self._record, self.name, self.parts)
             self.tags, self.parts = self._first.inherit(), self._first.parts
+            self._own_levels = naming_levels(self._records, source, self.parts)
 
-    def move_to(self, typed: Part) -> bool:
+    @property
+    def source(self) -> SourceSummary:
+        """The machine, with the login of its new device."""
+        if self.merged is None or not self.merged.login:
+            return self._source
+        return self._source | {"login": self.merged.login, "kind": DEVICE}
+
+    def move_to(self, given: Part | None) -> bool:
         """Give the machine the topics of its new device. Tell whether any differs. Raises UsageError."""
+        present = [part for part in self.parts if not part.is_former]
+        if given is None and self._of_successor:
+            given = min(self._of_successor, key=lambda own: distance(own.head, present[0].head))
+        if given is None:
+            return self._stay(present)
+        typed = fitted(given, present)
         if typed.is_node != self.parts[0].is_node:
             expected = "a Sparkplug node" if self.parts[0].is_node else "a device with a topic filter"
             raise UsageError(f"{self.name}: only {expected} can continue its series")
         seen = _seen(self._gateway)
-        present = [part for part in self.parts if not part.is_former]
         move = move_to(typed, present, any(topic.startswith(f"{typed.head}/") for topic in seen))
         if self._rule is not None and self._rule.has_topics and not typed.is_node:
             further = swaps.undeclared_parts(self._records, self._source, self._rule, move)
@@ -181,9 +323,13 @@ class _Machine:
         self._require_same_form(typed, present[0], new)
         self.moved = {old: own for old, own in moved.items() if old.filter != own.filter}
         if not self.moved:
-            return False
+            return self._stay(present)
         claim = Claim(self._records, self._record, self.name, new)
-        claim.require_free(present)
+        owners = claim.other_owners(present)
+        self.merged = self.merged or merging.newcomer_among(self._records, seen, owners, present)
+        for owner, part in owners.items():
+            if owner is not self.merged:
+                raise claim.refusal(part, owner, "; if that is the new device, name it with {option[added]}")
         claim.release(self._edit)
         self._gateway.draft.notes += claim.notes
         self._warn_of_neighbours(present, seen, claim.is_reused)
@@ -196,7 +342,23 @@ class _Machine:
             self._gateway.draft.examples += [example_for(like, own) for like in likes]
         self.tags = [*passed_on(self.tags, self.parts), *(tag for tag in self.tags if is_device_row(tag, self.parts))]
         self.parts = [*new, *swaps.former_parts(self.parts, new, seen, self._records, is_taken_over)]
+        levels = free_levels(self._records, new, levels_of_new_device(given, move, self._own_levels))
+        in_use = {level for part in self.parts for level in part.head.split("/")}
+        self._own_levels = [level for level in dict.fromkeys([*levels, *self._own_levels]) if level in in_use]
         return True
+
+    def _stay(self, present: list[Part]) -> bool:
+        """The new device has the same topics, but it may have another login."""
+        records, own = self._records, self._record
+        if self.merged is None and own is not None and own.login:
+            senders = {sent.sender for part in present for sent in records.sent_within(part.filter)}
+            has_given_way = own not in senders and len(senders) == 1 and all(other.login for other in senders)
+            self.merged = (
+                senders.pop()
+                if has_given_way
+                else merging.refused_newcomer(self._gateway, records, self._source, present)
+            )
+        return False
 
     def has_new_device(self) -> bool:
         """Tell whether the present device has taken over from those that still feed the series."""
@@ -246,12 +408,31 @@ class _Machine:
         keys = keys_of_parts(self.parts)
         if self._rule is None or tuple(self.tags) != self._rule.tags:
             keys |= key_of_tags(self.tags)
+        if self.counts:
+            keys |= key_of_counts(self.counts)
+        keys["own_levels"] = self._own_levels or None
         if self._rule is None or not self._rule.has_topics:
             keys |= keys_of_first_topics(self._source)
         if self._first is not None:
             self._first.release(self._edit)
             self._gateway.draft.notes += self._first.notes
-        with_keys(self._edit, self._gateway, self._source, keys).save()
+        if self.merged is None:
+            with_keys(self._edit, self._gateway, self._source, keys).save()
+        else:
+            self._save_merged(self.merged, keys)
+
+    def _save_merged(self, merged: Record, keys: dict[str, Any]) -> None:
+        """The machine keeps its name, its tags and its settings, and gets the login of the new device."""
+        gateway, name = self._gateway, self._source["name"] if self._source["login"] else self.name
+        gateway.draft.notes.append(f"{merged.title} becomes the device of {name}, and is no longer listed by itself.")
+        if merged.rule is not None:
+            self._edit.remove(SOURCES, merged.rule.name)
+        if merged.login:
+            keys |= merging.keys_of_new_login(self._records, self._record, self.parts, merged.login)
+            source_changes.plan_name_of_login(gateway, merged.login, merged.name, name)
+        with_keys(self._edit, gateway, self.source, keys).save()
+        if merged.login:
+            source_changes.rename_login(gateway, merged.login, name)
 
 
 def _seen(gateway: Gateway) -> dict[str, Seen]:
@@ -290,7 +471,7 @@ def _continue_counts(gateway: Gateway, machine: _Machine, names: list[str]) -> l
     from gateway.manage.machines.counters import first_counts, offset_rows
 
     numbers = _last_numbers(gateway, [part for part in machine.parts if part.is_former], names)
-    asked = [number for number in numbers if {number.name, number.address} & set(names)]
+    asked = [number for number in numbers if number.is_one_of(names)]
     firsts = first_counts(gateway, [part for part in machine.parts if not part.is_former], asked)
     rows = {one.key: offset_rows(one, machine.parts, machine.tags, firsts.get(one.key, 0)) for one in numbers}
     for name in names:
@@ -301,7 +482,7 @@ def _continue_counts(gateway: Gateway, machine: _Machine, names: list[str]) -> l
         machine.tags = list({(tag.address, tag.topic): tag for tag in (*machine.tags, *chosen)}.values())
     draft = gateway.draft
     draft.examples = [one._replace(without=tuple(number.address for number in asked)) for one in draft.examples]
-    draft.notes += [f"The count of {number.name} goes on from {number.last_text}." for number in asked]
+    draft.notes += [_going_on(_counter(number)) for number in asked]
     others = [number for number in _counters_among(numbers) if number not in asked]
     return [_counter(number) for number in others if rows[number.key]][:COUNTERS_MAX]
 
@@ -327,7 +508,7 @@ def _note_earlier_counts(gateway: Gateway, machine: _Machine, replaced: Replaced
     """Tell of the counts that the new device has sent without the offset."""
     new = [part for part in machine.parts if not part.is_former]
     if since := _took_over_at(gateway, [part for part in machine.parts if part.is_former], new):
-        note = f"The counts that the new device has sent since {since} are stored without the offset."
+        note = _WITHOUT_OFFSET.format(since)
         filters = [part.filter for part in new]
         _offer_resends(gateway, machine.name, filters, since, note, replaced, "To correct them")
 
@@ -384,13 +565,44 @@ def _offer_resends(
     replaced["notes"].append(f"{note} {purpose}, run:" if databases else note)
 
 
-def _replace_plc(gateway: Gateway, name: str, input_name: str, address: str, has_more: bool) -> Replaced:
+def _replace_plc(
+    gateway: Gateway, source: SourceSummary, address: str, successor: SourceSummary | None, names: list[str]
+) -> Replaced:
     """Its series are named by its topic and its tags, which stay."""
-    if has_more:
-        raise UsageError(f"{name}: a PLC keeps its topic and its tags; give its new address, or edit a tag's address")
-    plc = INPUTS.named(gateway.settings, input_name)
-    inputs.set_.function(gateway, input_name, {"address": plc.address.completed(address)})
-    return Replaced(name=name, series=plc.topic, notes=[], resends=[], counters=[])
+    from gateway.manage.machines.plc_swap import PlcSwap, added_at  # it loads the Sparkplug decoder
+
+    edit, plc = Edit(gateway), INPUTS.named(gateway.settings, source["input"] or "")
+    merged = INPUTS.named(gateway.settings, successor["input"] or "") if successor else None
+    address = address or str((merged or plc).address)
+    new = INPUTS.parsed(edit.merged(INPUTS, plc.name, {"address": plc.address.completed(address)}))
+    merged = merged or added_at(gateway.settings.input, new)
+    swap = PlcSwap(gateway, source["name"], plc, new, merged, names)
+    asked = [number for number in swap.numbers if number.is_one_of(names)]
+    chosen = swap.restarts(asked)
+    for name in names:
+        if not any(number.field == restart.field for restart in chosen for number in asked if number.is_one_of([name])):
+            raise _no_restart(source["name"], name, asked)
+    for restart in chosen:
+        swap.continue_count(restart)
+
+    others = [number for number in swap.numbers if number not in asked]
+    fallen = [] if swap.is_moved else swap.restarts([number for number in others if number.is_named_like_counter])
+    counters = _offered(gateway, others, fallen) if fallen or swap.is_moved or not names else []
+    replaced = Replaced(name=source["name"], series=plc.topic, notes=[], resends=[], counters=counters)
+    if swap.is_moved:
+        gateway.draft.notes += [_going_on(_counter(number)) for number in asked]
+        gateway.draft.notes += [f"{counter_offer(counter)} Name it as a counter to do so." for counter in counters]
+    else:
+        _note_restarts(gateway, plc.name, [plc.topic], asked, chosen, replaced)
+    if merged is not None:
+        replaced["notes"].append(f"{merged.name} is removed. Its values until now stay under {merged.topic}.")
+        if machine := gateway.settings.machines.of_input(merged.name):
+            edit.remove(SOURCES, machine.source.name)
+        edit.remove(INPUTS, merged.name)
+    if changes := swap.changes():
+        gateway.draft.plc_rows = swap.preview()
+        edit.change(INPUTS, plc.name, changes).save()
+    return replaced
 
 
 def _with_fields(name: str, present: list[SourceTag], fields: dict[str, str]) -> list[SourceTag]:

@@ -48,7 +48,7 @@ from gateway.common.status.report import (
     GapRow,
     InterruptionRow,
 )
-from gateway.common.status.resend import ALL_SOURCES, Difference, Period, Resend, UnnamedRun, names_sources
+from gateway.common.status.resend import ALL_SOURCES, CountPeriod, Difference, Period, Resend, UnnamedRun, names_sources
 from gateway.manage import audit
 from gateway.manage.delivery.stored_report import query_of, read_stored
 from gateway.manage.gateway import Gateway
@@ -110,15 +110,23 @@ def _takeovers(gateway: Gateway, sources: list[str], since: int) -> dict[str, tu
     return dict(takeovers(gateway, sources, since))
 
 
+def _count_periods(gateway: Gateway, sources: list[str]) -> list[CountPeriod]:
+    from gateway.manage.machines.count_periods import count_periods  # it loads the Sparkplug decoder
+
+    return count_periods(gateway, sources)
+
+
 def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
     """Raises UsageError unless each source has a declaration, which is where its tags are."""
     if not names:
         return []
     declared = {ALL_SOURCES, *(rule.name for rule in gateway.settings.source if rule.has_topics)}
+    with_counts = {plc.name for plc in gateway.settings.input if plc.counts}
+    declared |= with_counts
     found = []
     for name in names:
-        if name not in declared and (source := look_up(gateway, name)) and source["declaration"]:
-            name = source["declaration"]
+        if name not in declared and (source := look_up(gateway, name)):
+            name = source["input"] if source["input"] in with_counts else source["declaration"] or name
         if name not in declared and not _is_given_up(gateway, name):
             text = "{name}: no source of this name has reading options or a tag table; a PLC's tags cannot be reread"
             raise UsageError(message("not_found", text, name=name))
@@ -209,6 +217,7 @@ def resend(
         correct_times=correct_times,
         reread=sources,
         takeovers=_takeovers(gateway, sources, parse_period(since, until)[0]) if sources else None,
+        count_periods=_count_periods(gateway, sources) if sources else None,
     )
     with _audited_if_interrupted(gateway, "resend.resend", destination=destination, since=since, until=until):
         return _result(gateway, _await_end(gateway, state), before)

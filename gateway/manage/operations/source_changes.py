@@ -23,7 +23,13 @@ from gateway.manage.machines.claims import keys_of_own_topics
 from gateway.manage.machines.former_names import beyond_name, is_several, machines_text, members_of
 from gateway.manage.machines.machine_rows import with_keys
 from gateway.manage.machines.source_directory import find_source
-from gateway.manage.machines.source_lookup import read_machines, read_overview, read_records, require_source
+from gateway.manage.machines.source_lookup import (
+    machines_on_login,
+    read_machines,
+    read_overview,
+    read_records,
+    require_source,
+)
 from gateway.manage.operation import operation
 from gateway.manage.operations import certificates, sources, users
 from gateway.manage.operations.report import await_commit
@@ -38,6 +44,7 @@ class Retired(Removals):
     declaration: str | None
     certificates: int  # that are revoked
     machines: list[str]  # if the name is a filter that stands for several
+    cut_off: list[str]  # the other machines that connect with its login
 
 
 @operation("POST", "/sources/rename", ADMIN, edits=True)
@@ -79,12 +86,14 @@ def plan_name(gateway: Gateway, source: SourceSummary, to: str) -> None:
     if find_source((other for other in others if other["kind"] in ADDED), to):
         raise UsageError(message("name_taken", "{name}: source already exists", about="to", name=to))
     if source["login"]:
-        gateway.ask(commands.alarms)  # fails before any change if the broker is not running
-    if source["login"] and to != source["name"]:
-        text = f"{source['name']}: source renamed to {to}"
-        gateway.draft.outside.append(
-            Difference(path=[SOURCE_NAME, source["login"]], before=source["name"], after=to, text=text)
-        )
+        plan_name_of_login(gateway, source["login"], source["name"], to)
+
+
+def plan_name_of_login(gateway: Gateway, login: str, name: str, to: str) -> None:
+    gateway.ask(commands.alarms)  # fails before any change if the broker is not running
+    if to != name:
+        text = f"{name}: source renamed to {to}"
+        gateway.draft.outside.append(Difference(path=[SOURCE_NAME, login], before=name, after=to, text=text))
 
 
 def rename_login(gateway: Gateway, login: str, to: str) -> None:
@@ -106,12 +115,16 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
     valid = sum(not row.revoked and 1000 * row.expires > utc_ms() for row in issued)
     members = members_of(source, everyone)
+    cut_off = machines_on_login(gateway, login) if login else []
+    former_logins = _former_logins(gateway, source)
     if warning := beyond_name(source, name):
         gateway.warn(warning)
     _record_retirement(gateway, source, members, login, dry_run)
     if not dry_run:
         if login:
             _remove_login(gateway, login, source["has_account"], valid > 0)
+        for former in former_logins:
+            _remove_login(gateway, former, False, any(row.name == former for row in issued_in(gateway.data_dir / "ca")))
         deadline = time.monotonic() + DRAIN_S
         while (removals := gateway.ask(commands.source_retire, **request))["waiting"] and time.monotonic() < deadline:
             time.sleep(0.5)
@@ -124,7 +137,17 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
         "declaration": source["declaration"],
         "certificates": valid,
         "machines": _names_of(members) if is_several(source) else [],
+        "cut_off": cut_off,
     }
+
+
+def _former_logins(gateway: Gateway, source: SourceSummary) -> list[str]:
+    """Return the logins of a machine's replaced devices, unless other machines use them."""
+    rule = SOURCES.find(gateway.settings, source["declaration"] or "")
+    if rule is None or not rule.former_logins:
+        return []
+    records = read_records(gateway)
+    return [login for login in rule.former_logins if records.of_login(login) is records.of_declaration(rule.name)]
 
 
 def _names_of(machines: list[SourceSummary]) -> list[str]:

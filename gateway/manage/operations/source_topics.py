@@ -1,6 +1,6 @@
 """Set the topic filters of a machine, to which its tags, series and reading options apply."""
 
-from typing import TypedDict
+from typing import Any, TypedDict
 
 from gateway.broker.machines.records import Records
 from gateway.common.auth.tokens import ADMIN
@@ -13,7 +13,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import Move
 from gateway.manage.machines.machine_rows import keys_of_first_topics, new_row, with_keys
-from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
+from gateway.manage.machines.own_filters import free_levels, naming_levels, own_parts, own_topics, record_of
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.machines.table_faults import intruders_of
 from gateway.manage.operation import operation
@@ -31,11 +31,7 @@ def show(gateway: Gateway, name: str) -> Topics:
     source, records = _device(gateway, name), read_records(gateway)
     record = record_of(records, source)
     present = [part.filter for part in record.rule.present_parts] if record and record.rule else []
-    try:
-        proposed = _proposed(records, source)
-    except UsageError:  # it has too many topics
-        proposed = present
-    return {"name": source["name"], "topics": present, "proposed": proposed}
+    return {"name": source["name"], "topics": present, "proposed": _proposed_if_few(records, source) or present}
 
 
 @operation("POST", "/sources/topics", ADMIN, edits=True)
@@ -55,9 +51,13 @@ def set_(gateway: Gateway, name: str, topics: list[str] | None = None) -> Topics
     claim = Claim(records, record, rule.name if rule else new_row(gateway, source)["name"], parts)
     if record is not None and not records.is_group(record):
         claim.require_free()
-    keys = {} if earlier else keys_of_first_topics(source)
+    keys: dict[str, Any] = {} if earlier else keys_of_first_topics(source)
     if not (rule and rule.has_table) and any(part.series for part in claim.parts):
         keys |= key_of_tags(claim.inherit())
+    # Filters that a person has chosen are all that the table applies to.
+    is_proposed = not topics or filters == _proposed_if_few(records, source)
+    levels = [*(rule.own_levels if rule else ()), *naming_levels(records, source, claim.parts)] if is_proposed else []
+    keys |= {"own_levels": free_levels(records, claim.parts, dict.fromkeys(levels)) or None}
     edit = Edit(gateway)
     claim.release(edit)
     gateway.draft.notes += claim.notes
@@ -70,6 +70,13 @@ def _device(gateway: Gateway, name: str) -> SourceSummary:
     if source["input"] or any(Part(topic).is_node for topic in source["topics"]):
         raise UsageError(f"{source['name']}: only an MQTT device has topic filters of its own")
     return source
+
+
+def _proposed_if_few(records: Records, source: SourceSummary) -> list[str]:
+    try:
+        return _proposed(records, source)
+    except UsageError:  # it has too many topics
+        return []
 
 
 def _proposed(records: Records, source: SourceSummary) -> list[str]:

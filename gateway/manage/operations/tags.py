@@ -145,6 +145,8 @@ def set_(
     for edited in tables:
         if edited.is_changed and isinstance(edited.table, PlcTable):
             plc_tags[edited.table.input_name] = edited.table.text_of(edited.rows)
+            if counts := edited.table.renamed_counts(edited.rows):
+                edit.change(INPUTS, edited.table.input_name, counts)
         elif edited.is_changed and isinstance(edited.table, DeviceTable):
             device_keys.append(edited.table.keys_for(edit, edited.rows))
     with_own_keys(edit, gateway, filter(None, device_keys))

@@ -86,6 +86,7 @@ def add(
         raise UsageError(f"{name}: the source with the login {login} has this name: expected that login or a new name")
     access = Access(gateway.settings.access_file)
     if name not in Passwords(gateway.settings.passwords).names() and name not in access.roles:
+        _require_no_plc(gateway, name)
         role = role or role_of_new_login(name, access, gateway.settings) or None
         added = _save_login(gateway, name, password, role, generate)
         if role == DEVICE:
@@ -101,6 +102,24 @@ def add(
             f"to change that role: forebay user role {argument(name)} {argument(role)}"
         )
     return _save_login(gateway, name, password, None, generate)
+
+
+def _require_no_plc(gateway: Gateway, name: str) -> None:
+    if gateway.settings.input:
+        from gateway.manage.machines.source_lookup import require_no_plc  # few commands need the report's modules
+
+        require_no_plc(gateway, name)
+
+
+@operation("GET", "/users/machines", ADMIN)
+def machines(gateway: Gateway, name: str) -> list[str]:
+    """Name the machines that share a device's login, and that its removal would cut off."""
+    from gateway.manage.machines.source_lookup import machines_on_login  # few commands need the report's modules
+
+    try:
+        return machines_on_login(gateway, _login_of(gateway, name))
+    except (NoAnswerError, RefusedError):  # that must not keep anybody from removing a user
+        return []
 
 
 def _tell_of_claimed_topics(gateway: Gateway, login: str) -> None:

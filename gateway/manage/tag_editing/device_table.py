@@ -17,7 +17,7 @@ from gateway.common.base.wording import first_few
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.problem import argument
 from gateway.common.settings.groups.source import name_for
-from gateway.common.settings.groups.source_parts import Part, distance, rebased
+from gateway.common.settings.groups.source_parts import Part, distance, rebased, with_later_parts
 from gateway.common.settings.groups.source_tags import (
     CellError,
     SourceTag,
@@ -33,9 +33,11 @@ from gateway.manage.editing.row_editor import Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines import machine_rows
 from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, keys_of_parts
-from gateway.manage.machines.device_moves import in_force, is_device_row
-from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
+from gateway.manage.machines.counter_names import is_named_like_counter
+from gateway.manage.machines.device_moves import in_force, is_device_row, series_topic_of
+from gateway.manage.machines.own_filters import naming_levels, own_parts, own_topics, record_of
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
+from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.sent_values import SentValues, sent_values
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
 
@@ -67,10 +69,13 @@ class DeviceTable:
         self._claim: Claim | None = None  # of its first table
         if rule is not None and rule.has_table:
             self._parts, stored = list(rule.parts), list(rule.tags)
+            self._own_levels = list(rule.own_levels)
         else:
             parts = list(rule.parts) if rule is not None and rule.has_topics else _first_parts(records, source)
             self._claim = Claim(records, self._record, rule.name if rule else name_for(self.name, ()), parts)
             stored, self._parts = self._claim.inherit(), self._claim.parts
+            self._own_levels = naming_levels(records, source, self._parts)
+        self._with_later = with_later_parts(self._parts, self._own_levels)
         self._stored = {(tag.address, tag.topic): tag for tag in stored}
         self._stored_by_address: dict[str, list[SourceTag]] = _by_address(stored)
         self._wholes: set[str] = set()  # the addresses of the values that have parts
@@ -80,7 +85,7 @@ class DeviceTable:
     @property
     def parts_in_use(self) -> list[Part]:
         """The narrowest first."""
-        parts = (part for part in self._parts if not part.is_set_apart)
+        parts = (part for part in self._with_later if not part.is_set_apart)
         return sorted(parts, key=lambda part: breadth_of(part.filter))
 
     def take_values(self, known: SentValues) -> None:
@@ -117,7 +122,7 @@ class DeviceTable:
         outside = [
             topic
             for topic in own_topics(records, self._source)
-            if not any(overlap(part.filter, topic) for part in self._parts) and not records.table_around(topic)
+            if not any(overlap(part.filter, topic) for part in self._with_later) and not records.table_around(topic)
         ]
         if outside:
             yield (
@@ -127,7 +132,7 @@ class DeviceTable:
 
     def _narrower_table(self, topic: str) -> str:
         """Name the other source whose table applies to one of these topics, or return ""."""
-        own = min(breadth_of(part.filter) for part in self._parts if covers(part.filter, topic))
+        own = min(breadth_of(part.filter) for part in self._with_later if covers(part.filter, topic))
         for part, owner in self._records.owned_around(topic):
             has_table = owner is not self._record and owner.rule is not None and owner.rule.has_table
             if has_table and not part.is_former and covers(part.filter, topic) and breadth_of(part.filter) < own:
@@ -293,6 +298,7 @@ class DeviceTable:
             for key, row in tags.items()
             if row.is_changed or (row.is_loaded and key not in kept)
         }
+        edited = {key: self._with_count_rescaled(kept.get(key), tag) for key, tag in edited.items()}
         edited = self._following(kept, edited) | edited
         by_address = _by_address(list((kept | edited).values()))
         needless = {key for key, tag in edited.items() if tag == _inherited(*key, by_address)}
@@ -306,15 +312,28 @@ class DeviceTable:
         claim = Claim(self._records, self._record, self.name, self._parts)
         return not any(part.series for part in self._parts) and bool(claim.inherit())
 
+    def _with_count_rescaled(self, before: SourceTag | None, tag: SourceTag) -> SourceTag:
+        """The offset of a counter is a count, so it follows the scale unless it was edited too."""
+        is_count = is_device_row(tag, self._parts) or is_named_like_counter(tag.name, tag.address, tag.unit)
+        if before is None or not is_count or tag.offset != before.offset:
+            return tag
+        return tag._replace(offset=rescaled_offset(before.offset, before.scale, tag.scale))
+
     def _following(self, kept: _Rows, edited: _Rows) -> _Rows:
         """A row with the offset of one device follows the machine's row in each cell that they have shared."""
         found: _Rows = {}
+        of_machine = {key: tag for key, tag in (kept | edited).items() if not is_device_row(tag, self._parts)}
+        stored = [tag for tag in self._stored.values() if not is_device_row(tag, self._parts)]
         for key, own in kept.items():
             if is_device_row(own, self._parts):
-                for tag in (tag for tag in edited.values() if tag.address == own.address and not tag.topic):
-                    before = self._stored.get((tag.address, "")) or SourceTag(tag.address, tag.address)
-                    cells = (new if old == cell else cell for cell, old, new in zip(own, before, tag, strict=True))
-                    found[key] = SourceTag(*cells)
+                topic = series_topic_of(own, self._parts)
+                before, tag = (in_force(rows, own.address, topic) for rows in (stored, list(of_machine.values())))
+                cells = (new if old == cell else cell for cell, old, new in zip(own, before, tag, strict=True))
+                following = SourceTag(*cells)._replace(topic=own.topic)
+                if following.scale != own.scale:
+                    following = following._replace(offset=rescaled_offset(own.offset, own.scale, following.scale))
+                if following != own:
+                    found[key] = following
         return found
 
     def keys_for(self, edit: Edit, rows: list[Row]) -> machine_rows.MachineKeys | None:
@@ -336,11 +355,11 @@ class DeviceTable:
         if self._claim is not None:
             self._claim.release(edit)
             notes += self._claim.notes
-            keys |= keys_of_parts(self._parts)
+            keys |= keys_of_parts(self._parts) | {"own_levels": self._own_levels or None}
         if self._claim is not None and (self._rule is None or not self._rule.has_topics):
             self._claim.require_free([Part(topic) for topic in self._source["topics"]])
             keys |= machine_rows.keys_of_first_topics(self._source)
-            if exact := [part for part in self._parts if part.head == part.filter]:
+            if exact := [part for part in self._parts if part.head == part.filter and not self._own_levels]:
                 notes.append(f"The tags of {self.name} apply to exactly {filters_text(exact)}, and to no topic beside.")
         return machine_rows.MachineKeys(self._source, keys)
 

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, final
+from typing import Any, Final, final
 
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.intervals import interval_of
@@ -18,9 +18,12 @@ from gateway.common.settings.plc.tag_table import (
 from gateway.manage.editing.row_editor import INPUTS, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.live_values import earlier_messages
+from gateway.manage.machines.claims import key_of_counts
+from gateway.manage.machines.counter_names import is_named_like_counter
 from gateway.manage.machines.input_probe import poll_estimate
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
+from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
 from gateway.manage.tag_import.account import NOTE, Imported
 from gateway.manage.tag_import.advice import ELSEWHERE, names_option, without_options
@@ -122,11 +125,25 @@ class PlcTable:
             return without_options(str(error))
         return ""
 
+    def renamed_counts(self, rows: list[Row]) -> dict[str, Any]:
+        """Return the key that keeps the counts of former meters with their tags, or none if it stays."""
+        names = {row.key: row.cells["name"] for row in rows}
+        counts = [count._replace(field=names[count.field]) for count in self._row.counts if count.field in names]
+        return {} if tuple(counts) == self._row.counts else key_of_counts(counts)
+
     def text_of(self, rows: list[Row]) -> str:
-        tags = [Tag(**row.cells) for row in rows]
+        tags = list(map(_with_count_rescaled, rows))
         if len(tags) > len(self.tags) and (estimate := poll_estimate(str(self._row.address), tags)):
             self.notes.append(estimate)
         return write_table(tags)
+
+
+def _with_count_rescaled(row: Row) -> Tag:
+    """The offset of a counter is a count, so it follows the scale unless it was edited too."""
+    tag = Tag(**row.cells)
+    if not row.key or tag.offset != row.before["offset"] or not is_named_like_counter(tag.name, "", tag.unit):
+        return tag
+    return tag._replace(offset=rescaled_offset(tag.offset, row.before["scale"], tag.scale))
 
 
 def cells_in_use(tags: Sequence[Tag], headed: Sequence[str | None] = ()) -> list[Cells]:

@@ -7,6 +7,7 @@ from gateway.common.auth.policy import ADMIN, VIEWER
 from gateway.common.base.acl import APPLICATION, DEVICE, OPERATOR, SPARKPLUG_HOST
 from gateway.manage.operations import collectors, line_gateways, users
 from gateway.manage.operations.users import AddedUser
+from gateway.manage.wording.login_text import cut_off_text
 from gateway.web.forms import removal
 from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError, filled
 from gateway.web.forms.form import Content, Form, Job, Note, Printed, Table, link, row_named
@@ -70,6 +71,8 @@ def _changes(job: Job) -> Values:
 async def _loses(job: Job) -> Content:
     await _user(job)
     notes = [Note(f"{job.name} can then no longer log in.")]
+    if machines := await job.run(users.machines, name=job.name):
+        notes.append(Note(cut_off_text(job.name, machines), bad=True))
     if any(row["name"] == job.name for row in await job.run(collectors.list_)):
         instead = link("Remove the destination instead", "/collectors/remove", name=job.name)
         notes.append(Note("This is a destination's account. Nothing is queued for it afterwards.", True, instead))

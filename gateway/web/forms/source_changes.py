@@ -7,6 +7,7 @@ from gateway.common.base.destinations import refused_queue_of_sender
 from gateway.common.base.wording import first_few
 from gateway.common.util.units import count
 from gateway.manage.operations import inputs, replacement, senders, sessions, source_changes, source_topics, sources
+from gateway.manage.wording.login_text import cut_off_text
 from gateway.web.forms.fields import CHOICE, LINES, NUMBER, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Table, link, row_named
 from gateway.web.forms.resend_offers import as_note, resend_link
@@ -16,6 +17,7 @@ _KINDS: Final = (("topic", "An MQTT device"), ("node", "A Sparkplug node"), ("ad
 _BY_MQTT: Final = "kind=topic|node"
 _TOPICS_NAMED: Final = 5
 _ONE_TOPIC: Final = "Such as meters/SN2002/#. One topic is enough: its others move likewise. Empty if it stays."
+_ADDED: Final = "A source or a login. It is merged into this machine."
 _COUNTERS: Final = "One name on each line. After the swap, the count goes on from the former device's last value."
 
 
@@ -45,19 +47,29 @@ async def _present_device(job: Job) -> Content:
     source = await job.run(sources.show, name=job.name)
     values: Values = {key: job.query.get(key) or None for key in ("former", "new")}
     values |= {"counters": [job.query["counters"]] if job.query.get("counters") else None}
-    if source["input"]:
-        address = row_named(await job.run(inputs.list_), source["input"], "input")["address"]
-        return Content([Note(f"Its present address is {address}.")], values=values | {"kind": "address"})
     outlook = await job.run(replacement.outlook, name=job.name)
-    kind, present = "node" if any(map(node_of, source["topics"])) else "topic", outlook["topics"]
+    if source["input"]:
+        kind, present = "address", [row_named(await job.run(inputs.list_), source["input"], "input")["address"]]
+    else:
+        kind, present = "node" if any(map(node_of, source["topics"])) else "topic", outlook["topics"]
     verb = " is" if len(present) == 1 else "s are"
     notes = [Note(f"Its present {kind}{verb} {first_few(present, _TOPICS_NAMED)}.")] if present else []
     if successor := outlook["successor"]:
         notes.append(Note(f"A similar device has begun to send. If that is the new device, enter {successor}"))
-    if counters := [f"{counter['name']} ({counter['last']} on {counter['topic']})" for counter in outlook["counters"]]:
-        listed = first_few(counters, _TOPICS_NAMED)
+    if outlook["added"]:
+        notes.append(
+            Note(f"The login {outlook['added']} is refused on its topics. It is entered below as the new device.")
+        )
+    counters = [f"{counter['name']} ({counter['last']} on {counter['topic']})" for counter in outlook["counters"]]
+    listed = first_few(counters, _TOPICS_NAMED)
+    if outlook["restarted"]:
+        notes.append(
+            Note(f"These counts have begun again, and are entered below to go on from where they were: {listed}.")
+        )
+    elif counters:
         notes.append(Note(f"Another meter has another count. To continue a count, enter its name below: {listed}."))
-    return Content(notes, values=values | {"kind": kind})
+    values["counters"] = outlook["restarted"] or values["counters"]
+    return Content(notes, values=values | {"kind": kind, "added": outlook["added"] or None})
 
 
 async def _replaced(_: Job, replaced: replacement.Replaced) -> Content:
@@ -78,7 +90,7 @@ def _replacement(job: Job) -> Values:
     if bool(former) != bool(new):
         raise FieldError("new" if former else "former", "expected both names of the field")
     arguments = {"name": job.name, kind: job.given[kind] or "", "fields": {former: new} if former else None}
-    return arguments | {"counters": job.given["counters"] or None}
+    return arguments | {"counters": job.given["counters"] or None, "added": job.given["added"] or ""}
 
 
 async def _topics(job: Job) -> Content:
@@ -93,6 +105,8 @@ async def _loses(job: Job) -> Content:
     planned = await job.run(source_changes.retire, name=job.name, dry_run=True)
     parts = source_changes.retired_parts(planned)
     notes = [Note(f"This deletes its {'; '.join(parts)}.", bad=True)] if parts else []
+    if planned["cut_off"]:
+        notes.append(Note(cut_off_text(planned["login"] or "", planned["cut_off"]), bad=True))
     if planned["input"]:
         row = await job.run(inputs.show, name=planned["input"])
         notes.append(Note(f"{row['address']} is then no longer read, and its {row['tags']} tags are deleted.", True))
@@ -154,10 +168,11 @@ FORMS: Final = (
             Field("kind", "The new device is", CHOICE, preset="topic", options=_KINDS),
             Field("topic", "Its topic filter", hint=_ONE_TOPIC, when="kind=topic"),
             Field("node", "Its Sparkplug node", hint="GROUP/NODE. Empty if it stays.", when="kind=node"),
-            Field("address", "Its address", hint="Such as modbus://10.0.0.6", when="kind=address"),
+            Field("address", "Its address", hint="Such as modbus://10.0.0.6. Empty if it stays.", when="kind=address"),
+            Field("added", "Its name, if you have added it", hint=_ADDED),
             Field("former", "Former name of a renamed field", hint="Such as ai1", when=_BY_MQTT, aka=("fields",)),
             Field("new", "New name of that field", hint="Such as analog1", when=_BY_MQTT),
-            Field("counters", "Counters to continue", LINES, _COUNTERS, when=_BY_MQTT),
+            Field("counters", "Counters to continue", LINES, _COUNTERS),
         ),
         arguments=_replacement,
         button="Continue the series",

@@ -53,6 +53,8 @@ def _lacks_destination(source: SourceSummary, row: Row) -> bool:
 
 def _expect_link(source: SourceSummary) -> str:
     """A machine with several topics is declared by its name, from which the gateway finds its filters."""
+    if source["declaration"]:
+        return link("/sources/expect", selection=selection_text([source["name"]]))
     if len(source["topics"]) != 1:
         return link("/sources/add", name=source["name"])
     [topic], name = source["topics"], {"name": source["name"]} if source["login"] else {}

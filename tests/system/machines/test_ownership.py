@@ -1,7 +1,6 @@
 """One name for each machine, replacements, and the tables that reach another machine. Time is virtual."""
 
 import itertools
-import json
 import time
 
 import pytest
@@ -10,6 +9,7 @@ from gateway.broker.services.series import last_rows, service
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
 from tests.support.sparkplug import spb_bytes as spb
+from tests.system.machines.steps import add, follow, reasons, send, values
 
 PRESSURE = 'tags = "name,address,scale\\nPressure,ai1,0.01"\n'
 
@@ -19,20 +19,6 @@ def plant(tmp_path):
     life.make_new(tmp_path)
     with Plant(tmp_path, "db") as made:
         yield made
-
-
-def add(plant, *logins):
-    for login in logins:
-        plant.run(f"user add {login} --role device --generate")
-
-
-def send(plant, login, topic, client_id="", leaves=True, **fields):
-    wire = plant.gateway.wire(client_id or login, user=login)
-    wire.publish_done(topic, json.dumps(fields).encode())
-    if leaves:
-        wire.disconnect()
-    time.sleep(6)
-    return wire
 
 
 def declare_as_earlier_release(plant, text):
@@ -45,21 +31,8 @@ def wide_table(login, tags=PRESSURE):
     return f'[[source]]\nname = "{login}"\nlogin = "{login}"\ntopic = "plant/#"\nsilence = "never"\n{tags}'
 
 
-def values(plant, series, name):
-    return [value for source, _, value in plant.tables["db"].values(name) if source == series]
-
-
-def reasons(plant, code):
-    return [one for one in plant.gateway.json("status")["health"]["reasons"] if one["code"] == code]
-
-
 def findings(plant, code):
     return [one for one in plant.gateway.json("doctor")["findings"] if one["code"] == code]
-
-
-def follow(plant, step):
-    for command in step.split("forebay ")[1:]:
-        plant.run(command.partition(";")[0].removesuffix(", then "), None)
 
 
 def test_list_alarms_and_report_have_one_name(plant):
@@ -121,14 +94,14 @@ def test_doctor_corrects_a_table_that_is_never_applied(plant):
     assert values(plant, "plant/data/press", "Pressure") == [4] and not findings(plant, "table_never_applied")
 
 
-def test_new_topic_beside_the_filters_is_stored_as_sent_and_offered(plant):
+def test_new_topic_that_does_not_name_the_machine_is_stored_as_sent_and_offered(plant):
     add(plant, "press")
     send(plant, "press", "plant/data/press", ai1=400)
     plant.run("source tags press --set ai1,scale=0.01")
-    send(plant, "press", "plant/more/press", ai1=500)
+    send(plant, "press", "plant/more/peak", ai1=500)
     assert "forebay source topics press" in plant.run("source tags press").err
     assert "ai1 500 -> ai1 5" in plant.run("source topics press").out
-    assert values(plant, "plant/more/press", "ai1") == [500, 5]
+    assert values(plant, "plant/more/peak", "ai1") == [500, 5]
 
 
 def test_former_device_that_sends_after_its_successor_is_stored_apart(plant):

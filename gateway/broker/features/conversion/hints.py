@@ -80,7 +80,7 @@ def decide_hints(
     if len(ends_in(message.props)) > 0 or is_decoded_topic(core, message):  # the gateway's own values
         return None
     arrival = _SharedArrival(core, route, message, core.limits.source_options.for_topic(route.name, options))
-    arrival.login = login
+    arrival.login = "" if login in core.limits.owners.successors else login  # it continues the former login's series
     arrival.is_retained = message.retain
     arrival.is_will = is_will
     arrival.awaits_clock = core.arrivals.unset.waits_until != 0

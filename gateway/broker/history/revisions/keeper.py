@@ -1,12 +1,13 @@
 """Keep the revisions in the broker: record each change of the settings and each correction, and store them."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, final
 
 from gateway.broker.features.revision_port import RevisionPort
 from gateway.broker.history.revisions.revisions import NOBODY, Correction, Revisions
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.table import Settings
+from gateway.common.status.resend import CountPeriod
 from gateway.common.util.log import Log
 from gateway.common.util.safe_csv import utc_text
 
@@ -37,26 +38,36 @@ class RevisionKeeper:
         if self._save() and (had_past or self._port.past.end_offset > 0):
             self._port.commit(now)
 
-    def correct(self, receiver: str, topic: str, reread: Collection[str], first: LogPosition, end: LogPosition) -> None:
+    def correct(
+        self,
+        receiver: str,
+        topic: str,
+        reread: Collection[str],
+        first: LogPosition,
+        end: LogPosition,
+        periods: Sequence[CountPeriod] = (),
+    ) -> None:
         """Record that a destination gets a topic's messages from ``first`` to ``end`` by today's reading options, and
         by today's tags if its source is in ``reread``. Call this before the copies are queued, and ``save`` later.
         """
         past = self._port.past
-        for correction in self._corrections_for(receiver, topic, tuple(reread)):
+        for correction in self._corrections_for(receiver, topic, tuple(reread), periods):
             until = end if correction.end is None else LogPosition(*map(min, end, correction.end))
             since = LogPosition(*map(max, first, correction.start))
             if correction.timeline.assign(correction.digest, since, until):
                 self._is_corrected = True
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)
 
-    def _corrections_for(self, receiver: str, topic: str, reread: tuple[str, ...]) -> list[Correction]:
+    def _corrections_for(
+        self, receiver: str, topic: str, reread: tuple[str, ...], periods: Sequence[CountPeriod]
+    ) -> list[Correction]:
         found = self._corrections.get((receiver, topic, reread))
         if found is None:
             # A destination that is added later begins with the corrected tags.
-            for_later = [one for one in self.revisions.corrections(NOBODY, reread) if one.is_of_tags]
+            for_later = [one for one in self.revisions.corrections(NOBODY, reread, periods) if one.is_of_tags]
             found = [
                 correction
-                for correction in (*self.revisions.corrections(receiver, reread), *for_later)
+                for correction in (*self.revisions.corrections(receiver, reread, periods), *for_later)
                 if correction.concerns(topic)
             ]
             if len(self._corrections) >= _TOPICS_CACHED:
@@ -66,6 +77,7 @@ class RevisionKeeper:
 
     def save(self) -> None:
         """Store the corrections with the next commit."""
+        self._corrections.clear()  # the next resend may have other periods
         if self._is_corrected:
             self.revisions.keep_within_limits()
             self._save()

@@ -1,12 +1,13 @@
 """The books of all destinations of values: take in the settings, look a message up, and correct the past."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import pairwise
 from typing import Final, NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules, RulesOf
 from gateway.broker.history.revisions.book import Book, unpack_book
+from gateway.broker.history.revisions.count_periods import tables_by_period
 from gateway.broker.history.revisions.takeovers import with_formers_apart
 from gateway.broker.history.revisions.texts import Texts
 from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
@@ -17,7 +18,7 @@ from gateway.common.base.source_tags import head_of, is_of_source, series_filter
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
 from gateway.common.settings.table import Settings
-from gateway.common.status.resend import ALL_SOURCES, names_sources
+from gateway.common.status.resend import ALL_SOURCES, CountPeriod, names_sources
 from gateway.common.util.filter_index import beginning_of, index_of
 
 ROW_PREFIX: Final = "revision "
@@ -217,18 +218,28 @@ class Revisions:
 
     # Corrections
 
-    def corrections(self, receiver: str, reread: Collection[str]) -> list[Correction]:
+    def corrections(
+        self, receiver: str, reread: Collection[str], periods: Sequence[CountPeriod] = ()
+    ) -> list[Correction]:
         """List the timelines that a resend with today's reading options, and the tags of ``reread``, would change.
 
         A resend of some sources changes no timeline that also decides the rows of other sources.
         ``reread`` may also have the filter of an undone replacement, which gets its own series back.
         """
-        changed = [correction for correction in self._corrections(receiver) if correction.timeline.changes]
+        changed = []
+        for whole in self._corrections(receiver):
+            pieces = list(self._by_period(whole, periods)) if whole.is_of_tags else [whole]
+            changed += pieces if whole.timeline.changes or len(pieces) > 1 else []
         if names_sources(reread):
             tags = self.books[receiver].tags if receiver in self.books else {}
             undone = [Correction(own, "", True, tags[own], UNSET) for own in self.given_up(reread) if own in tags]
             return [*(correction for correction in changed if correction.source in reread), *undone]
         return [correction for correction in changed if not correction.is_of_tags or ALL_SOURCES in reread]
+
+    def _by_period(self, whole: Correction, periods: Sequence[CountPeriod]) -> Iterator[Correction]:
+        for first, end, digest in tables_by_period(self.texts, whole.filter, whole.digest, periods):
+            until = LogPosition(*map(min, end, whole.end)) if end and whole.end else end or whole.end
+            yield whole._replace(digest=digest, start=LogPosition(*map(max, first, whole.start)), end=until)
 
     def filters_of(self, sources: Collection[str]) -> list[str]:
         """Return the topic filters of these sources, and of the devices that they have replaced."""

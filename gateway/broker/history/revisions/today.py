@@ -3,6 +3,7 @@
 from typing import NamedTuple, final
 
 from gateway.broker.history.revisions.texts import Texts
+from gateway.broker.history.revisions.timeline import UNSET
 from gateway.common.base.destinations import uplink_id
 from gateway.common.base.source_tags import head_of
 from gateway.common.base.topics import matches, without_share
@@ -37,7 +38,7 @@ class Today:
         self._by_series: dict[str, str] = {}  # the present filters that have one
         options: dict[str, Options] = {}
         for row in settings.source:
-            for part in row.parts:  # several sources may have one filter
+            for part in row.parts_with_later:  # several sources may have one filter
                 filter = part.filter
                 self.names.setdefault(filter, row.name)
                 self._rows.setdefault(filter, row)
@@ -48,6 +49,10 @@ class Today:
                     self.set_apart.add(filter)
                 elif part.series and not part.is_former:
                     self._by_series.setdefault(part.series, filter)
+        for plc in (plc for plc in settings.input if plc.counts):  # a resend can add the counts that its rows lack
+            self.names.setdefault(plc.topic, plc.name)
+            self.filters.setdefault(plc.name, []).append(plc.topic)
+            self.tags.setdefault(plc.topic, UNSET)
         self.options = {filter: texts.add_options(given) for filter, given in options.items()}
 
     def digests(self) -> set[str]:

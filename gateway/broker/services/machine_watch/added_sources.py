@@ -125,6 +125,10 @@ class AddedSources:
             self._records = Records(self._declared, self.known, names=names)
         return self._records
 
+    def present_records(self) -> Records:
+        """``records`` may not know yet that clients have come to share a login, since that takes no new topic."""
+        return Records(self._declared, self.known)
+
     def is_ignored(self, rule: SourceRule) -> bool:
         """Tell whether nobody needs a declared source, as after the rename of an ignored machine."""
         if rule.silence or rule.name.startswith(USER_PREFIX):  # it is expected to send, or is an input

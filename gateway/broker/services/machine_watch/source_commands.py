@@ -29,7 +29,7 @@ def answer(
     if name == commands.source_facts:
         return _facts(context, added, alarms())
     if name == commands.source_topics:
-        return owned_topics(added.records(), _texts(request, "filters"))
+        return owned_topics(added.present_records(), _texts(request, "filters"))
     if context.turn.router.port(OutcomePort).store_fails():
         raise CommandError("the disk cannot be written: forebay status shows why")
     login = _text(request, "user")

@@ -51,7 +51,8 @@ class Rereading:
             self._runs += 1
         run.add(stored, is_in_period)
         takeovers = [LogPosition(*at) for own, at in state.get("takeovers", {}).items() if is_of_source(own, topic)]
-        self._keeper.correct(receiver, topic, state.get("reread", ()), max([run.first, *takeovers]), run.end)
+        first, periods = max([run.first, *takeovers]), state.get("count_periods", ())
+        self._keeper.correct(receiver, topic, state.get("reread", ()), first, run.end, periods)
 
     def skip(self) -> None:
         """Leave a message of the period as it is."""

@@ -74,6 +74,34 @@ def rebased(topic: str, head: str, new_head: str) -> str | None:
     return "/".join(new_levels + levels[len(own) :])
 
 
+def later_part(part: Part, own_levels: Sequence[str]) -> Part | None:
+    """Return the part for the further topics that a device's own level names, such as plant/+/press/#.
+
+    A level with a digit stays, since it is a place such as line4. So does the first of several levels before the
+    device's, which keeps the filter narrower than that of the whole plant.
+    """
+    head, series = part.head.split("/"), part.stored_head.split("/")
+    naming = [at for at, level in enumerate(head) if level in own_levels]
+    prefix = len(series) - len(head)  # such as former/
+    if part.is_node or not naming or prefix < 0:
+        return None
+    own = naming[-1]
+    head, series = head[: own + 1], series[: prefix + own + 1]
+    for at in range(0 if own == 1 else 1, own):
+        if head[at] == series[prefix + at] and not any(map(str.isdigit, head[at])):
+            head[at] = series[prefix + at] = "+"
+    if head.count("+") != series.count("+"):
+        return None
+    return Part("/".join([*head, "#"]), is_former=part.is_former).stored_as("/".join(series))
+
+
+def with_later_parts(parts: Sequence[Part], own_levels: Sequence[str]) -> tuple[Part, ...]:
+    found = {part.filter: part for part in parts}
+    for later in filter(None, (later_part(part, own_levels) for part in parts if own_levels)):
+        found.setdefault(later.filter, later)
+    return tuple(found.values())
+
+
 def distance(head: str, other: str) -> int:
     """Count the levels in which two heads differ."""
     return sum(one != two for one, two in zip_longest(head.split("/"), other.split("/")))

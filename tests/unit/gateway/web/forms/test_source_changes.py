@@ -13,7 +13,10 @@ def site_with_meter(successor="", counters=()):
     replaced = {"name": "meter", "series": "m/SN1", "notes": ["To add them, run:"], "resends": [RESEND]}
     return Site(
         (sources.show, meter),
-        (replacement.outlook, {"topics": ["m/SN2/#"], "successor": successor, "counters": counters}),
+        (
+            replacement.outlook,
+            {"topics": ["m/SN2/#"], "successor": successor, "counters": counters, "added": "", "restarted": []},
+        ),
         (replacement.replace, replaced | {"counters": counters}),
     )
 

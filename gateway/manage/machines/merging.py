@@ -1,0 +1,58 @@
+"""Merge a new device that was added as a machine of its own into the machine whose device it replaces."""
+
+import contextlib
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from gateway.broker.machines.identity import OVERLAP_MS
+from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.sources import ANY
+from gateway.broker.report.traffic_summary import Seen
+from gateway.common.base.topics import overlap
+from gateway.common.control import commands
+from gateway.common.errors import NoBrokerError
+from gateway.common.settings.groups.source import FORMER_LOGINS_MAX
+from gateway.common.settings.groups.source_parts import Part
+from gateway.common.status.sources import SourceSummary
+from gateway.manage.gateway import Gateway
+from gateway.manage.machines.swaps import last_of
+
+
+def newcomer_among(
+    records: Records, seen: Mapping[str, Seen], others: Iterable[Record], old: Sequence[Part]
+) -> Record | None:
+    """Return the only other machine, if it has begun to send when the old device had stopped. A neighbour has not."""
+    if len(candidates := set(others)) != 1:
+        return None
+    other = candidates.pop()
+    if other.input or (other.rule is not None and len(other.rule.parts) > len(other.rule.present_parts)):
+        return None
+    firsts = [sent.times.first for sent in records.sent_within(ANY) if sent.sender is other]
+    of_old = [sent for part in old for sent in records.sent_within(part.filter) if sent.sender is not other]
+    stopped = max((last_of(sent, seen) for sent in of_old), default=0)
+    began = min((sent.times.first for sent in of_old), default=0)
+    return other if firsts and began < min(firsts) and stopped <= min(firsts) + OVERLAP_MS else None
+
+
+def refused_newcomer(gateway: Gateway, records: Records, source: SourceSummary, parts: Sequence[Part]) -> Record | None:
+    """Return the only login that has sent nothing but refused messages on the topics of a machine that is off."""
+    if any(client["connected"] for client in source["clients"]):
+        return None
+    refused: list[Record | None] = []
+    with contextlib.suppress(NoBrokerError):
+        refused = [
+            records.of_login(sender["login"])
+            for sender in gateway.ask(commands.foreign_senders)
+            if sender["messages"] and any(overlap(claim, part.filter) for claim in sender["claims"] for part in parts)
+        ]
+    found = [record for record in refused if record is not None and not record.clients and record.rule is None]
+    return found[0] if len(found) == 1 else None
+
+
+def keys_of_new_login(records: Records, record: Record | None, parts: Sequence[Part], login: str) -> dict[str, Any]:
+    """Return the keys that give a machine another login. The old device may go on with its login until the swap."""
+    formers = [sent.login for part in parts for sent in records.sent_within(part.filter)]
+    if record is not None:
+        formers = [record.login, *formers, *(record.rule.former_logins if record.rule else ())]
+    existing = [own for own in dict.fromkeys(formers) if own != login and records.of_login(own) is not None]
+    return {"login": login, "seen_as": None, "former_logins": existing[:FORMER_LOGINS_MAX] or None}
