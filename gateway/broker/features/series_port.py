@@ -30,7 +30,7 @@ class SeriesPort:
         self._core = core
 
     def current_messages(self, filters: list[str], is_wanted: Callable[[str], bool]) -> list[Message]:
-        """Return what the broker has of some sources without the history: samples, retained messages and births."""
+        """Return what the broker has of its own sources without the history: samples, retained messages and births."""
         core = self._core
         found: list[Message] = []
         for filter in filters:
@@ -46,7 +46,8 @@ class SeriesPort:
             if source.births and is_wanted(source.topic):
                 birth = source.births[-1]
                 found.append(_kept(source.topic, birth.payload, birth.offset, birth.ingested_utc, False))
-        return found
+        lines = conversion_of(core).line_series
+        return [message for message in found if not lines.is_read_by_lines(message.topic.decode(errors="replace"))]
 
     def retained_since(self, topic: str) -> int:
         """Return the arrival of a topic's retained message in UTC ms, or 0."""

@@ -123,6 +123,13 @@ class LineSeries:
         senders = self.by_source.get(source_of(topic))
         return senders is None or len(senders.sends_rules) > 1
 
+    def is_read_by_lines(self, topic: str) -> bool:
+        """Tell whether only lines send on a topic's source, and none of this gateway's tags applies to it."""
+        senders = self.by_source.get(source_of(topic))
+        if senders is None or senders.has_local or len(senders.earlier) == 1:
+            return False
+        return len(senders.sends_rules) > 0 and all(senders.sends_rules.values())
+
     def note_local(self, topic: str) -> None:
         senders = self.by_source.get(source_of(topic))
         if senders is not None:

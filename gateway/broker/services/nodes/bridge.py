@@ -42,7 +42,7 @@ class Bridge:
         self.notes = self.observer.load(found, alive_ms)
         for key, seen in self.observer.nodes.items():
             port.restore_clients(key, seen.born_by)
-            if recorder is not None and seen.away is not None:
+            if recorder is not None and seen.away is not None and not seen.is_of_line:
                 recorder.node_away(key, seen.away.since)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
@@ -60,7 +60,7 @@ class Bridge:
 
     def _is_away(self, node: Node, since: int) -> None:
         self.observer.away_without_birth(node, since)
-        if self._recorder is not None:
+        if self._recorder is not None and not self.observer.is_of_line(node.key):
             self._recorder.node_away(node.key, since)
 
     def _clock_stepped(self, step: Step) -> None:
@@ -79,6 +79,7 @@ class Bridge:
     def run(self, now: int) -> None:
         """Handle the core's node events and store the changes. Called after each event-loop iteration."""
         for event in self._port.take_events():
+            is_of_line = self.observer.is_of_line(event.node.key)
             if event.kind == FORGOTTEN:
                 self.observer.forget(event.node.key)
                 self._port.state_port.keep(KEY + event.node.key, None, now)
@@ -88,7 +89,7 @@ class Bridge:
             self.observer.event(event)
             if is_new_connection:
                 self.upgrades.connected(event.node, now)
-            if self._recorder is not None:
+            if self._recorder is not None and (event.kind == BORN or not is_of_line):
                 self._recorder.node_event(event)
             self._rebirths.event(event, now)
         if self.observer.changed:
@@ -162,7 +163,8 @@ class Bridge:
         return {key: node.is_online() for key, node in self._all_nodes().items()}
 
     def owing_births(self, now: int) -> list[str]:
-        return owing_births(self._port.nodes(), self._port.state_port.utc_ms(now))
+        own = (node for node in self._port.nodes() if not self.observer.is_of_line(node.key))
+        return owing_births(own, self._port.state_port.utc_ms(now))
 
     def _all_nodes(self) -> dict[str, Node]:
         found = {node.key: node for node in self._port.nodes() if node.sources and self.observer.has_seen(node)}

@@ -10,7 +10,18 @@ from typing import Final, NamedTuple, cast, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS
 from gateway.broker.core.model.session import Connection, full_connection
-from gateway.broker.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, NodeTopic
+from gateway.broker.core.model.sparkplug_nodes import (
+    BORN,
+    COMMAND,
+    DIED,
+    EARLY,
+    LEFT,
+    NBIRTH,
+    TYPES,
+    Event,
+    Node,
+    NodeTopic,
+)
 from gateway.broker.services.nodes.birth_facts import read_birth
 from gateway.broker.services.nodes.facts import LossWindow, NodeFacts
 from gateway.common.status.sparkplug import NodeFactsRow, NodeIdentity, NodeRow, OpenLoss
@@ -49,6 +60,7 @@ class Observed:
         self.gap: tuple[int, int, int] | None = None
         self.refutable: LossWindow | None = None  # of its last absence at QoS 1, which a backlog may still cover
         self.backlog_messages = 0  # ``Node.backlog_messages`` when it last left
+        self.is_of_line = False  # it comes through an admitted line, which reports its absences and faults itself
         self.client_ids: set[str] = set()
         self.born_by: list[str] = []  # the last client ids that sent its NBIRTH, the latest last
         self.state_topics: list[str] = []  # that it subscribed to before its birth: those of its primary host
@@ -66,6 +78,7 @@ class Observed:
             "away": self.away,
             "gap": self.gap,
             "born_by": self.born_by,
+            "is_of_line": self.is_of_line,
         }
         return json.dumps(row, ensure_ascii=False, separators=(",", ":")).encode()
 
@@ -110,6 +123,7 @@ class Observer:
                     found.away = Absence(max(0, alive_ms - RESTART_MARGIN_MS), "restart")
                     self.changed.add(found.facts.node)
                 found.born_by = [str(client_id) for client_id in row.get("born_by", ())]
+                found.is_of_line = bool(row.get("is_of_line"))
                 counts = {device: dict(types) for device, types in row["counts"].items()}
             except (ValueError, TypeError, KeyError, AttributeError):
                 bad.append(f"ignoring invalid stored state of Sparkplug node {key[len(KEY) :]}")
@@ -127,6 +141,9 @@ class Observer:
             found = self.nodes[key] = Observed(key)
         return found
 
+    def is_of_line(self, key: str) -> bool:
+        return key in self.nodes and self.nodes[key].is_of_line
+
     def forget(self, key: str) -> None:
         """Forget a node that the core has evicted."""
         self.nodes.pop(key, None)
@@ -134,6 +151,8 @@ class Observer:
 
     def event(self, event: Event) -> None:
         """Handle a node event from the core."""
+        if event.kind in (BORN, EARLY) and event.connection is not None:
+            self.of(event.node.key).is_of_line = event.connection.stamping.takes_rules
         if event.kind == BORN:
             self._born(event)
         elif event.kind == LEFT:
@@ -203,7 +222,7 @@ class Observer:
 
     def unbuffered(self, nodes: Iterable[Node]) -> list[str]:
         """Return those of the nodes that are connected, and are not known to keep their data while offline."""
-        connected = [node for node in nodes if node.is_online() and not node.mapped]
+        connected = [node for node in nodes if node.is_online() and not node.mapped and not self.is_of_line(node.key)]
         return [node.key for node in connected if not _has_buffer(self.refresh(node))]
 
     def _forget_evidence(self, node: Node) -> None:

@@ -63,7 +63,8 @@ class QosUpgrades:
         is_retrying = facts.upgrade is not None and facts.upgrade_attempts <= ATTEMPTS_MAX
         _include(self._agreed, facts.node, facts.upgrade is not None)
         _include(self._at_qos1, facts.node, bool(facts.data_qos()))
-        _include(self._lowered, facts.node, facts.has_fallen() and not is_retrying)
+        is_own = not self._observer.is_of_line(facts.node)
+        _include(self._lowered, facts.node, facts.has_fallen() and is_own and not is_retrying)
 
     def forget(self, key: str) -> None:
         for keys in (self._agreed, self._at_qos1, self._lowered, self._awaiting_connection):
