@@ -27,6 +27,7 @@ from gateway.common.base.destinations import (
     output_id,
     output_name,
     uplink_id,
+    uplink_name,
 )
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
@@ -99,7 +100,7 @@ def preview(
     first, last = parse_period(since, until)
     receiver = gateway.ask(commands.resend_receiver, destination=destination)
     sources = _declared_names(gateway, reread or [])
-    if not (receiver and sources):
+    if receiver is None or not sources:
         return []
     return differences(gateway, receiver, first, last, sources, topic_selection(gateway, "#"))
 
@@ -204,7 +205,7 @@ def resend(
     today's reading options and tags. Later repairs keep the correction.
     """
     sources = _declared_names(gateway, reread or [])
-    if names_sources(sources) and not gateway.ask(commands.resend_receiver, destination=destination):
+    if names_sources(sources) and gateway.ask(commands.resend_receiver, destination=destination) is None:
         raise UsageError(f"{destination} gets the original messages, to which no tags apply")
     before = read_stored(gateway)  # the copies do not fill what is lost later
     _require_clear_name(gateway, destination)
@@ -319,6 +320,8 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
             del state["kept_since"]
         else:
             state["not_stored"].insert(0, {"from": state["from"], "to": min(kept_since, state["to"])})
+    if not all(map(output_name, state["queues"])):  # an uplink's messages are kept only for other reasons
+        holes = state["not_stored"]
     # The log has no trace of a message that it never took, but the report has.
     state["gaps"] = [
         gap
@@ -340,9 +343,13 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
 
 
 def _causes_outside_log(gateway: Gateway, state: Resend, stored: Stored) -> tuple[str, ...]:
-    """While an output is removed, the history keeps its messages, unless a destination takes them without a queue."""
+    """The history tells what it has kept of the time for which an output or an uplink was removed.
+
+    That does not hold if a destination has taken the messages without a queue.
+    """
+    are_declared = all(output_name(queue) or uplink_name(queue) for queue in state["queues"])
     was_undeclared = has_undeclared(stored_destinations(stored.rows).values(), state["from"])
-    if queues_qos0(gateway.settings) and not was_undeclared and all(map(output_name, state["queues"])):
+    if queues_qos0(gateway.settings) and not was_undeclared and are_declared:
         return tuple(cause for cause in OUTSIDE_LOG if cause != REMOVED)
     return OUTSIDE_LOG
 

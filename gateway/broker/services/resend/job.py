@@ -361,7 +361,7 @@ class Job:
         return at == 0 or arrived > earlier[at - 1][1]
 
     def _reread(self, target: Target, stored: StoredMessage, topic: str, will_be_sent: bool = True) -> None:
-        if self._rereading is None or not (receiver := self._port.receiver_at(target)):
+        if self._rereading is None or (receiver := self._port.revisions_at(target)) is None:
             return
         if will_be_sent:
             self._rereading.take(receiver, topic, stored)
