@@ -109,7 +109,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "facts",
         "gateway.broker.services.facts.service:Facts",
         lambda settings: False,
-        commands=(commands.output_facts,),
+        commands=(commands.output_facts, commands.line_machines),
         in_status=False,
     ),
     Registration(
@@ -191,6 +191,7 @@ class Services:
         context.rows = {key: data for key, data in rows if key.startswith(prefixes)}
         context.service = lambda name: self._load(self._table[name])
         context.service_status = self.status_of
+        context.reconfigure = lambda: self.configure(self._settings)
         internal = [session.client_id for session in context.turn.router.all_sessions() if session.policy.internal]
         self._left_state = {
             entry.name

@@ -21,6 +21,7 @@ AUTO_WINDOW: Final = -1  # as ``Uplink.window``: as wide as the remote broker al
 STATUS: Final = "status"
 HEARTBEAT: Final = "heartbeat"
 HEARTBEAT_PREFIX: Final = "forebay/heartbeat/"  # of its usual topic, to which the uplink also subscribes
+_PREFIXED_HEARTBEAT: Final = "/" + HEARTBEAT_PREFIX
 STATE_TOPIC: Final = "forebay-state-topic"  # a user property of CONNECT: the topic of the heartbeat, or of the status
 # A line's summary is this user property of an empty message on the heartbeat topic. An empty message makes no row at a
 # central gateway that does not know the property.
@@ -29,6 +30,11 @@ SUMMARY_BYTES_MAX: Final = 1024
 # A message with only this user property has a line's facts. The value is its number in the round, from 0.
 FACTS: Final = b"forebay-facts"
 COMPLETE_SUFFIX: Final = b" complete"  # follows the number if the message says up to when the line has delivered all
+
+RELAYED_PREFIX: Final = b":"  # ends that value with the name of a line behind the sender, if they are that line's facts
+# User properties of the CONNACK for an admitted line; see ``Admission``.
+VALUES_ASKED_AT: Final = "forebay-values-asked-at"
+HOST_TOPIC: Final = "forebay-host-topic"
 
 # kinds of events
 CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag
@@ -122,6 +128,7 @@ class Uplink:
         self.dead_queue: bool = True  # without a topic, keep dead letters in a private queue; False = drop them
         self.stamp: Stamp = NO_STAMP  # how the remote gets arrival times
         self.trusts_time: bool = False  # keep the arrival times that the remote sends
+        self.node_rules: list[Rule] = []  # those of the ``rules`` that take the place of its Sparkplug replay
 
     @property
     def client_id(self) -> str:
@@ -171,6 +178,14 @@ class Login:
 
 
 @final
+class Admission(NamedTuple):
+    """What a central gateway tells a line that it has admitted."""
+
+    values_asked_at: str  # changes when one of its destinations needs the line's current values
+    host_topic: str  # the STATE topic of the primary host to which it replays the nodes, or ""
+
+
+@final
 class Event:
     def __init__(self, login: Login, kind: str, code: int = 0, text: str = "") -> None:
         self.login = login  # identifies the connection
@@ -180,6 +195,8 @@ class Event:
         self.text = text
         self.present: bool = False
         self.expiry_s: int = -1  # CONNECTED: the session expiry that the remote imposes, -1 = as requested
+        self.is_gateway: bool = False  # CONNECTED: the remote is a Forebay
+        self.admission: Admission | None = None  # CONNECTED: it has admitted this gateway
         self.data: bytes = b""
         self.blamed: bool = False  # LOST: the core is looking for the cause, and paces the attempts itself
         self.moved: bool = False  # LOST: the remote accepted messages on that connection
@@ -258,3 +275,8 @@ def rule_for(rules: list[Rule], topic: str, outwards: bool) -> Rule | None:
         elif rule.direction != OUT and topic.startswith(rule.remote) and matches(rule.there, topic):
             return rule
     return None
+
+
+def is_heartbeat(topic: str) -> bool:
+    """Tell whether a topic is the usual one of a heartbeat, to which an uplink on the way may have added a prefix."""
+    return topic.startswith(HEARTBEAT_PREFIX) or _PREFIXED_HEARTBEAT in topic

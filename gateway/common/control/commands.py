@@ -19,6 +19,7 @@ if TYPE_CHECKING:  # a short-lived command need not load every record
     from gateway.common.control.results import (
         DoctorFacts,
         Expectation,
+        LineMachine,
         LiveRecords,
         OpenedProbe,
         OutputFacts,
@@ -305,8 +306,8 @@ def resend_check(*, destination: str, since: str) -> list[str]:
 
 
 @command
-def resend_receiver(*, destination: str) -> str:
-    """Return the name of a destination's revisions, or "" if it gets no values."""
+def resend_receiver(*, destination: str) -> str | None:
+    """Return the name of a destination's revisions, or None if no tags apply to what it gets."""
 
 
 @command
@@ -486,6 +487,11 @@ def output_may_write(*, name: str) -> bool:
 @command
 def output_facts(*, name: str, wants_everything: bool, is_repairing: bool) -> OutputFacts:
     """Return the next message of facts for an output's database: machines, gaps, and how far it is complete."""
+
+
+@command
+def line_machines() -> list[LineMachine]:
+    """List the machines that the admitted lines have told."""
 
 
 # To the socket of an input

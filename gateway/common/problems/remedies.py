@@ -30,6 +30,8 @@ REMEDIES: Final = {
     "first be renewed on the server",
     failures.WEAK_LOGIN: f"{_ASK} use scram-sha-256, or verify the server with its CA; or, on a trusted network, "
     "add require_auth=password to the options of this destination's address",
+    failures.CLIENT_ID_REFUSED: "if that broker is a Forebay, give this login the session with forebay sessions "
+    "reassign there; otherwise set a client id that it allows",
     failures.LOGIN_DISABLED: f"{_ASK} enable this login again",
     failures.HOST_NOT_ALLOWED: f"{_ASK} allow the gateway's address in its pg_hba.conf",
     failures.LACKS_RIGHT: f"{_ASK} let this login connect and write; PostgreSQL needs SELECT, INSERT and UPDATE on "

@@ -25,6 +25,7 @@ WRONG_HOST_NAME: Final = "wrong_host_name"
 
 # The login
 WRONG_LOGIN: Final = "wrong_login"
+CLIENT_ID_REFUSED: Final = "client_id_refused"
 WEAK_LOGIN: Final = "weak_login"  # an unverified server asks for a plain password, or for less than before
 LOGIN_DISABLED: Final = "login_disabled"
 HOST_NOT_ALLOWED: Final = "host_not_allowed"

@@ -6,7 +6,9 @@ from pathlib import Path
 from typing import TypedDict
 
 from gateway.common.auth.tokens import OPERATOR
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.base.source_tags import breadth_of
+from gateway.common.control import commands
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.util.times import zone_named
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.machine_filters import machine_filters
@@ -55,7 +57,19 @@ def export(
 @operation("GET", "/history/workbook/machines", OPERATOR)
 def machines(gateway: Gateway) -> list[MachineFilter]:
     """List whose sheet each topic gets with `by_machine`. The first filter that matches counts."""
-    return machine_filters(read_records(gateway), gateway.settings.input)
+    return machine_filters(read_records(gateway), gateway.settings.input) + _machines_of_lines(gateway)
+
+
+def _machines_of_lines(gateway: Gateway) -> list[MachineFilter]:
+    """Only a running broker knows them, and only of the lines that have connected since its start."""
+    if not gateway.settings.timestamp_trusted_users:
+        return []
+    try:
+        found = gateway.ask(commands.line_machines)
+    except NoBrokerError:
+        return []
+    found.sort(key=lambda one: breadth_of(one["filter"]))
+    return [{"filter": one["filter"], "machine": one["label"], "line": one["line"]} for one in found]
 
 
 @operation("GET", "/history/workbook/check", OPERATOR, slow=True)

@@ -60,7 +60,7 @@ class Note(NamedTuple):
 
 @final
 class Pivot:
-    def __init__(self, database: Path, sheet_of: Callable[[str], str] = lambda topic: "") -> None:
+    def __init__(self, database: Path, sheet_of: Callable[[str, str], str] = lambda topic, line: "") -> None:
         self._sheet_of = sheet_of
         self._sheet = ""  # of the last line
         self._source: str | None = ""
@@ -103,7 +103,7 @@ class Pivot:
         if (topic, message_id) != self._message:
             self._end_message()
             self._message = (topic, message_id)
-            self._sheet = self._sheet_of(original_text(topic))
+            self._sheet = self._sheet_of(original_text(topic), original_text(gateway))
             self._source = _source_of(topic)
             if gateway and self._source is not None:
                 self._source = f"{gateway} {self._source}"

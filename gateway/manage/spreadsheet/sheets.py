@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from typing import Final, TypedDict, final
+from typing import Final, NotRequired, TypedDict, final
 
 from gateway.broker.machines.sources import node_of, of_topic
 from gateway.common.base.source_tags import is_of_source
@@ -21,11 +21,12 @@ _TOPICS_CACHED: Final = 65_536
 class MachineFilter(TypedDict):
     filter: str
     machine: str  # as people call it
+    line: NotRequired[str]  # the admitted line whose machine it is
 
 
 @final
 class SheetChoice:
-    """The first filter that matches a topic counts."""
+    """The first filter that matches a topic counts. A line's values go only by that line's filters."""
 
     def __init__(self, filters: Sequence[MachineFilter]) -> None:
         self._filters = filters
@@ -35,10 +36,12 @@ class SheetChoice:
         self._machines: set[str] = set()
         self.machine_of = lru_cache(_TOPICS_CACHED)(self._machine_of)
 
-    def _machine_of(self, topic: str) -> str:
-        near = self._positions.overlapping(topic)
+    def _machine_of(self, topic: str, line: str = "") -> str:
+        near = (at for at in self._positions.overlapping(topic) if self._filters[at].get("line", "") == line)
         first = min((at for at in near if is_of_source(self._filters[at]["filter"], topic)), default=None)
         machine = node_of(of_topic(topic)) if first is None else self._filters[first]["machine"]
+        if line:
+            machine = f"{line} {machine}".rstrip()
         if len(self._machines) < SHEETS_MAX:
             self._machines.add(machine)
         return machine if machine in self._machines else OTHERS

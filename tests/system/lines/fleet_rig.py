@@ -55,15 +55,18 @@ class Fleet(contextlib.ExitStack):
     def stop_central(self):
         self._central_running.close()
 
-    def add_line(self, name, settings="", uplink="", is_admitted=True, has_output=True):
-        line = self.lines[name] = self.enter_context(VirtualGateway(self._folder_for(name, settings), beside=self))
+    def add_line(self, name, settings="", uplink="", is_admitted=True, has_output=True, port=None, behind=None):
+        """The line listens on ``port``, if any. ``behind`` is another line and its port, in the central's place."""
+        gateway = VirtualGateway(self._folder_for(name, settings), beside=self, **({"port": port} if port else {}))
+        line = self.lines[name] = self.enter_context(gateway)
+        central, central_port = behind or (self.central, self.port)
         login = f"--password-file {self.folder}/password"
-        self.add_user(name)
+        central.run(f"user add {name} --role operator {login}")
         if is_admitted:
-            self.central.run(f"uplink admit {name}")
+            central.run(f"uplink admit {name}")
         if has_output:
             self.add_output(line, LINES)
-        line.run(f"uplink add central mqtt://127.0.0.1:{self.port} --user {name} {login} --out '#' {uplink}")
+        line.run(f"uplink add central mqtt://127.0.0.1:{central_port} --user {name} {login} --out '#' {uplink}")
         time.sleep(3)
         return line
 

@@ -38,6 +38,16 @@ def edit_scale():
     tags.write_text(tags.read_text().replace("0.1", "0.01"))
 
 
+def edit_site():
+    table = Path("lines.csv")
+    table.write_text(table.read_text().replace("line-1,lyon", "line-1,paris"))
+
+
+def look_up_client_id(reader):
+    (uplink,) = json.loads(reader.run("forebay --gateway line-1 uplink list --json"))
+    reader.places["CLIENT_ID"] = uplink["remote_client_id"]
+
+
 def log_in(reader, name, gateway):
     options = f"--name {name} --fingerprint {gateway.fingerprint} --setup-code {gateway.code}"
     reader.run(f"forebay login 127.0.0.1:{gateway.https} {options}")
@@ -67,7 +77,12 @@ def test_five_lines_from_one_file(postgresql, tmp_path, monkeypatch):
         lines = {name: stack.enter_context(managed(with_root_service=False)) for name in LINES}
         reader = Reader(postgresql, {"10.0.0.9": f"127.0.0.1:{postgresql.port}"})
         reader.stand_ins = {"mkdir secrets": Path("secrets").mkdir}
-        reader.events = {"the scale is edited": edit_scale}
+        reader.stand_ins["mv secrets/line-1.txt secrets/line-1.old"] = Path("secrets/line-1.txt").unlink
+        reader.events = {
+            "the scale is edited": edit_scale,
+            "the client id is looked up": lambda: look_up_client_id(reader),
+            "the site is edited": edit_site,
+        }
         for name, gateway in {"central": central, **lines}.items():
             log_in(reader, name, gateway)
             (tmp_path / name).symlink_to(gateway.system.data_dir)
@@ -98,4 +113,4 @@ def test_five_lines_from_one_file(postgresql, tmp_path, monkeypatch):
         wait_for(lambda: alarm in reader.run("forebay --gateway central alarms"), central.broker.log)
         rows = status_of(central.broker)["lines"]
         assert [row["name"] for row in rows if row["state"] != "connected"] == ["lyon/line-3"]
-        assert [row["summary"]["name"] for row in rows] == [f"lyon/{name}" for name in LINES]
+        assert [row["summary"]["name"] for row in rows] == [*(f"lyon/{name}" for name in LINES[1:]), "paris/line-1"]

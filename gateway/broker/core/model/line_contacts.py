@@ -1,17 +1,20 @@
-"""What a central gateway has heard from the logins whose times it trusts. It is only in RAM. Times are monotonic ms."""
+"""What a central gateway has heard from the logins whose times it trusts. Times are monotonic ms."""
 
 from typing import Final, final
 
 from gateway.broker.core.model.session import Connection
-from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, SUMMARY, SUMMARY_BYTES_MAX
+from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, RELAYED_PREFIX, SUMMARY, SUMMARY_BYTES_MAX
 from gateway.common.status.line_gateways import FACTS_MISSING, FACTS_TOO_LARGE
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
 
 _ENTRY_BYTES: Final = 64  # of RAM for a message, besides its content
+_RELAYED_BYTES: Final = 1024  # likewise for a line behind the line
 _LENGTH_BYTES: Final = 2  # of a property's value
+_VALUE_BYTES_MAX: Final = 1024  # of the property of facts
 _SUMMARY_START: Final = encode_pair(SUMMARY, b"")[:-_LENGTH_BYTES]
 _FACTS_START: Final = encode_pair(FACTS, b"")[:-_LENGTH_BYTES]
+VALUES_ASKED_KEY: Final = "lines.values_asked_at"  # in meta; all else is only in RAM
 FACTS_BYTES_MAX: Final = 2_097_152  # of one line's round; beyond it, the line is not called complete
 
 
@@ -23,16 +26,17 @@ class LineFacts:
         self.messages: list[bytes] = []  # another list for each round
         self.complete: bytes = b""  # the latest message that says up to when the line has delivered everything
         self.complete_at: int = 0  # its arrival, in UTC ms
+        self.relayed: dict[str, LineFacts] = {}  # of the lines behind this line, by their names there
         self.fault: str = ""  # why the rest of the round is left out
         self._sender: str = ""  # the client id of the uplink that has begun the round
         self._next_number: int = 0
         self._bytes: int = 0
 
-    def add(self, sender: str, number: int, is_complete: bool, message: bytes, utc_ms: int) -> None:
+    def add(self, sender: str, number: int, is_complete: bool, message: bytes, utc_ms: int, relayed: str = "") -> None:
         """After a message that is missing, the rest of the round is left out, since a gap may be untold."""
         if number == 0:
             self.messages, self.complete, self._next_number, self._bytes = [], b"", 0, 0
-            self._sender, self.fault = sender, ""
+            self._sender, self.fault, self.relayed = sender, "", {}
         if self.fault:
             return
         if sender != self._sender or number != self._next_number:
@@ -42,11 +46,21 @@ class LineFacts:
             self.fault = FACTS_TOO_LARGE
             return
         self._next_number += 1
+        if relayed and relayed not in self.relayed:
+            self.relayed[relayed] = LineFacts()
+            self._bytes += len(relayed) + _RELAYED_BYTES
+        owner = self.relayed[relayed] if relayed else self
         if is_complete:
-            self.complete, self.complete_at = message, utc_ms
+            self._bytes += len(message) - len(owner.complete)
+            owner.complete, owner.complete_at = message, utc_ms
         else:
-            self.messages.append(message)
+            owner.messages.append(message)
             self._bytes += len(message) + _ENTRY_BYTES
+
+    def withdraw_completeness(self) -> None:
+        for facts in [self, *self.relayed.values()]:
+            self._bytes -= len(facts.complete)
+            facts.complete = b""
 
 
 @final
@@ -83,12 +97,15 @@ class LineContact:
         if packet.qos or not packet.props.startswith(_FACTS_START):
             return False
         value = packet.props[len(_FACTS_START) + _LENGTH_BYTES :]
-        digits = value.removesuffix(COMPLETE_SUFFIX)
-        if not digits.isdigit() or len(digits) > 9:  # a message that the line forwards has further properties
+        numbered, _, relayed = value.partition(RELAYED_PREFIX)
+        digits, name = numbered.removesuffix(COMPLETE_SUFFIX), relayed.decode(errors="replace")
+        if not digits.isdigit() or len(digits) > 9 or len(value) > _VALUE_BYTES_MAX:
             return False
-        self.facts.add(client_id, int(digits), digits != value, packet.payload, utc_ms)
+        if packet.props != encode_pair(FACTS, value):  # a message that the line forwards has further properties
+            return False
+        self.facts.add(client_id, int(digits), digits != numbered, packet.payload, utc_ms, name)
         if len(self.client_ids()) > 1:  # no uplink knows the gaps of the others
-            self.facts.complete = b""
+            self.facts.withdraw_completeness()
         return True
 
     def takes_summary(self, packet: Publish) -> bool:
@@ -106,6 +123,7 @@ class LineContact:
 class LineContacts:
     def __init__(self) -> None:
         self.by_login: dict[str, LineContact] = {}
+        self.values_asked_at: str = "0"  # the UTC ms at which a destination last needed the lines' current values
 
     def connected(self, login: str, connection: Connection) -> LineContact:
         contact = self.by_login.setdefault(login, LineContact())

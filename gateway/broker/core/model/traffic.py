@@ -12,7 +12,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.common.base.topics import Subscription, Trie
-from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
+from gateway.common.base.uplink_config import is_heartbeat
 
 NAMES_MAX: Final = 4000  # sources under their own names; as many again share their parent topic, and then a prefix
 NAME_CHARS_MAX: Final = 200
@@ -57,7 +57,7 @@ UNRESOLVED: Final = _unresolved()
 
 def source_name(topic: str) -> str:
     """Return the filter that names a topic's source, or "" if its messages are no source's data."""
-    if topic.startswith(("$", "STATE/", HEARTBEAT_PREFIX)):
+    if topic.startswith(("$", "STATE/")) or is_heartbeat(topic):
         return ""
     if topic.startswith("spBv1.0/"):
         levels = topic.split("/", 4)

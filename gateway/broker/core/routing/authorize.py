@@ -9,6 +9,8 @@ session). ``realm`` selects a listener's set of users and ACL rules. Permissions
 ``users.reserved`` maps client ids to the only users that may take them.
 """
 
+from typing import Final
+
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.permissions import permissions_for
@@ -17,6 +19,8 @@ from gateway.common.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Id
 from gateway.common.base.limits import GATEWAY_ID, users_of
 from gateway.common.base.loop_prevention import ORIGIN
 from gateway.mqtt.packets import Connect
+
+SEE_REASSIGN: Final = "(see forebay sessions reassign)"  # ends a refusal whose cause is the owner of the session
 
 
 def connect_refusal(core: Core, connect: Connect, auth_method: int, realm: int = DEFAULT_REALM) -> str:
@@ -40,12 +44,12 @@ def connect_refusal(core: Core, connect: Connect, auth_method: int, realm: int =
     if not session.policy.admits(user, auth_method):
         return f"the session belongs to the declared collector {quoted(session.user)}, whose user must log in"
     if session.realm != realm and not may_change_realm(core, session, auth_method, realm, permissions):
-        return "the session was last used on a listener with other users or rules (see forebay sessions reassign)"
+        return f"the session was last used on a listener with other users or rules {SEE_REASSIGN}"
     if may_use(core, session, user, auth_method, permissions):
         return ""
     owner = f"user {quoted(session.user)}" if session.user else "an anonymous client"
     unproven = ", and this client only stated that name" if session.user == user else ""
-    return f"the session belongs to {owner}{unproven} (see forebay sessions reassign)"
+    return f"the session belongs to {owner}{unproven} {SEE_REASSIGN}"
 
 
 def may_change_realm(

@@ -25,7 +25,7 @@ from gateway.common.base.limits import Limits
 from gateway.common.base.owners import Claim
 from gateway.common.base.stamp import Stamp, sparkplug_prefix
 from gateway.common.base.topics import Subscription, check_name_levels
-from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
+from gateway.common.base.uplink_config import is_heartbeat
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.fields import check_topic_name
@@ -225,7 +225,7 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
         for subscription in core.declared_filters.match(name):
             merged.setdefault(subscription.sid, [subscription])
     upgradable = not core.limits.upgrade_qos and not is_from_host(name)
-    route.is_line_state = route.is_line_state or name.startswith(HEARTBEAT_PREFIX)
+    route.is_line_state = route.is_line_state or is_heartbeat(name)
     for sid, subscriptions in merged.items():
         if withholds_tag_topic(core, sid, name):
             continue

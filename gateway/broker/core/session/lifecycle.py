@@ -27,6 +27,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import ClientHistory, remember
 from gateway.broker.core.model.commit import SEND_CONNACK
 from gateway.broker.core.model.connection import CONNECTING
+from gateway.broker.core.model.line_contacts import LineContacts
 from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.retained_replay import RetainedReplay
 from gateway.broker.core.model.session import Connection, Session
@@ -36,7 +37,7 @@ from gateway.broker.core.outbound.retained_delivery import send_pending_retained
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.outbound.send import reserve_ids
 from gateway.broker.core.outbound.shared_subscriptions import hand_over, redistribute, send_from_groups
-from gateway.broker.core.routing.authorize import connect_refusal, is_bridge, may_change_realm
+from gateway.broker.core.routing.authorize import SEE_REASSIGN, connect_refusal, is_bridge, may_change_realm
 from gateway.broker.core.routing.route_cache import is_reserved_topic
 from gateway.broker.core.session import by_login, failover, probe, stored_state
 from gateway.broker.core.session.subscribe import leave, pause_until_suback, withdraw_from
@@ -57,7 +58,7 @@ from gateway.common.base.loop_prevention import ORIGIN, first_mark
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import LINE_VALUES, REQUEST
 from gateway.common.base.topics import check_name_levels
-from gateway.common.base.uplink_config import STATE_TOPIC
+from gateway.common.base.uplink_config import HOST_TOPIC, STATE_TOPIC, VALUES_ASKED_AT
 from gateway.common.status.drop_reasons import QOS0_OFFLINE, SESSION_END
 from gateway.common.status.sessions import NOT_ADMITTED, WRONG_PASSWORD
 from gateway.mqtt.encode import encode, fit
@@ -194,7 +195,7 @@ def on_authenticated(core: Core, connection: Connection, ok: bool, now: i64) -> 
         why = why or connect_refusal(core, connect, connection.auth_method, connection.realm)
         if why:
             note_refusal(core, connection, connect, NOT_ADMITTED, why, now)
-            turn_away(core, connection, NOT_AUTHORIZED, why)
+            turn_away(core, connection, refusal_code(connect, why), why)
         elif not quota_shares.admits_connect(core, connect, gets_persistent_session(core, connect)):
             why = "its session or will exceeds their share of store.max_bytes"
             note_refusal(core, connection, connect, NOT_ADMITTED, why, now)
@@ -209,6 +210,12 @@ def on_authenticated(core: Core, connection: Connection, ok: bool, now: i64) -> 
     else:
         note_refusal(core, connection, connect, WRONG_PASSWORD, "wrong password", now)
         turn_away(core, connection, BAD_USER_NAME_OR_PASSWORD, "unknown user or wrong password")
+
+
+def refusal_code(connect: Connect, why: str) -> int:
+    """Another gateway would take "not authorized" for a wrong password, so it learns if its client id is the cause."""
+    is_gateway = connect.properties is not None and ORIGIN in dict(connect.properties.user_properties)
+    return CLIENT_IDENTIFIER_NOT_VALID if is_gateway and why.endswith(SEE_REASSIGN) else NOT_AUTHORIZED
 
 
 def note_refusal(core: Core, connection: Connection, connect: Connect, code: str, why: str, now: i64) -> None:
@@ -460,7 +467,9 @@ def connack(
     wants_times = connection.stamping.trusted or connection.stamping.is_from_gateway
     out.user_properties = [OFFERS_DELAYED, REQUEST] if wants_times else [OFFERS_DELAYED]
     if connection.stamping.takes_rules:
-        out.user_properties.append(KNOWS_LINES)
+        out.user_properties += [KNOWS_LINES, (VALUES_ASKED_AT, core.state(LineContacts).values_asked_at)]
+        if limits.host_topics:
+            out.user_properties.append((HOST_TOPIC, limits.host_topics[0]))
     if connection.stamping.takes_decisions or connection.stamping.sends_decisions:
         out.user_properties.append(SUPPORTS_DECISIONS)
     return Connack(session_present, 0, out)

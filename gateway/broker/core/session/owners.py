@@ -9,6 +9,7 @@ may not have are withdrawn. A realm is a listener's set of users and ACL rules.
 from mypy_extensions import i64
 
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.line_names import LineNames
 from gateway.broker.core.outbound.permissions import set_realm, set_user
 from gateway.broker.core.session.lifecycle import disconnect
 from gateway.broker.core.session.subscribe import withdraw_from
@@ -52,6 +53,8 @@ def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
     session_ended(core, session, now)  # a pending will must not be published with the new owner's permissions
     session.will_at = 0
     core.alarms.append(f"the session of {client_id} was reassigned from {owner(session.user)} to {owner(user)}")
+    if user:
+        core.state(LineNames).reassigned(core, session.user, user)
     set_realm(core, session, realm)
     set_user(core, session, user, auth_method)
     if session.permissions is not None:

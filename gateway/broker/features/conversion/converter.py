@@ -7,6 +7,8 @@ from mypy_extensions import i64
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.converter import Converter
+from gateway.broker.core.model.line_contacts import VALUES_ASKED_KEY, LineContacts
+from gateway.broker.core.model.line_names import NAMES_KEY, LineNames
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.session import Connection, Route, Session
@@ -42,11 +44,15 @@ class ValueConverter(Converter):
         hints.restore(self._core, snapshot)
         ties.restore(self._core, snapshot, now)
         self._state.line_series.load(str(snapshot.meta.get(EARLIER_KEY, "")), snapshot.bridge)
+        self._core.state(LineNames).load(str(snapshot.meta.get(NAMES_KEY, "")))
+        self._core.state(LineContacts).values_asked_at = str(snapshot.meta.get(VALUES_ASKED_KEY, "0"))
 
     def configure(self, now: i64) -> None:
         ties.configure_exact_times(self._core, self._core.nodes.utc_exact, now)
         series = self._state.line_series
-        series.forget_dismissed(set(self._core.limits.trusted_time_users))
+        names, logins = self._core.state(LineNames), self._core.limits.trusted_time_users
+        names.admit_only(self._core, set(logins))
+        series.forget_dismissed({names.of(login) for login in logins})
         if len(series.unsaved) > 0:
             plain_values.put_rows(self._core, series.take_unsaved(), now)
 

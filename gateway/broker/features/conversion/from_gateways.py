@@ -1,6 +1,7 @@
 """Take in a message that another gateway forwards: whose it is, how it is read, and how long it has waited there.
 
-``to_gateways`` is the sending side. Only an admitted login gets a mark, and the mark always begins with that login.
+``to_gateways`` is the sending side. Only an admitted login gets a mark, and the mark always begins with the name of
+that login (``core/model/line_names.py``).
 """
 
 from typing import Final
@@ -10,6 +11,7 @@ from mypy_extensions import i64
 from gateway.broker.core.log.arrival import claimed_time
 from gateway.broker.core.log.group_commit import pack_targets
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.line_names import LineNames
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Route
 from gateway.broker.core.model.sparkplug_nodes import Node
@@ -45,7 +47,7 @@ def take(core: Core, connection: Connection, route: Route, sent_props: bytes, me
     if not stamping.trusted:
         stamping.waited_ms = _waited_ms(connection, sent_props, message)
     else:
-        _mark(core, connection, session.user, route, sent_props, message, now)
+        _mark(core, connection, core.state(LineNames).of(session.user), route, sent_props, message, now)
     if len(ends_in(message.props)) == 0:
         prefixed.name_metrics(core, connection, route.name, sent_props, message)
 
@@ -59,14 +61,14 @@ def _waited_ms(connection: Connection, sent_props: bytes, message: Message) -> i
 
 
 def _mark(
-    core: Core, connection: Connection, login: str, route: Route, sent_props: bytes, message: Message, now: i64
+    core: Core, connection: Connection, sender: str, route: Route, sent_props: bytes, message: Message, now: i64
 ) -> None:
-    topic, line, sends_rules = route.name, login, connection.stamping.takes_rules
+    topic, line, sends_rules = route.name, sender, connection.stamping.takes_rules
     relayed = unpack_mark(line_in(sent_props)) if sends_rules else None
     if relayed is not None and len(relayed.name) <= _RELAYED_CHARS_MAX and relayed.name.isprintable():
-        line = login + RELAYED_BY + relayed.name
+        line = sender + RELAYED_BY + relayed.name
     series = conversion_of(core).line_series
-    message.add_property(encode_line(series.mark(topic, login, line, sends_rules).pack()))
+    message.add_property(encode_line(series.mark(topic, sender, line, sends_rules).pack()))
     if route.is_node_data:
         connection.stamping.shares_source = series.is_shared(topic)
     if len(series.unsaved) > 0:

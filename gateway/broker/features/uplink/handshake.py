@@ -55,9 +55,12 @@ from gateway.common.base.uplink_config import (
     DENIED,
     FORGOTTEN,
     HEARTBEAT_PREFIX,
+    HOST_TOPIC,
     LOST,
     REFUSED,
     STATE_TOPIC,
+    VALUES_ASKED_AT,
+    Admission,
     Event,
     Login,
     Uplink,
@@ -222,6 +225,10 @@ def start(core: Core, connection: Connection, session: Session, remote: Remote, 
     event = Event(remote.login, CONNECTED)
     event.present = connack.session_present
     event.expiry_s = connack.properties.session_expiry_interval if connack.properties is not None else -1
+    event.is_gateway = remote.is_gateway
+    if connection.stamping.sends_rules and connack.properties is not None:
+        told = dict(connack.properties.user_properties)
+        event.admission = Admission(told.get(VALUES_ASKED_AT, ""), told.get(HOST_TOPIC, ""))
     uplinks.events.append(event)
     side_traffic.begin(core, connection, session, remote, now)
     resume_session(core, connection, session, now)

@@ -54,7 +54,10 @@ def consumes(
 
 def is_replayed(core: Core, session: Session, topic: str) -> bool:
     """Tell whether an uplink's Sparkplug mode excludes a topic from its forwarding rules, in both directions."""
-    return any(matches(filter, topic) for filter in core.limits.withheld.get(session.client_id, ()))
+    if not any(matches(filter, topic) for filter in core.limits.withheld.get(session.client_id, ())):
+        return False
+    uplink = uplinks_of(core).of(session)
+    return uplink is None or not any(matches(rule.filter, topic) for rule in uplink.node_rules)
 
 
 def drops_command(

@@ -271,7 +271,7 @@ def set_up(core: Core, uplink: Uplink, now: i64) -> None:
     uplinks.configured[session.sid] = uplink
     if before is not None and before.key() != uplink.key():
         handshake.close_all(core, uplink.name, "its settings have changed", now)
-    if before is None or before.queue_qos0 != uplink.queue_qos0:
+    if before is None or before.queue_qos0 != uplink.queue_qos0 or before.node_rules != uplink.node_rules:
         core.subscriptions.generation += 1  # invalidates the cached routes
     wait = uplinks.progress_of(session).wait
     if wait is not None and uplink.subscriber_wait_ms == 0:  # it was turned off: the next tick ends the step

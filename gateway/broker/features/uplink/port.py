@@ -134,9 +134,26 @@ class UplinkPort:
         is_usable = connection is not None and connection.connected and not connection.closing
         return connection if is_usable and connection is not None and connection.stamping.sends_rules else None
 
-    def send_facts(self, name: str, number: int, is_complete: bool, message: bytes) -> None:
-        """Call it only if there is a ``connection_to_central``."""
-        side_traffic.send_facts(self._core, uplinks_of(self._core).connections[name], number, is_complete, message)
+    def send_facts(self, name: str, number: int, is_complete: bool, message: bytes, line: str) -> None:
+        """Call it only if there is a ``connection_to_central``. ``line`` is "" for this gateway's own facts."""
+        connection = uplinks_of(self._core).connections[name]
+        side_traffic.send_facts(self._core, connection, number, is_complete, message, line)
+
+    def resend_retained(self, name: str) -> None:
+        """Queue the retained messages again, as for a remote broker that has lost its session."""
+        session = self._core.sessions[uplink_id(name)]
+        uplinks_of(self._core).progress_of(session).resend_retained = True
+
+    def take_over_replay(self, name: str, now: int) -> bool:
+        """Move what an uplink's stopped Sparkplug replay has queued to its own queue. Call it until it returns True."""
+        core = self._core
+        replay = core.sessions.get(replay_id(name))
+        if replay is None or not replay.backlog_length():
+            return True
+        set_subscriptions(core, replay, [], now)
+        if not self._editor.running():
+            self._editor.move(replay.client_id, None, core.sessions[uplink_id(name)], now)
+        return False
 
     def send_summary(self, name: str, summary: bytes) -> None:
         """Call it only if ``takes_summary``."""

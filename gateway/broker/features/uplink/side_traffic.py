@@ -21,6 +21,7 @@ from gateway.common.base.uplink_config import (
     FACTS,
     HEARTBEAT,
     HEARTBEAT_PREFIX,
+    RELAYED_PREFIX,
     STATUS,
     SUMMARY,
     UNWELCOME,
@@ -78,9 +79,10 @@ def takes_summary(connection: Connection, remote: Remote) -> bool:
     return connection.stamping.sends_rules and len(remote.heartbeat_topic) > 0 and HEARTBEAT not in remote.withheld
 
 
-def send_facts(core: Core, connection: Connection, number: int, is_complete: bool, message: bytes) -> None:
+def send_facts(core: Core, connection: Connection, number: int, is_complete: bool, message: bytes, line: str) -> None:
     """The central gateway takes them whatever their topic is, and passes them to no subscriber."""
-    props = encode_pair(FACTS, str(number).encode() + (COMPLETE_SUFFIX if is_complete else b""))
+    numbered = str(number).encode() + (COMPLETE_SUFFIX if is_complete else b"")
+    props = encode_pair(FACTS, numbered + RELAYED_PREFIX + line.encode() if line else numbered)
     topic = HEARTBEAT_PREFIX.encode() + b"facts"
     frame = encode_publish(connection.version, topic, message, qos=0, retain=False, dup=False, packet_id=0, props=props)
     if connection.max_packet == 0 or len(frame) <= connection.max_packet:

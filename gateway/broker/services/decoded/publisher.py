@@ -22,13 +22,13 @@ from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.decoder import Decoder, Result, Shape
 from gateway.broker.services.decoded.postponed import Position, Postponed, stored_position
-from gateway.broker.services.nodes.filters import node_filters
 from gateway.broker.services.nodes.interpreter import awaits_birth
 from gateway.broker.services.nodes.next_birth import awaits_next_birth
 from gateway.broker.services.stream import Batch, Confirmation
 from gateway.broker.services.unwritten import Unwritten
 from gateway.broker.services.worker import Worker
 from gateway.common.base.destinations import DECODED_ID, POSITION_KEYS
+from gateway.common.base.node_filters import node_filters
 from gateway.common.settings.groups.decoded import PER_METRIC
 from gateway.common.settings.table import Settings
 from gateway.common.status.sparkplug import DecodedCounts, DecodedStatus

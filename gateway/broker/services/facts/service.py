@@ -10,11 +10,12 @@ from gateway.broker.machines.records import Records
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.facts.feed import Feed
-from gateway.broker.services.facts.from_lines import FromLines, Told
+from gateway.broker.services.facts.from_lines import FromLines, Told, machines_of
 from gateway.broker.services.facts.plant import machines_by_filter
 from gateway.broker.services.facts.to_central import ToCentral
 from gateway.common.base.destinations import output_id, uplink_id
-from gateway.common.control.results import OutputFacts
+from gateway.common.control import commands
+from gateway.common.control.results import LineMachine, OutputFacts
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Machine, pack
@@ -72,7 +73,9 @@ class Facts(Service):
                 self._machines = found
         return self._machines
 
-    def command(self, name: str, request: Request) -> "asyncio.Task[OutputFacts]":
+    def command(self, name: str, request: Request) -> "asyncio.Task[OutputFacts] | list[LineMachine]":
+        if name == commands.line_machines:
+            return machines_of(self.context.turn.router.port(LinePort).facts())
         if all(row.name != request.get("name") for row in self._settings.output):
             raise CommandError(f"{name}: there is no such output")
         return asyncio.create_task(self._next_message(request))

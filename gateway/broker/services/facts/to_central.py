@@ -1,20 +1,23 @@
 """Send the facts of an uplink's queue to the central gateway that has admitted this one.
 
 The facts are no messages of the queue. They go over the present connection only, and each connection begins with all
-of them. ``from_lines`` is the receiving side.
+of them. Those of the lines that this gateway has admitted go along. ``from_lines`` is the receiving side.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.facts.feed import Feed
+from gateway.broker.services.facts.from_lines import FromLines, Told
 from gateway.broker.services.facts.stored_sources import as_literal
 from gateway.common.base.uplink_config import IN, Rule
 from gateway.common.settings.groups.uplink import UplinkRow
-from gateway.common.status.facts import Complete, Fact, Gap, Machine, pack
+from gateway.common.status.facts import Complete, Fact, Gap, Machine, pack, unpack
 
 PAUSE_MS: Final = 10_000
 ROUND_MS: Final = 3_600_000  # after which all facts are sent again, so that the receiver can forget their changes
@@ -29,6 +32,8 @@ class ToCentral:
         self._connection: object = None  # that has carried the present round
         self._number = 0  # of the round's next message
         self._due_at = self._round_ends_at = 0
+        self._from_lines = FromLines()
+        self._unproven: dict[str, Told] = {}  # by line: a "complete up to" whose values may still be queued here
 
     def send_if_due(self, row: UplinkRow) -> None:
         connection, now = self._port.connection_to_central(row.name), self._context.turn.now()
@@ -38,6 +43,8 @@ class ToCentral:
         if connection is not self._connection or now >= self._round_ends_at:
             self._connection, self._number, self._round_ends_at = connection, 0, now + ROUND_MS
             self._feed.restart()
+            self._from_lines.restart()
+            self._unproven = {}
         self._due_at = now + PAUSE_MS
         self._task = asyncio.create_task(self._send(row))
 
@@ -47,19 +54,38 @@ class ToCentral:
 
     async def _send(self, row: UplinkRow) -> None:
         try:
-            facts = list(as_forwarded(await self._feed.changes(), row.rules))
+            facts = await self._feed.changes()
         except Exception as error:
             self._context.log.defect("facts", error)
             self._round_ends_at = 0
             return
         if self._port.connection_to_central(row.name) is not self._connection:
             return
+        until = max((fact.until for fact in facts if isinstance(fact, Complete)), default=0)
+        self._transmit(row, "", facts)
+        for told in self._of_lines(until):
+            with contextlib.suppress(ValueError):  # an output would leave it out too
+                self._transmit(row, told.gateway, unpack(told.message))
+        self._context.turn.touch()
+
+    def _of_lines(self, until: int) -> Iterator[Told]:
+        """A line is complete only once the queue has delivered what had arrived before the line said so."""
+        lines = self._context.turn.router.port(LinePort).facts()
+        for told in self._from_lines.changes(lines, *self._feed.told_gaps()):
+            if told.arrived:
+                self._unproven.setdefault(told.gateway, told)
+            else:
+                yield told
+        for told in [told for told in self._unproven.values() if told.arrived <= until]:
+            yield self._unproven.pop(told.gateway)
+
+    def _transmit(self, row: UplinkRow, line: str, local_facts: list[Fact]) -> None:
+        facts = list(as_forwarded(local_facts, row.rules))
         lasting = [(message, False) for message in pack(fact for fact in facts if not isinstance(fact, Complete))]
         completes = [(message, True) for message in pack(fact for fact in facts if isinstance(fact, Complete))]
         for message, is_complete in lasting + completes:
-            self._port.send_facts(row.name, self._number, is_complete, message)
+            self._port.send_facts(row.name, self._number, is_complete, message, line)
             self._number += 1
-        self._context.turn.touch()
 
 
 def as_forwarded(facts: Iterable[Fact], rules: Iterable[Rule]) -> Iterator[Fact]:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, cast, final
 
 from gateway.broker.services.uplink.connect import OpenConnection, why
 from gateway.broker.services.uplink.core_config import refusal
+from gateway.common.base.stamp import REQUEST
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_ack, encode_publish
 from gateway.mqtt.errors import PacketError
@@ -71,6 +72,7 @@ class Link(asyncio.Protocol):
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.sent_connect = False  # a CONNECT was sent
         self.accepted = False  # a CONNACK has accepted the connection
+        self.is_trusted = False  # the broker is a Forebay that has admitted the login
         self.max_bytes = 0  # the broker's Maximum Packet Size; 0 = no limit
         self.keep_alive_ms = 0
         self.fresh_at = self.pinged_at = now()
@@ -96,6 +98,7 @@ class Link(asyncio.Protocol):
             raise LinkError(f"CONNECT: {text}", lasting, response.reason)
         self.accepted = True
         properties = response.properties or Properties()
+        self.is_trusted = REQUEST in properties.user_properties
         self.max_bytes = max(properties.maximum_packet_size, 0)
         self.keep_alive_ms = 1000 * (
             properties.server_keep_alive if properties.server_keep_alive > 0 else connect.keep_alive

@@ -24,13 +24,13 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.host_port import HostPort
 from gateway.broker.services.base import Context
-from gateway.broker.services.nodes.filters import node_filters
 from gateway.broker.services.nodes.next_birth import awaits_next_birth, is_named_without_next_birth, with_next_birth
 from gateway.broker.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.broker.services.replay.progress import Forecast, Progress, StallWatch
 from gateway.broker.services.replay.rate_limit import RateLimit
 from gateway.broker.services.stream import Batch
 from gateway.broker.services.worker import Worker
+from gateway.common.base.node_filters import node_filters
 from gateway.common.status.report import UNREPEATED
 from gateway.common.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record

@@ -3,6 +3,7 @@
 The broker calls ``configure`` with each new version of the settings. A replay is a ``Pump``, which reads a queue on
 disk (its stream), and a destination. Its name, "host" or "uplink/NAME", is part of stored keys. A replay that is no
 longer configured keeps its stream and its checkpoints while messages are queued, so that it can continue if it returns.
+An uplink to a central gateway may carry the nodes itself (``uplink/centrals.py``), and then takes over that stream.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.host_port import HostPort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.features.stream_port import StreamPort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.replay.checkpoint import prefix_of, replay_name_in
@@ -38,6 +40,8 @@ class Replays(Service):
         self._rows = context.take_rows("replay ")  # stored state of the replays that have no pump yet
         self._pumps: dict[str, Pump] = {}
         self._retired: dict[str, Pump] = {}  # no longer configured, but with queued messages
+        self._handing_over: set[str] = set()  # the uplinks that have yet to take over the stream of their replay
+        self._stand_ins: set[str] = set()  # the primary hosts of such uplinks, if the gateway stands in for them
         self._state = LocalState(context.turn)
         self._timer: asyncio.TimerHandle | None = None
 
@@ -46,7 +50,12 @@ class Replays(Service):
         if self.context.renamed_uplink is not None:
             self._rename(*(stream_name(replay_id(name)) for name in self.context.renamed_uplink))
         wanted = set()
+        self._handing_over, self._stand_ins = set(self.context.uplinks_with_nodes), set()
         for row, sparkplug in settings.sparkplug_uplinks:
+            if row.name in self._handing_over:
+                if sparkplug.stand_in and sparkplug.primary_host:
+                    self._stand_ins.add(sparkplug.primary_host)
+                continue
             options = Options(
                 live_first=sparkplug.history == LIVE_FIRST,
                 window_ms=sparkplug.replay_window_ms,
@@ -89,7 +98,17 @@ class Replays(Service):
             self._retired[name] = self._pumps.pop(name)
             self._retired[name].stop()
         self._poll()
-        self._retire(wanted)
+        self._retire(wanted | {stream_name(replay_id(name)) for name in self._handing_over})
+
+    def _hand_over(self) -> None:
+        router, now = self.context.turn.router, self.context.turn.now()
+        for uplink in list(self._handing_over):
+            name = stream_name(replay_id(uplink))
+            if router.port(UplinkPort).take_over_replay(uplink, now) and router.port(StreamPort).retire(name, now):
+                self._handing_over.remove(uplink)
+                if name in self._retired:
+                    self._retired.pop(name).delete()
+            self.context.turn.touch()
 
     def _rename(self, old: str, new: str) -> None:
         """Continue a replay under a new name. Its queue and its stored state move in one commit."""
@@ -155,7 +174,9 @@ class Replays(Service):
         """Track which uplinks are paused, and keep the locally published STATE current."""
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(POLL_S, self._poll) if self._pumps else None
+        self._hand_over()
+        has_work = self._pumps or self._handing_over or self._stand_ins
+        self._timer = asyncio.get_running_loop().call_later(POLL_S, self._poll) if has_work else None
         uplinks: dict[str, UplinkStatus] = {row["name"]: row for row in self.context.service_status("uplinks")}
         for pump in self._pumps.values():
             destination = pump.destination
@@ -167,14 +188,14 @@ class Replays(Service):
             elif isinstance(destination, Upstream):
                 row = uplinks.get(destination.row.name)
                 if row is not None and row["state"] != PAUSED and not self.context.held:
-                    destination.resume(row["remote_client_id"])
+                    destination.resume(row["remote_client_id"], is_uplink_connected=row["address"] is not None)
                 elif destination.running:
                     destination.close()
         self._publish_states()
 
     def _publish_states(self) -> None:
         store_is_healthy = self.context.turn.router.port(BridgePort).healthy()
-        states: dict[str, tuple[bool, int]] = {}
+        states = dict.fromkeys(self._stand_ins, (store_is_healthy, self.context.utc()))
         direct: Direct | None = None
         for pump in self._pumps.values():
             destination = pump.destination

@@ -52,6 +52,7 @@ class Upstream:
         self.pump, self.context, self.row, self.sparkplug = pump, pump.context, row, sparkplug
         self.command_expiry_ms = command_expiry_ms
         self.connect_slots = asyncio.Semaphore(CONNECTS_MAX)
+        self._is_uplink_connected = False
         self._watch: HostWatch | None = None
         self._sessions: dict[NodeReplay, EdgeSession] = {}
         self._retries: dict[NodeId, _Retry] = {}
@@ -80,7 +81,11 @@ class Upstream:
         host_state = None if self._watch is None else self._watch.host.state
         return 0 if host_state is None else host_state.timestamp or 0
 
-    def resume(self, client_id: str) -> None:
+    def resume(self, client_id: str, is_uplink_connected: bool) -> None:
+        if is_uplink_connected and not self._is_uplink_connected:
+            for node in self.pump.replay.nodes.values():
+                self.pump.wake(node)
+        self._is_uplink_connected = is_uplink_connected
         if self._watch is None:
             self._watch = HostWatch(
                 self.context,
@@ -120,6 +125,9 @@ class Upstream:
             self._sessions[node] = EdgeSession(self, node, bd_seq)
 
     def _may_connect(self, node: NodeReplay) -> bool:
+        link = None if self._watch is None else self._watch.link
+        if link is not None and link.is_trusted and not self._is_uplink_connected:
+            return False  # the uplink's own connection may show that it is to carry the nodes
         retry = self._retries.get(node.id, _NO_FAILURE)
         return self.available and node.wanted and self.context.turn.now() >= retry.at
 

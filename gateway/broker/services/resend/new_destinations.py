@@ -4,13 +4,14 @@ Many machines send only what changes, so a steady tag would otherwise never reac
 destination lacks these values when it is new, takes further topics, gets another address, or has lost its rows.
 
 ``current_values`` copies retained messages and the values of Sparkplug nodes, and is imported only when it is needed.
-Inputs read their values again.
+Inputs read their values again, and admitted lines send theirs, since this gateway keeps one message for each topic.
 """
 
 import asyncio
 import json
 from typing import Final, final
 
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context, Service
@@ -77,6 +78,9 @@ class NewDestinations(Service):
     def _send(self, queue: str, sid: int) -> None:
         self._cancel(sid)
         intake = self._intakes[sid]
+        if self._port.receiver_of([queue]):
+            self.context.turn.router.port(LinePort).ask_for_current_values(self.context.turn.now())
+            self.context.turn.touch()
         if not self._port.has_current_values():
             self._served[sid] = intake
             self._save()

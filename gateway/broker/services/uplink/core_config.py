@@ -14,6 +14,7 @@ from gateway.common.status import failures
 from gateway.mqtt.packets import V5, V311
 from gateway.mqtt.reasons import (
     BANNED,
+    CLIENT_IDENTIFIER_NOT_VALID,
     CONNECTION_RATE_EXCEEDED,
     QUOTA_EXCEEDED,
     SERVER_BUSY,
@@ -37,6 +38,7 @@ _CAUSES: Final = {  # by CONNACK code
     **dict.fromkeys((1, UNSUPPORTED_PROTOCOL_VERSION), failures.OTHER_VERSION),
     **dict.fromkeys((3, SERVER_UNAVAILABLE), failures.UNREACHABLE),
     **dict.fromkeys((SERVER_BUSY, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED), failures.TOO_MANY_CONNECTIONS),
+    CLIENT_IDENTIFIER_NOT_VALID: failures.CLIENT_ID_REFUSED,
     BANNED: failures.LOGIN_DISABLED,
 }
 _WORDS_V3: Final = {
@@ -53,6 +55,8 @@ def refusal(code: int, version: int) -> tuple[str, bool]:
     hint = ": check the user name and password" if code in _WRONG_LOGIN else ""
     if code == UNSUPPORTED_PROTOCOL_VERSION:
         hint = ": the broker may speak only MQTT 3.1.1"
+    if code == CLIENT_IDENTIFIER_NOT_VALID:
+        hint = ": its session may belong to another login; on a Forebay, run forebay sessions reassign there"
     if version == V5:
         return f"{reason_name(code)} (0x{code:02x}){hint}", code in FOR_GOOD
     return f"{_WORDS_V3.get(code, 'unknown reason')} (return code {code}){hint}", code in FOR_GOOD_V3

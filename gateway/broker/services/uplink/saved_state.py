@@ -1,4 +1,4 @@
-"""Persistent uplink state: the gateway ID, paused uplinks and remote subscriptions."""
+"""Persistent uplink state: the gateway ID, paused uplinks, remote subscriptions and central gateways."""
 
 import asyncio
 import contextlib
@@ -7,6 +7,7 @@ import secrets
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.broker.services.uplink.centrals import Central
 from gateway.common.util.files import replace_durably
 from gateway.common.util.threads import in_thread
 
@@ -52,6 +53,7 @@ class SavedState:
         self.note = ""
         self.paused: set[str] = set()
         self.gateway_id = ""
+        self.centrals: dict[str, Central] = {}  # by the uplinks that have ever connected
         self._asked: dict[str, list[str]] = {}  # uplink and broker -> possible remote subscriptions
         self._client_ids: dict[str, str] = {}  # by uplink; a key of ``_asked`` ends with any other client id
         self._used: dict[str, list[UsedSession]] = {}  # by uplink
@@ -68,7 +70,13 @@ class SavedState:
             self.paused ^= {name}
             self._unsaved = True
 
+    def set_central(self, name: str, central: Central | None) -> None:
+        self._unsaved |= central != self.centrals.pop(name, None)
+        if central is not None:
+            self.centrals[name] = central
+
     def rename(self, old: str, new: str) -> None:
+        self.set_central(new, self.centrals.pop(old, None))
         self.pause(new, old in self.paused)
         self.pause(old, False)
         self._asked = {
@@ -124,7 +132,7 @@ class SavedState:
             self._unsaved = False
             used = {name: [self._client_ids.get(name, ""), sessions] for name, sessions in self._used.items()}
             state = {"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked, "used": used}
-            data = json.dumps(state).encode()
+            data = json.dumps(state | {"centrals": self.centrals}).encode()
             try:
                 await in_thread(lambda: replace_durably(self._path, data))
             except OSError:
@@ -155,6 +163,9 @@ class SavedState:
         for key, filters in asked.items() if isinstance(asked, dict) else ():
             if isinstance(filters, list):
                 self._asked[key] = [filter for filter in filters if isinstance(filter, str)]
+        with contextlib.suppress(AttributeError, TypeError, ValueError):  # then the next connections tell them again
+            for uplink, (has_admitted, host_topic, series) in found.get("centrals", {}).items():
+                self.centrals[uplink] = Central(bool(has_admitted), str(host_topic), str(series))
         with contextlib.suppress(AttributeError, TypeError, ValueError):  # then they are reported, but not visited
             for uplink, (client_id, rows) in found.get("used", {}).items():
                 self._used[uplink] = [_session_of(*row) for row in rows]

@@ -7,10 +7,13 @@ from typing import Any, Final, final
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
+from gateway.broker.services.uplink.centrals import NO_CENTRAL, after_connecting, node_rules, with_rules
 from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.broker.services.uplink.site import Site
 from gateway.broker.services.uplink.supervisor import Supervisor
+from gateway.common.base.destinations import uplink_id
+from gateway.common.base.uplink_config import CONNECTED, Event
 from gateway.common.control import commands
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
@@ -61,10 +64,8 @@ class Uplinks(Service):
             self._site.save_soon()
         for name in [name for name in self._uplinks if name not in wanted]:
             self._uplinks.pop(name).stop(for_good=True)
-        self._turn.router.port(UplinkPort).configure(
-            [uplink_of(row) for row in rows], self._remembered.gateway_id, HOPS_MAX, now
-        )
-        for name, row in wanted.items():
+            self._remembered.set_central(name, None)
+        for name, row in self._configure_core(rows, now).items():
             supervisor = self._uplinks.get(name)
             if supervisor is not None and supervisor.row == row:
                 continue
@@ -75,6 +76,18 @@ class Uplinks(Service):
             else:
                 self._uplinks[name] = Supervisor(row, self._site, name in self._remembered.paused, self._held)
                 self._uplinks[name].start()
+
+    def _configure_core(self, rows: Sequence[UplinkRow], now: int) -> dict[str, UplinkRow]:
+        """Return the rows as they run, with the rules that take the place of a Sparkplug replay."""
+        running, uplinks = {}, []
+        for row in rows:
+            rules = node_rules(row, self._remembered.centrals.get(row.name, NO_CENTRAL))
+            running[row.name] = with_rules(row, rules)
+            uplinks.append(uplink_of(running[row.name]))
+            uplinks[-1].node_rules = rules
+        self.context.uplinks_with_nodes = {uplink.name for uplink in uplinks if uplink.node_rules}
+        self._turn.router.port(UplinkPort).configure(uplinks, self._remembered.gateway_id, HOPS_MAX, now)
+        return running
 
     def _release(self) -> None:
         """Allow the uplinks that are not paused to connect."""
@@ -89,6 +102,22 @@ class Uplinks(Service):
             supervisor = self._uplinks.get(event.uplink)
             if supervisor is not None:
                 supervisor.on_event(event)
+                if event.kind == CONNECTED and not event.login.visits:
+                    self._note_central(supervisor.row, event)
+
+    def _note_central(self, row: UplinkRow, event: Event) -> None:
+        known = self._remembered.centrals.get(row.name)
+        central = after_connecting(known or NO_CENTRAL, row, event.admission, event.is_gateway)
+        if central == known:
+            return
+        self._remembered.set_central(row.name, central)
+        self._site.save_soon()
+        if node_rules(row, central) != node_rules(row, known or NO_CENTRAL):
+            self.context.reconfigure()
+        is_new_queue = known is None  # which has begun with the current values
+        if not is_new_queue and central.series not in ("", (known or NO_CENTRAL).series):
+            self._turn.router.port(UplinkPort).resend_retained(row.name)
+            self.context.send_current_values(uplink_id(row.name))
 
     def stop(self) -> None:
         for supervisor in self._uplinks.values():

@@ -15,9 +15,9 @@ from gateway.broker.report.records import Step
 from gateway.broker.report.state import NEVER, Taken, stored_destinations
 from gateway.broker.report.traffic import Run, add_runs, row_of
 from gateway.broker.report.traffic_summary import seen_in, with_sources
-from gateway.broker.services.nodes.filters import node_filters
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.destinations import DECODED_ID, HOST_STREAM_ID
+from gateway.common.base.node_filters import node_filters
 from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.mapping import mapping_of

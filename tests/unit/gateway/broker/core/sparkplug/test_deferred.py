@@ -7,8 +7,8 @@ import pytest
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK
 from gateway.broker.features.stream_port import StreamPort
-from gateway.broker.services.nodes.filters import node_filters
 from gateway.common.base.destinations import STREAM_PREFIX
+from gateway.common.base.node_filters import node_filters
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.memory import UTC_OFFSET_MS
 from tests.support.sparkplug.memory_plant import TOPIC, SparkplugRig

@@ -106,3 +106,12 @@ def test_line_is_not_complete_after_facts_that_are_missing_or_too_large(second_n
     assert (facts.messages, facts.complete) == ([b"first"], b"")
     facts.add("up", 0, True, b"complete", 6)
     assert (facts.messages, facts.complete_at) == ([], 6)
+
+
+def test_facts_of_lines_behind_a_line_share_the_limit_of_its_round():
+    facts = LineFacts()
+    for number in range(3000):
+        facts.add("uplink", number, True, b"[]", 1, f"cell-{number}")
+    assert facts.fault and 1000 < len(facts.relayed) < 3000
+    facts.add("uplink", 0, False, b"[]", 1)
+    assert not facts.fault and not facts.relayed

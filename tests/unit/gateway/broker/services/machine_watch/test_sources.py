@@ -7,7 +7,7 @@ import pytest
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.alarms.roster import Roster
 from gateway.broker.services.machine_watch.sources import DOWNTIME_SHOWN_MS, SourceWatch, without_inputs_off
-from gateway.broker.services.nodes.filters import node_filters
+from gateway.common.base.node_filters import node_filters
 from gateway.common.problems import catalogue
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.input import Inputs

@@ -38,7 +38,8 @@ class Rig:
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
         self.context = Context(turn, Mock(spec=Log))
         self.context.service_status = lambda _: [
-            {"name": name, "state": state, "remote_client_id": name} for name, state in self.states.items()
+            {"name": name, "state": state, "address": None, "remote_client_id": name}
+            for name, state in self.states.items()
         ]
         self.replays = Replays(self.context, Settings())
 

@@ -40,7 +40,7 @@ class Rig:
         monkeypatch.setattr(upstream, "HostWatch", new_watch)
         row = Mock(version=4, max_payload=1000, keep_alive_s=60)
         self.upstream = upstream.Upstream(pump, row, Mock(primary_host="scada", legacy_state=False), 0)
-        self.upstream.resume("edge")
+        self.upstream.resume("edge", is_uplink_connected=True)
 
     async def serve(self, after_ms=0, cache_is_current=True):
         self.now += after_ms
