@@ -8,6 +8,7 @@ import pytest
 
 from gateway.broker.core.model import line_contacts
 from gateway.broker.core.model.line_contacts import LineFacts
+from gateway.broker.core.model.line_names import LOGINS_MAX, LineNames
 from gateway.broker.features.conversion import line_series
 from gateway.broker.features.conversion.line_series import LineSeries
 from gateway.broker.history.revisions.line_rules import rules_of_line
@@ -15,6 +16,7 @@ from gateway.common.base.line_marks import pack_rules, unpack_mark
 from gateway.common.base.source_tags import TagRule, TopicTags
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.forms import with_gateway_tag
+from tests.support.core.core_rig import broker, core_of
 
 EARLIER = json.dumps({"lines": ["a", "b"], "receivers": ["db"], "sources": ["old/#", "spBv1.0/g/+/e/#"]})
 
@@ -115,3 +117,14 @@ def test_facts_of_lines_behind_a_line_share_the_limit_of_its_round():
     assert facts.fault and 1000 < len(facts.relayed) < 3000
     facts.add("uplink", 0, False, b"[]", 1)
     assert not facts.fault and not facts.relayed
+
+
+def test_name_goes_only_to_a_login_without_rows_and_the_names_are_limited():
+    names, core = LineNames(), core_of(broker())
+    names.load(json.dumps({f"line-{number}": f"line-{number}" for number in range(LOGINS_MAX)}))
+    names.reassigned(core, "line-1", "line-2")
+    names.reassigned(core, "line-3", "renamed")
+    names.reassigned(core, "no line", "other")
+    assert [names.of(login) for login in ("line-2", "renamed", "other")] == ["line-2", "line-3", "other"]
+    names.connected(core, "new")
+    assert len(names.by_login) == LOGINS_MAX and "new" in names.by_login
