@@ -14,7 +14,7 @@ from typing import Final
 from gateway.appliance import syslog_rotation, syslog_tls
 from gateway.common.installation import audit_log, syslog_sender
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
-from gateway.common.util import pem
+from gateway.common.util import certificate_files, pem
 from gateway.common.util.files import replace
 
 RSYSLOGD: Final = "/usr/sbin/rsyslogd"
@@ -148,7 +148,7 @@ def _server(settings: Settings, runtime: Path) -> syslog_tls.Server:
 
 def _read(setting: str, path: Path, is_key: bool = False) -> pem.Bundle:
     try:
-        bundle = pem.read(path)
+        bundle = certificate_files.read(path)
     except OSError as error:
         raise SettingsError(f"{setting}: {path}: {error.strerror}") from None
     except pem.PemError as error:

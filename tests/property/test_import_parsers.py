@@ -18,7 +18,7 @@ from gateway.common.auth.ca import Authority
 from gateway.common.base.limits import Limits
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks
-from gateway.common.util import pem, typed_toml
+from gateway.common.util import certificate_files, pem, typed_toml
 from gateway.common.util.text import TextError, decode
 from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.manage.imports.convert import convert
@@ -120,6 +120,6 @@ def test_mutated_certificate_files_are_parsed_or_refused(tmp_path: Path) -> None
     authority = Authority(tmp_path, read_clocks().wall_ms)
     authority.create("plant")
     text = b"".join(path.read_bytes() for path in (*authority.issue("gateway", server=True), authority.revocations))
-    bundle = pem.parse(text)
-    for data in (text, bundle.certificates[0], bundle.crls[0]):
-        survives(data, pem.normalized)
+    bundle = certificate_files.parse(text)
+    for data in (text, bundle.certificates[0].der, bundle.crls[0].der):
+        survives(data, certificate_files.normalized)

@@ -16,8 +16,9 @@ from gateway.common.auth.passwords import is_hash
 from gateway.common.settings.groups.uplink import FIELDS
 from gateway.common.settings.kinds import FilePath
 from gateway.common.settings.table import TABLE
+from gateway.common.util.certificate_files import normalized
 from gateway.common.util.files import locked, replace
-from gateway.common.util.pem import PemError, normalized
+from gateway.common.util.pem import PemError
 from gateway.common.util.text import TextError, decode
 
 FOLDER: Final = "certs"  # in the data folder

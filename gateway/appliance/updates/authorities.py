@@ -10,7 +10,7 @@ from typing import Final
 from gateway.common.auth.certificates import read_chain
 from gateway.common.installation.slots import Appliance
 from gateway.common.status.appliance import UpdateAuthority
-from gateway.common.util import pem
+from gateway.common.util import certificate_files, pem
 from gateway.common.util.files import make_folder, replace_durably
 from gateway.common.util.fingerprint import fingerprint
 
@@ -30,7 +30,7 @@ def trusted_pem(where: Appliance) -> str:
 
 def stored_pem(where: Appliance) -> str:
     """Return the certificates on the data partition; "" unless an admin has added a CA."""
-    return pem.Bundle(_read(_stored_path(where))).pem()
+    return pem.Bundle(read_chain(_stored_path(where))).pem()
 
 
 def store(where: Appliance, text: str) -> None:
@@ -41,28 +41,28 @@ def store(where: Appliance, text: str) -> None:
 
 def are_trusted(where: Appliance, text: str) -> bool:
     """Tell whether storing these certificates would add no CA. Raises PemError."""
-    return not text or set(pem.parse(text.encode()).certificates) <= set(_trusted(where))
+    return not text or set(certificate_files.parse(text.encode()).certificates) <= set(_trusted(where))
 
 
 def listing(where: Appliance) -> list[UpdateAuthority]:
-    built_in = _read(where.root / BUILT_IN)
+    built_in = read_chain(where.root / BUILT_IN)
     return [describe(certificate, certificate in built_in) for certificate in _trusted(where)]
 
 
-def describe(certificate: bytes, is_built_in: bool = False) -> UpdateAuthority:
+def describe(certificate: pem.Certificate, is_built_in: bool = False) -> UpdateAuthority:
     from cryptography import x509  # it is large, and an update does not need it
 
-    name = x509.load_der_x509_certificate(certificate).subject.rfc4514_string().removeprefix("CN=")
-    return {"name": name, "fingerprint": fingerprint(certificate), "built_in": is_built_in}
+    name = x509.load_der_x509_certificate(certificate.der).subject.rfc4514_string().removeprefix("CN=")
+    return {"name": name, "fingerprint": fingerprint(certificate.der), "built_in": is_built_in}
 
 
-def parse(data: bytes) -> bytes:
-    """Return the one root CA certificate in a file, as DER. Raises AuthorityError."""
+def parse(data: bytes) -> pem.Certificate:
+    """Return the one root CA certificate in a file. Raises AuthorityError."""
     from cryptography import x509
 
     expected = "expected the certificate of the CA that signs the updates, such as a release's signing-ca.crt"
     try:
-        found = pem.parse(data)
+        found = certificate_files.parse(data)
     except pem.PemError:
         raise AuthorityError(f"the file is not a certificate: {expected}") from None
     if found.keys:
@@ -70,7 +70,7 @@ def parse(data: bytes) -> bytes:
     if len(found.certificates) != 1:
         raise AuthorityError(f"the file contains {len(found.certificates)} certificates: {expected}")
     try:
-        certificate = x509.load_der_x509_certificate(found.certificates[0])
+        certificate = x509.load_der_x509_certificate(found.certificates[0].der)
         is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
         is_root = is_ca and certificate.issuer == certificate.subject
     except (ValueError, x509.ExtensionNotFound):
@@ -80,7 +80,7 @@ def parse(data: bytes) -> bytes:
     return found.certificates[0]
 
 
-def with_added(where: Appliance, certificate: bytes) -> str:
+def with_added(where: Appliance, certificate: pem.Certificate) -> str:
     """Return what to store so that this CA is trusted too. Raises AuthorityError.
 
     The built-in CA is stored as well, so that the owner's updates still install after an image of the other CA.
@@ -94,22 +94,17 @@ def with_added(where: Appliance, certificate: bytes) -> str:
 def without(where: Appliance, unwanted: str) -> str:
     """Return what to store so that the CA with this fingerprint is no longer trusted. Raises AuthorityError."""
     digits = unwanted.replace(":", "").strip().upper()
-    matches = [found for found in _trusted(where) if fingerprint(found).replace(":", "").upper() == digits]
+    matches = [found for found in _trusted(where) if fingerprint(found.der).replace(":", "").upper() == digits]
     if not matches:
         raise AuthorityError(f"no trusted CA has the fingerprint {unwanted[:100]}; forebay update trusted lists them")
-    if matches[0] in _read(where.root / BUILT_IN):
+    if matches[0] in read_chain(where.root / BUILT_IN):
         raise AuthorityError("this CA is built into the running version: first install an update of another CA")
-    return pem.Bundle([found for found in _read(_stored_path(where)) if found != matches[0]]).pem()
+    return pem.Bundle([found for found in read_chain(_stored_path(where)) if found != matches[0]]).pem()
 
 
-def _trusted(where: Appliance) -> list[bytes]:
-    return list(dict.fromkeys([*_read(where.root / BUILT_IN), *_read(_stored_path(where))]))
+def _trusted(where: Appliance) -> list[pem.Certificate]:
+    return list(dict.fromkeys([*read_chain(where.root / BUILT_IN), *read_chain(_stored_path(where))]))
 
 
 def _stored_path(where: Appliance) -> Path:
     return where.state_dir / _STORED
-
-
-def _read(path: Path) -> list[bytes]:
-    """A missing or damaged file has no certificates."""
-    return [certificate.der for certificate in read_chain(path)]

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway.common.util import pem
+from gateway.common.util import certificate_files, pem
 
 LEAVES_MAX: Final = 16  # certificates of one file that are tried against the key
 
@@ -74,7 +74,7 @@ def load_trust(context: ssl.SSLContext, path: Path, what: str = "CA") -> None:
 
 def _read(path: Path, what: str) -> pem.Bundle:
     try:
-        return pem.read(path)
+        return certificate_files.read(path)
     except OSError as error:
         raise TlsFileError(what, path, str(error.strerror)) from error
     except pem.PemError as error:

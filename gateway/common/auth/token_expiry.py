@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.common.auth.certificates import WARN_S
-from gateway.common.auth.trust import NEVER, WARN_SHARE, Trust
+from gateway.common.auth.trust import WARN_SHARE, Trust
 from gateway.common.settings.table import Settings
+from gateway.common.util.pem import NEVER
 from gateway.common.util.text import without_mark
 
 _SAS: Final = re.compile(r"SharedAccessSignature (?:\S*&)?se=(\d+)")

@@ -15,10 +15,10 @@ from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.problem import argument
 from gateway.common.settings.table import SettingsError
 from gateway.common.system.clock import read_clocks
-from gateway.common.util import der
+from gateway.common.util.certificate_files import normalized
 from gateway.common.util.files import locked, remove_durably, replace
 from gateway.common.util.fingerprint import fingerprint
-from gateway.common.util.pem import PemError, normalized
+from gateway.common.util.pem import PemError
 from gateway.manage.editing.settings_edit import UPLOADS, files_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
@@ -201,8 +201,7 @@ def _serves_other_certificate(gateway: Gateway, authority: Path) -> bool:
         chain, own = read_chain(served) if served else [], read_chain(authority)
     except SettingsError:
         return False
-    issuers = [der.certificate_fields(certificate.der)[2].content for certificate in chain]
-    return bool(chain and own) and der.certificate_fields(own[0].der)[4].content not in issuers
+    return bool(chain and own) and all(certificate.issuer != own[0].subject for certificate in chain)
 
 
 def _require_usable(gateway: Gateway, path: Path, text: str) -> None:

@@ -6,7 +6,7 @@ from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import UsageError
 from gateway.common.installation import privileged
 from gateway.common.status.appliance import NextBoot, UpdateAuthority, UpdateCheck, UpdateStatus
-from gateway.common.util import pem
+from gateway.common.util import certificate_files, pem
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
@@ -60,7 +60,7 @@ def trusted(gateway: Gateway) -> list[UpdateAuthority]:
 def trust(gateway: Gateway, upload: BinaryIO) -> UpdateAuthority:
     """Also install the updates of the CA with this certificate. The CA's owner can then replace the whole system."""
     try:
-        certificate = pem.normalized(upload.read(CERTIFICATE_BYTES_MAX))
+        certificate = certificate_files.normalized(upload.read(CERTIFICATE_BYTES_MAX))
     except pem.PemError:
         raise UsageError("the file is not a certificate: expected a CA's, such as a release's signing-ca.crt") from None
     return privileged.update_trust(certificate)

@@ -16,10 +16,10 @@ from asyncua.client.client import _first_cert_from_chain
 from asyncua.crypto import security_policies as policies
 from asyncua.crypto import uacrypto
 
-from gateway.common.auth import certificates
 from gateway.common.auth import opcua_identity as identity
 from gateway.common.messages import message
 from gateway.common.settings.groups.input import ENCRYPT, NONE, SIGN, InputRow
+from gateway.common.util import certificate_files
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.model import InputError, UntrustedError, unreachable
 from gateway.connectors.inputs.opcua.nodes import datetime_of
@@ -99,7 +99,7 @@ class Connection:
         if row.security != NONE or row.trust or (row.password and not row.plain_password and certificate):
             self._require_trust(certificate)
             with contextlib.suppress(ValueError, IndexError):
-                self.certificate_end = certificates.parse(certificate).not_after
+                self.certificate_end = certificate_files.parse(certificate).certificates[0].not_after
         try:
             own = identity.load(self._data_dir)
         except (OSError, ValueError) as error:

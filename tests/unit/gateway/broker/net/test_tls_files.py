@@ -13,7 +13,7 @@ from gateway.common.auth.ca import Authority
 from gateway.common.auth.certificates import read_chain
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.system.clock import read_clocks
-from gateway.common.util import pem
+from gateway.common.util import certificate_files, pem
 from gateway.manage.editing.tls_check import TlsCheck
 from tests.support.certificates import handshake
 
@@ -76,7 +76,7 @@ def test_a_client_that_knows_only_the_root_accepts_the_chain(folder: Path, cert:
     assert chain[:2] == [ssl.PEM_cert_to_DER_cert((folder / name).read_text()) for name in ("gw.crt", "mid.crt")]
 
 
-@pytest.mark.parametrize("ca", ["root.cer", "all.p7b", "bare", "root.trusted", "mid.crt"])
+@pytest.mark.parametrize("ca", ["root.cer", "all.p7b", "root.trusted", "mid.crt"])
 def test_ca_file_is_accepted_in_several_formats(folder: Path, ca: str) -> None:
     handshake(server_context(folder / "notepad", folder / "gw.key"), client_context(folder / ca, None, None))
 
@@ -102,7 +102,8 @@ def test_client_presents_its_certificate_from_der_files(folder: Path, cert: str,
         ("gw.csr", "gw.key", "CERTIFICATE REQUEST"),
         ("gw.csr.der", "gw.key", "certificate request: have it signed"),
         ("cut", "gw.key", "truncated"),
-        ("cut.cer", "gw.key", "the DER file is damaged or truncated"),
+        ("cut.cer", "gw.key", "the file is damaged, or of another kind"),
+        ("bare", "gw.key", "expected certificates, .* as PEM"),
         ("store.jks", "gw.key", "keytool"),
     ],
 )
@@ -116,9 +117,9 @@ def test_config_check_reports_why_a_certificate_or_key_is_unusable(
 @pytest.mark.parametrize("name", ["locked.key", "locked-old.key", "locked.pfx"])
 def test_encrypted_upload_is_decrypted_with_its_passphrase(folder: Path, name: str) -> None:
     data = (folder / name).read_bytes()
-    assert pem.parse(data, b"hush").keys == [(folder / "gw.key").read_text()]
+    assert certificate_files.parse(data, b"hush").keys == [(folder / "gw.key").read_text()]
     with pytest.raises(pem.PemError, match=r"passphrase of .* is wrong"):
-        pem.parse(data, b"other")
+        certificate_files.parse(data, b"other")
 
 
 @pytest.mark.parametrize(("days", "words"), [(-99, "is not valid before"), (31, "expires on"), (61, "expired on")])
@@ -145,5 +146,5 @@ def test_revocation_list_in_der_format_loads(tmp_path: Path) -> None:
     authority = Authority(tmp_path, read_clocks().wall_ms)
     authority.create("plant")
     files = authority.issue("gateway", server=True, key_type="rsa")
-    (tmp_path / "list.crl").write_bytes(pem.read(authority.revocations).crls[0])
+    (tmp_path / "list.crl").write_bytes(certificate_files.read(authority.revocations).crls[0].der)
     assert Files(*files, authority.certificate, tmp_path / "list.crl").context().cert_store_stats()["crl"] == 1

@@ -30,7 +30,7 @@ def test_certificate_reader_agrees_with_the_cryptography_package(tmp_path: Path)
     for path in (issued(tmp_path), tmp_path / "other.crt"):
         ours, theirs = read_chain(path)[0], x509.load_pem_x509_certificate(path.read_bytes())
         validity = (theirs.not_valid_before_utc.timestamp(), theirs.not_valid_after_utc.timestamp())
-        assert ours[1:] == (theirs.serial_number, *validity)
+        assert (ours.serial, ours.not_before, ours.not_after) == (theirs.serial_number, *validity)
     (tmp_path / "bad.crt").write_text("-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n")
     assert read_chain(tmp_path / "bad.crt") == read_chain(tmp_path / "none") == read_chain(tmp_path) == []
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.common.auth.token_expiry import of_settings
-from gateway.common.auth.trust import NEVER
 from gateway.common.settings.table import Settings
+from gateway.common.util.pem import NEVER
 
 
 @pytest.mark.parametrize(
