@@ -16,6 +16,23 @@ from tests.support.sparkplug import messages
 
 CENTRAL, LINES = "plant", "lines"  # the databases
 ROW_COLUMNS = "gateway, source, name, time, value, value_bool, value_text, quality, unit, error"
+NAMES = ("lyon/line-1", "lyon/line-2")
+SPARE_TAGS = "".join(f"Spare{number},spare{number},,\\n" for number in range(20))
+SOURCES = """
+[[source]]
+name = "press"
+label = "Press {number}"
+group = "Press shop"
+topic = "plant/press"
+silence = "30s"
+tags = "name,address,scale,unit\\nForce,force,{number}0,kN\\n{spare_tags}"
+values = {{ time_zone = "Asia/Tokyo" }}
+
+[[source]]
+name = "robot"
+node = "g/e"
+tags = "name,address,scale,unit\\nSpeed,speed,{number},m/s\\n{spare_tags}"
+"""
 
 
 class Fleet(contextlib.ExitStack):
@@ -99,3 +116,37 @@ def node_birth(at, speed, alias=1):
 def shorter_array(at, seq, alias=1):
     levels = Metric(None, alias + 1, at, DataType.Int32Array, [4])
     return messages.topic("NDATA"), encode(Payload(at, [levels], seq), with_datatypes=False)
+
+
+def add_lines(fleet, uplink=""):
+    """The first line has a small tag table, and the second a large one."""
+    for number, name in enumerate(NAMES, 1):
+        fleet.add_line(name, SOURCES.format(number=number, spare_tags=SPARE_TAGS * (number - 1)), uplink)
+
+
+def work(fleet):
+    """Both lines send equal topics, node ids and times. Then their nodes die, and their presses fall silent."""
+    wires = [(line.wire("press"), line.wire("robot")) for line in fleet.lines.values()]
+    now = fleet.machine.utc_ms // 1000 * 1000
+    for alias, (_, robot) in zip((1, 7), wires, strict=True):
+        send(robot, *node_birth(now, 10, alias))
+    for step in range(1, 4):
+        time.sleep(1)
+        at = now + 1000 * step
+        for number, (press, robot) in enumerate(wires):
+            for again in range(2):  # two readings of one second
+                send(press, "plant/oven", {"timestamp": at // 1000, "heat": 100 * number + 10 * again + step})
+            in_tokyo = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(at // 1000 + 9 * 3600))
+            send(press, "plant/press", {"time": in_tokyo, "force": step})
+            send(robot, *messages.data(at, step, 10 + step, alias=1 + 6 * number))
+    time.sleep(1)
+    for alias, (_, robot) in zip((1, 7), wires, strict=True):
+        send(robot, *shorter_array(now + 4000, 4, alias))
+        time.sleep(1)
+        send(robot, *messages.ndeath())
+    time.sleep(50)
+
+
+def values_of(fleet, gateway, name):
+    query = f"SELECT value FROM forebay_values WHERE gateway = '{gateway}' AND name = '{name}' ORDER BY time"
+    return [value for (value,) in fleet.server.query(query)]

@@ -11,25 +11,20 @@ from gateway.common.base.loop_prevention import ORIGIN
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.databases import PASSWORD, USER, Postgres
 from tests.support.sparkplug import messages
-from tests.system.lines.fleet_rig import CENTRAL, LINES, Fleet, node_birth, send, shorter_array
+from tests.system.lines.fleet_rig import (
+    CENTRAL,
+    LINES,
+    NAMES,
+    SOURCES,
+    SPARE_TAGS,
+    Fleet,
+    add_lines,
+    node_birth,
+    send,
+    values_of,
+    work,
+)
 
-NAMES = ("lyon/line-1", "lyon/line-2")
-SPARE_TAGS = "".join(f"Spare{number},spare{number},,\\n" for number in range(20))
-SOURCES = """
-[[source]]
-name = "press"
-label = "Press {number}"
-group = "Press shop"
-topic = "plant/press"
-silence = "30s"
-tags = "name,address,scale,unit\\nForce,force,{number}0,kN\\n{spare_tags}"
-values = {{ time_zone = "Asia/Tokyo" }}
-
-[[source]]
-name = "robot"
-node = "g/e"
-tags = "name,address,scale,unit\\nSpeed,speed,{number},m/s\\n{spare_tags}"
-"""
 pytestmark = pytest.mark.timeout(300)
 
 
@@ -37,40 +32,6 @@ pytestmark = pytest.mark.timeout(300)
 def fleet(tmp_path, shared_databases):
     with Fleet(tmp_path, shared_databases.as_new(Postgres)) as made:
         yield made
-
-
-def add_lines(fleet, uplink=""):
-    """The first line has a small tag table, and the second a large one."""
-    for number, name in enumerate(NAMES, 1):
-        fleet.add_line(name, SOURCES.format(number=number, spare_tags=SPARE_TAGS * (number - 1)), uplink)
-
-
-def work(fleet):
-    """Both lines send equal topics, node ids and times. Then their nodes die, and their presses fall silent."""
-    wires = [(line.wire("press"), line.wire("robot")) for line in fleet.lines.values()]
-    now = fleet.machine.utc_ms // 1000 * 1000
-    for alias, (_, robot) in zip((1, 7), wires, strict=True):
-        send(robot, *node_birth(now, 10, alias))
-    for step in range(1, 4):
-        time.sleep(1)
-        at = now + 1000 * step
-        for number, (press, robot) in enumerate(wires):
-            for again in range(2):  # two readings of one second
-                send(press, "plant/oven", {"timestamp": at // 1000, "heat": 100 * number + 10 * again + step})
-            in_tokyo = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(at // 1000 + 9 * 3600))
-            send(press, "plant/press", {"time": in_tokyo, "force": step})
-            send(robot, *messages.data(at, step, 10 + step, alias=1 + 6 * number))
-    time.sleep(1)
-    for alias, (_, robot) in zip((1, 7), wires, strict=True):
-        send(robot, *shorter_array(now + 4000, 4, alias))
-        time.sleep(1)
-        send(robot, *messages.ndeath())
-    time.sleep(50)
-
-
-def values_of(fleet, gateway, name):
-    query = f"SELECT value FROM forebay_values WHERE gateway = '{gateway}' AND name = '{name}' ORDER BY time"
-    return [value for (value,) in fleet.server.query(query)]
 
 
 def test_rows_and_machines_equal_those_at_the_lines_also_after_a_resend_and_a_repair(fleet):

@@ -10,8 +10,18 @@ from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.databases import PASSWORD, USER, Postgres
 from tests.support.process.harness import free_port
 from tests.support.sparkplug import messages
-from tests.system.lines.fleet_rig import CENTRAL, LINES, Fleet, node_birth, send
-from tests.system.lines.test_central_rows import NAMES, SOURCES, add_lines, values_of, work
+from tests.system.lines.fleet_rig import (
+    CENTRAL,
+    LINES,
+    NAMES,
+    SOURCES,
+    Fleet,
+    add_lines,
+    node_birth,
+    send,
+    values_of,
+    work,
+)
 
 AS_GATEWAY = [(mqtt.USER_PROPERTY, (ORIGIN, "abc"))]
 ROBOT = SOURCES.format(number=2, spare_tags="").replace('"30s"', '"never"')
