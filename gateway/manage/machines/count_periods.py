@@ -4,6 +4,7 @@ Today's table of a device has the counts of all former meters, which the message
 messages have their counts already, except for those between a swap and the day on which its count was continued.
 """
 
+import time
 from collections.abc import Collection, Iterator
 from decimal import Decimal
 from typing import Final
@@ -11,14 +12,17 @@ from typing import Final
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.timeline import BEGINNING
 from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.net import history_flush
 from gateway.broker.services.series.last_rows import data_topic
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.counts import Count, number_text
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.resend import ALL_SOURCES, CountPeriod
+from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.restarts import CountHistory, Field
 
+_POLL_S: Final = 1.0
 _RESTART_MS: Final = 30_000  # within which a changed input has published its last value with the former settings
 
 
@@ -50,13 +54,23 @@ def _swap_of(gateway: Gateway, count: Count) -> LogPosition:
 
 
 def _end_of_lack(gateway: Gateway, plc: InputRow, count: Count) -> LogPosition:
-    """The input's process begins to add the count a moment after the change. Its values then jump by that count."""
+    """The input's process begins to add the count a moment after the change, so a resend may have to wait for that."""
+    while True:
+        history_flush.flush(gateway.ask)
+        end, has_jumped = _before_jump(gateway, plc, count)
+        if has_jumped or not count.until <= utc_ms() <= count.until + _RESTART_MS:
+            return end
+        time.sleep(_POLL_S)
+
+
+def _before_jump(gateway: Gateway, plc: InputRow, count: Count) -> tuple[LogPosition, bool]:
+    """Return the position after the last value that lacks the count, and whether a value with the count follows."""
     history, field = CountHistory(gateway, gateway.settings), Field(plc.topic, count.field)
     jump = abs(Decimal(count.lacking) / plc.scaling_of(count.field).scale) / 2
     end, previous = BEGINNING, None
     for stored in _messages(gateway, Selection(count.since, count.until + _RESTART_MS, plc.topic.__eq__)):
         for reading in (reading for own, reading in history.readings_in([stored]) if own == field):
             if stored.arrived >= count.until and previous is not None and abs(reading.total - previous) >= jump:
-                return end
+                return end, True
             end, previous = LogPosition(stored.message.offset + 1, stored.arrived + 1), reading.total
-    return end
+    return end, False

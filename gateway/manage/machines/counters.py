@@ -97,7 +97,9 @@ def last_numbers(gateway: Gateway, parts: Sequence[Part], counters: Collection[s
                 numbers[key] = found[key]
             else:
                 del numbers[key]
-    return list(numbers.values())
+    # A device that has sent before it got the series has its earlier values in another series.
+    latest = {number.field: number for number in sorted(numbers.values(), key=lambda number: number.arrived)}
+    return [number for number in numbers.values() if latest[number.field] is number]
 
 
 def _topic_of(stored: StoredMessage) -> str:

@@ -213,6 +213,12 @@ def _sends_series_of_another(memory: Memory, view: View, login: str) -> bool:
     return False
 
 
+def take_over(memory: Memory, former: str, login: str) -> None:
+    """The login to which the settings give a topic is no newcomer there, and continues its series at once."""
+    memory.logins, memory.is_unsaved = Label(EQUIPMENT, login), True
+    _hand_over(memory, former, login)
+
+
 def _hand_over(memory: Memory, former: str, login: str) -> None:
     for series in memory.series.values():
         if series.login == former:

@@ -14,6 +14,11 @@ class Layout(NamedTuple):
     client_id: str
     topics: dict[str, tuple[str, ...]]
     typed: tuple[str, ...]  # what an owner may enter for a new device
+    later: tuple[str, ...] = ()  # topics with the fields of the first, which it may begin to send one day
+
+    @property
+    def is_node(self):
+        return self.name == "node"
 
 
 LAYOUTS = (
@@ -22,7 +27,8 @@ LAYOUTS = (
         "tasmota_5C{:04}",
         "DVES_5C{:04}",
         {"tele/{id}/SENSOR": ("power", "total"), "stat/{id}/RESULT": ("relay",)},
-        ("tele/{id}/#", "stat/{id}/#", "tele/{id}/SENSOR"),
+        ("tele/{id}/#", "stat/{id}/#", "tele/{id}/SENSOR", "+/{id}/#"),
+        ("info/{id}/STATUS",),
     ),
     Layout(
         "shelly",
@@ -37,8 +43,17 @@ LAYOUTS = (
         "press{}",
         "plc-{}",
         {"plant/data/{id}": ("ai1", "total"), "plant/status/{id}": ("up",)},
-        ("plant/data/{id}", "plant/status/{id}"),
+        ("plant/data/{id}", "plant/status/{id}", "plant/+/{id}"),
     ),
+    Layout(
+        "named",
+        "mill{}",
+        "mill{}",
+        {"shop/data/{id}": ("ai1", "total")},
+        ("shop/data/{id}", "shop/+/{id}"),
+        ("shop/peak/{id}", "shop/data/{id}/max"),
+    ),
+    Layout("node", "robot{}", "edge{}", {"cell/{id}": ("speed", "total")}, ("cell/{id}",)),
     Layout("flat", "saw{}", "c{}", {"line4/{id}": ("ai1",), "line4/{id}-status": ("up",)}, ("line4/{id}",)),
     Layout(
         "phases",
@@ -47,7 +62,7 @@ LAYOUTS = (
         {"meters/{id}/l1": ("power",), "meters/{id}/l2": ("power",), "meters/{id}/energy": ("total",)},
         ("meters/{id}/#", "meters/{id}/l1"),
     ),
-    Layout("sensor", "s{}", "node{}", {"hall/sensors/{id}": ("temp", "hum")}, ("hall/sensors/{id}",)),
+    Layout("sensor", "s{}", "node{}", {"hall/sensors/{id}": ("temp", "hum")}, ("hall/sensors/{id}", "hall/+/{id}")),
 )
 SENSOR = LAYOUTS[-1]  # all of these share one table, until they get their own
 
@@ -88,8 +103,15 @@ class Machine:
     series: Device  # whose topics its series have,
     prefix: str = ""  # after this
     tags: dict | None = None  # by the field, or by the topic's pattern and the field; None = it has no table
-    offsets: dict = dataclasses.field(default_factory=dict)  # of its present device, by the same
+    offsets: dict = dataclasses.field(default_factory=dict)  # of its present device, by the same; before the scale
     last: dict = dataclasses.field(default_factory=dict)  # the values as they were sent, by the same
+    login: str = ""  # "" = its name
+    later: tuple[str, ...] = ()  # the patterns of the topics that it has begun later
+    base: int = 1000  # of the numbers that its device sends
+
+    def topics(self):
+        topics = self.device.layout.topics
+        return topics | dict.fromkeys(self.later, next(iter(topics.values()))[:1])
 
 
 class Model:
@@ -106,7 +128,7 @@ class Model:
         pattern, field = key
         tags = self.tags_of(machine)
         tag = tags.get(key) or tags.get(field) or Tag(field)
-        value = Decimal(sent) * Decimal(tag.scale) + Decimal(repr(machine.offsets.get(key, 0)))
+        value = (sent + machine.offsets.get(key, 0)) * Decimal(tag.scale)
         source = machine.prefix + machine.series.topic(pattern)
         return Row(source, tag.name, float(value), tag.unit) if tag.is_stored else None
 

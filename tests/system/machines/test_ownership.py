@@ -142,8 +142,7 @@ def test_count_continues_only_on_request_and_a_reread_keeps_each_device_right(pl
     send(plant, "hall2", "plant/SN1/energy", "SN1", total=5007)  # the old meter, on another machine
     follow(plant, reasons(plant, "table_covers_other")[0]["next_step"].partition(";")[0])
     send(plant, "hall2", "plant/SN1/energy", "SN1", total=5008)
-    # A second login on a topic has its prefix until it has sent alone for a minute.
-    assert values(plant, "hall2/plant/SN1/energy", "hall2/total") == [5007, 5008]
+    assert values(plant, "hall2/plant/SN1/energy", "total") == [5008]
     assert values(plant, "plant/SN1/energy", "Energy") == [5002] and not reasons(plant, "table_covers_other")
     plant.run("source replace meter --topic plant/SN3/energy")
 

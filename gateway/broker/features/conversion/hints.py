@@ -49,6 +49,9 @@ class _SharedArrival(Arrival):
         self.last_hints = hints
         return reading
 
+    def is_of_owner(self) -> bool:
+        return any(claim.login == self.login for claim in self._core.limits.owners.declared(self.topic))
+
 
 def _has_prompt_receiver(route: Route) -> bool:
     for target in route.targets:
@@ -80,7 +83,7 @@ def decide_hints(
     if len(ends_in(message.props)) > 0 or is_decoded_topic(core, message):  # the gateway's own values
         return None
     arrival = _SharedArrival(core, route, message, core.limits.source_options.for_topic(route.name, options))
-    arrival.login = "" if login in core.limits.owners.successors else login  # it continues the former login's series
+    arrival.login = login
     arrival.is_retained = message.retain
     arrival.is_will = is_will
     arrival.awaits_clock = core.arrivals.unset.waits_until != 0

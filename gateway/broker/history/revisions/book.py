@@ -85,6 +85,12 @@ class Book:
         self.forgotten_until = max(self.forgotten_until, oldest.first_change_utc())
         oldest.forget_oldest()
 
+    def begin_tags(self, filter: str) -> None:
+        """Give a filter a timeline that a correction can fill."""
+        if filter not in self.tags:
+            self.tags = self.tags | {filter: Timeline()}
+            self._filters, self._indexes = {}, None
+
     def tidy(self) -> None:
         """Remove the timelines that have nothing to say."""
         self.options = {filter: timeline for filter, timeline in self.options.items() if timeline.digests()}

@@ -226,6 +226,8 @@ class Revisions:
         A resend of some sources changes no timeline that also decides the rows of other sources.
         ``reread`` may also have the filter of an undone replacement, which gets its own series back.
         """
+        for topic in {period["topic"] for period in periods} & self.today.tags.keys() if receiver in self.books else ():
+            self.books[receiver].begin_tags(topic)  # a PLC has no table otherwise
         changed = []
         for whole in self._corrections(receiver):
             pieces = list(self._by_period(whole, periods)) if whole.is_of_tags else [whole]

@@ -8,7 +8,7 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from gateway.broker.services.series.end_messages import EndMessage, is_continued, time_after
+from gateway.broker.services.series.end_messages import EndMessage, time_after
 from gateway.broker.services.series.last_rows import LastRows, LastValue, Series, data_topic
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
 from gateway.common.base.series_ends import FIRST_ROWS, metric_for
@@ -47,7 +47,7 @@ def first_rows(rows: LastRows, time_of_change: Callable[[str], int], today: Sour
         if known is not None and (known.value, known.unit) == (tagged.value, tagged.unit):
             continue
         is_moved = last.series is not None and last.series.topic != series.topic
-        if is_moved and last.series is not None and is_continued(today, last.series, last.read.name):
+        if is_moved and last.series is not None and any(own.for_series(last.series.topic) for own in today.tag_sets):
             continue  # it was measured for the machine whose series another device continues
         last_time = max(last.read.time or last.arrived, 0 if known is None else known.time)
         yield FirstRow(topic, last, time_after(rows, topic, last_time, changed_at))
