@@ -2,7 +2,6 @@
 
 import contextlib
 import hashlib
-import http.client
 import json
 import os
 import re
@@ -15,11 +14,15 @@ import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Final
+
+import urllib3
 
 from gateway.appliance.flashing.disks import DiskError, ask_lsblk
 from gateway.broker.store.space import NoRoomError, Room
+from gateway.common.util import http_client
 from gateway.common.util.tls_client import system_context
 from gateway.common.util.units import size
 
@@ -81,7 +84,7 @@ def newest(url: str, compatible: str) -> tuple[str, str]:
 def download(url: str, target: Path, progress: Progress, room: Room) -> None:
     """Download the whole file; a failed download leaves no partial file. Raises SourceError."""
     with _open(url) as answer:
-        _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress, room)
+        _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length_remaining or 0, target, progress, room)
 
 
 def receive(descriptor: int, target: Path, progress: Progress, room: Room) -> None:
@@ -193,25 +196,21 @@ def _mounted(device: str, mounts: list[str]) -> Iterator[Path]:
             subprocess.run(["umount", folder], check=False)
 
 
-def _open(url: str) -> http.client.HTTPResponse:
+def _open(url: str) -> urllib3.BaseHTTPResponse:
     """Open a URL. Raises SourceError."""
     try:
-        return cast(http.client.HTTPResponse, urllib.request.urlopen(url, timeout=_TIMEOUT_S, context=system_context()))
-    except urllib.error.HTTPError as error:
-        error.close()
-        raise SourceError(f"{url}: the server returned {error.code} {error.reason}") from None
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        raise _trouble(url, getattr(error, "reason", error)) from None
+        answer = http_client.open_url(url, system_context(), _TIMEOUT_S, follows_redirects=True)
+    except http_client.ERRORS as error:
+        raise SourceError(f"{url}: {http_client.reason_of(error)}") from None
+    if answer.status != HTTPStatus.OK:
+        answer.close()
+        raise SourceError(f"{url}: the server returned {answer.status} {answer.reason}")
+    return answer
 
 
-def _read(url: str, answer: http.client.HTTPResponse, count: int) -> bytes:
+def _read(url: str, answer: urllib3.BaseHTTPResponse, count: int) -> bytes:
     """Read from a response. Raises SourceError."""
     try:
         return answer.read(count)
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        raise _trouble(url, error) from None
-
-
-def _trouble(url: str, error: Any) -> SourceError:
-    text = getattr(error, "strerror", None) or str(error) or type(error).__name__
-    return SourceError(f"{url}: {' '.join(text.split())}")
+    except http_client.ERRORS as error:
+        raise SourceError(f"{url}: {http_client.reason_of(error)}") from None

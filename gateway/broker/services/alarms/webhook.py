@@ -1,22 +1,20 @@
 """Post a notice to the webhook. No message shows the URL, which may be a secret."""
 
-import base64
-import contextlib
 import errno
-import http.client
 import re
 import ssl
-import urllib.error
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar, final
+from typing import Final, Generic, TypeVar, final
 from urllib.parse import SplitResult, unquote, urlsplit
+
+import urllib3
 
 from gateway import __version__
 from gateway.broker.net.tls import TlsError, trusting
 from gateway.broker.services.alarms.digest import one_line
 from gateway.common.settings.groups.alarms import AlarmSettings, is_webhook
+from gateway.common.util import http_client
 from gateway.common.util.masking import MASK
 from gateway.common.util.text import decode
 
@@ -27,15 +25,6 @@ _WORDS_CHARS_MAX: Final = 200
 _SECRET_CHARS_MIN: Final = 4
 _DISK_ERRORS: Final = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)  # the last two: a corrupt file system
 T = TypeVar("T")
-
-
-class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """Refuses HTTP redirects. urllib would repeat the request as a GET, and report success without delivering the
-    notification.
-    """
-
-    def redirect_request(self, *_: Any, **__: Any) -> None:
-        return None
 
 
 @final
@@ -101,40 +90,34 @@ def call(url: str, body: bytes | None, private_ca: Path | None) -> str:
 
 
 def _request(parts: SplitResult, context: ssl.SSLContext | None, body: bytes | None) -> str:
+    headers = {"Content-Type": "application/json", "User-Agent": f"forebay/{__version__}"}
     try:
-        headers = {"Content-Type": "application/json", "User-Agent": f"forebay/{__version__}"}
-        login, _, host = parts.netloc.rpartition("@")
-        if login:
-            headers["Authorization"] = f"Basic {base64.b64encode(unquote(login).encode()).decode()}"
-        request = urllib.request.Request(parts._replace(netloc=host).geturl(), body, headers)
-        opener = urllib.request.build_opener(_NoRedirects, urllib.request.HTTPSHandler(context=context))
-        opener.open(request, timeout=TIMEOUT_S).close()
-    except urllib.error.HTTPError as error:
-        with contextlib.closing(error):
-            return f"HTTP status {error.code}{_words_of(error, parts)}"
-    except urllib.error.URLError as error:
-        return str(error.reason)
-    except http.client.HTTPException as error:
-        return f"no valid HTTP response ({type(error).__name__})"
-    except (OSError, ValueError) as error:
-        return str(error)
-    return ""
+        with http_client.open_url(parts.geturl(), context, TIMEOUT_S, body, headers) as answer:
+            is_accepted = 200 <= answer.status < 300
+            return "" if is_accepted else f"HTTP status {answer.status}{_words_of(answer, parts)}"
+    except http_client.ERRORS as error:
+        return _without_secrets(http_client.reason_of(error), parts)
 
 
-def _words_of(error: urllib.error.HTTPError, url: SplitResult) -> str:
-    """Return the server's reason after a colon, without the parts of the URL, which it may quote."""
+def _words_of(answer: urllib3.BaseHTTPResponse, url: SplitResult) -> str:
+    """Return the server's reason after a colon."""
     try:
-        text = error.read(_ANSWER_BYTES_MAX).decode(errors="replace").strip()
-    except (OSError, http.client.HTTPException):
+        text = answer.read(_ANSWER_BYTES_MAX).decode(errors="replace").strip()
+    except http_client.ERRORS:
         return ""
     if not text or text.startswith("<"):  # a web page
         return ""
+    return f": {_without_secrets(text, url)}"
+
+
+def _without_secrets(text: str, url: SplitResult) -> str:
+    """Hide the parts of the URL, which a server or an error may quote."""
     parts = re.split(r"[/?&=]", f"{url.path}?{url.query}")
     secrets = {form for part in parts if len(part) >= _SECRET_CHARS_MIN for form in (part, unquote(part))}
     secrets.update(filter(None, (url.username, url.password, unquote(url.password or ""))))
     for secret in sorted(secrets, key=len, reverse=True):
         text = text.replace(secret, MASK)
-    return f": {one_line(text, _WORDS_CHARS_MAX)}"
+    return one_line(text, _WORDS_CHARS_MAX)
 
 
 def _read_url(path: Path) -> str:

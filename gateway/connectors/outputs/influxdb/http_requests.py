@@ -9,16 +9,21 @@ from base64 import b64encode
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
+import urllib3
+
 from gateway import __version__
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
+from gateway.common.util import http_client
 from gateway.common.util.connection_errors import cause_of_error, cause_of_http_status
 from gateway.common.util.files import FileVersion, file_version
 from gateway.connectors.outputs.database import TooLargeError, UnavailableError, UnreachableError, printable_reason
-from gateway.connectors.outputs.influxdb.http_connections import ERRORS, Connections, NoAnswerError
 
+CONNECT_S_MAX: Final = 10.0
+ANSWER_BYTES_MAX: Final = 1 << 20
 GZIP_BYTES_MIN: Final = 512
+_PIECE_BYTES: Final = 16_384  # the time limit for sending applies to each piece, so a slow link takes any body
 _GZIP: Final = 31  # zlib's wbits
 _GZIP_MEMORY_LEVEL: Final = 5  # smaller tables than the default's are faster, and cost 1% in size
 _SECONDS: Final = re.compile(r"[0-9]{1,9}")
@@ -98,7 +103,7 @@ class Http:
     def __init__(self, row: OutputRow) -> None:
         self._row = row
         self._compressing = threading.Lock()  # so that an output never takes all cores from the broker
-        self._pool: Connections | None = None
+        self._pool: urllib3.PoolManager | None = None
         self._ca_version: FileVersion = None
 
     def get(self, path: str) -> Answer:
@@ -124,26 +129,47 @@ class Http:
 
     def close(self) -> None:
         if self._pool is not None:
-            self._pool.close()
+            self._pool.clear()
 
-    def _current_pool(self) -> Connections:
+    def _current_pool(self) -> urllib3.PoolManager:
         """A changed CA file needs a new pool, since a TLS context never forgets a CA."""
-        ca_version = None if self._row.ca is None else file_version(self._row.ca)
+        row = self._row
+        ca_version = None if row.ca is None else file_version(row.ca)
         if self._pool is None or ca_version != self._ca_version:
             self.close()
-            self._pool, self._ca_version = Connections(self._row, _headers(self._row)), ca_version
+            context = _tls_context(row) if row.url.lower().startswith("https:") else None
+            proxy_login = f"{row.proxy_user}:{row.proxy_password}" if row.proxy_user else ""
+            self._pool = http_client.connections(context, row.proxy, proxy_login, maxsize=row.connections + 1)
+            self._ca_version = ca_version
         return self._pool
 
     def _request(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> Answer:
+        """No redirect is followed, which would give the login away."""
+        answer_s = self._row.timeout / 1000
+        pieces = [body[start : start + _PIECE_BYTES] for start in range(0, len(body), _PIECE_BYTES)]
         try:
-            response = self._current_pool().request(method, path, body, headers)
-        except NoAnswerError:
-            raise TooLargeError(f"no answer within {self._row.timeout / 1000:g} s", failures.NO_ANSWER) from None
-        except ERRORS as error:
+            response = self._current_pool().urlopen(
+                method,
+                self._row.url.rstrip("/") + path,
+                body=pieces or None,
+                headers=_headers(self._row) | headers,
+                timeout=urllib3.Timeout(connect=min(CONNECT_S_MAX, answer_s), read=answer_s),
+                retries=False,
+                redirect=False,
+                preload_content=False,
+            )
+            with response:  # the connection stays open only if the answer was read to its end
+                content = response.read(ANSWER_BYTES_MAX)
+        except urllib3.exceptions.ReadTimeoutError:
+            self.close()  # a firewall may have forgotten the idle connections too
+            raise TooLargeError(f"no answer within {answer_s:g} s", failures.NO_ANSWER) from None
+        except http_client.ERRORS as error:
             way = " through the proxy" if self._row.proxy else ""
-            text, cause = _failure_of(error)
+            text = http_client.reason_of(error)
+            is_from_proxy = _TUNNEL_REFUSED.match(text)
+            cause = failures.PROXY_REFUSES if is_from_proxy else cause_of_error(http_client.first_cause(error))
             raise UnreachableError(printable_reason(f"connection{way} failed: {text}", self._row), cause) from None
-        return Answer(response.status, response.body, response.headers)
+        return Answer(response.status, content, {name.title(): value for name, value in response.headers.items()})
 
 
 def _compressed(body: bytes) -> bytes:
@@ -160,11 +186,11 @@ def _headers(row: OutputRow) -> dict[str, str]:
     return headers
 
 
-def _failure_of(error: BaseException) -> Failure:
-    """Return the system's reason, which urllib3 wraps in the descriptions of its objects."""
-    while inner := error.__cause__ or next((part for part in error.args if isinstance(part, BaseException)), None):
-        error = inner
-    if isinstance(error, ssl.SSLCertVerificationError):  # its own text names a line of Python's source
-        return Failure(f"certificate verify failed: {error.verify_message}", cause_of_error(error))
-    text = (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
-    return Failure(text, failures.PROXY_REFUSES if _TUNNEL_REFUSED.match(text) else cause_of_error(error))
+def _tls_context(row: OutputRow) -> ssl.SSLContext:
+    """Build urllib3's context without the strict checks of Python 3.13, which reject many private CAs."""
+    context = urllib3.util.create_urllib3_context(verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN)
+    if row.ca is None:
+        context.load_default_certs()
+    else:
+        context.load_verify_locations(row.ca)
+    return context

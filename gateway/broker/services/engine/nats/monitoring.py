@@ -1,12 +1,11 @@
 """Asks NATS servers, at their monitoring addresses, whether they sync each message before they acknowledge it."""
 
 import asyncio
-import http.client
 import json
-import urllib.request
 from collections.abc import Sequence
 from typing import Final
 
+from gateway.common.util import http_client
 from gateway.common.util.tls_client import system_context
 
 TIMEOUT_S: Final = 2.0
@@ -26,8 +25,8 @@ async def syncs(addresses: Sequence[str]) -> str:
 def _ask(address: str) -> str:
     try:
         context = system_context() if address.startswith("https:") else None
-        with urllib.request.urlopen(f"{address}/jsz", timeout=TIMEOUT_S, context=context) as answer:
+        with http_client.open_url(f"{address}/jsz", context, TIMEOUT_S, follows_redirects=True) as answer:
             config = json.load(answer)["config"]
             return "always" if config.get("sync_always") else "not always"
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError, http.client.HTTPException):
+    except (*http_client.ERRORS, ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return "unknown"

@@ -1,10 +1,11 @@
 """How many copies may wait in a queue."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.resend.window import IDLE_MS, Window
 
 
@@ -47,7 +48,8 @@ def test_small_copies_share_a_look_at_the_queue_and_a_large_copy_gets_its_own():
     empty = SimpleNamespace(
         unsent_from=10**6, unsettled_from=10**6, count=0, is_half_full=False, is_stream=False, is_online=True
     )
-    port = Mock(quota_bytes=lambda: 0, progress_of=Mock(return_value=empty))
+    port = create_autospec(ResendPort, instance=True)
+    port.quota_bytes.return_value, port.progress_of.return_value = 0, empty
     window = Window(port, "db", 0)
 
     def looks_for(copies, size):

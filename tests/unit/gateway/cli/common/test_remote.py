@@ -9,11 +9,11 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
 import trustme
+import urllib3
 
 from gateway.cli.common.remote import Remote, at_url
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY, Tokens
@@ -189,6 +189,6 @@ def test_token_file_must_be_closed_to_the_group_and_to_others(tmp_path, mode):
 
 
 def test_download_that_ends_before_its_length_fails():
-    response = SimpleNamespace(read=io.BytesIO(b"half").read, length=4)
+    response = urllib3.HTTPResponse(io.BytesIO(b"half"), {"Content-Length": "8"}, 200, preload_content=False)
     with pytest.raises(NoBrokerError, match="incomplete"):
         list(Remote("127.0.0.1", 1, "")._chunks(response, contextlib.ExitStack()))

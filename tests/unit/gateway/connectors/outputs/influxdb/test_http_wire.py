@@ -7,7 +7,7 @@ import pytest
 
 from gateway.common.settings.groups.output import Outputs
 from gateway.connectors.outputs.database import TooLargeError, UnreachableError
-from gateway.connectors.outputs.influxdb import http_connections
+from gateway.connectors.outputs.influxdb import http_requests
 from gateway.connectors.outputs.influxdb.http_requests import Http
 
 STORED = b"HTTP/1.1 204 No Content\r\nx-influxdb-version: 3\r\n\r\n"
@@ -66,14 +66,14 @@ def test_a_connection_is_used_again_until_the_server_closes_it(serve, parts):
     ],
 )
 def test_an_answer_never_passes_for_the_next_one(serve, monkeypatch, answer, body, connections):
-    monkeypatch.setattr(http_connections, "ANSWER_BYTES_MAX", 4)
+    monkeypatch.setattr(http_requests, "ANSWER_BYTES_MAX", 4)
     http, ends = serve(answer, STORED)
     assert (http.get("/").body, http.get("/").status, len(ends)) == (body, 204, connections)
 
 
 @pytest.mark.parametrize("answer", [b"", b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n123"])
 def test_a_broken_answer_is_a_failed_connection(serve, answer):
-    http, _ = serve(answer, b"")
+    http, _ = serve(answer, b"", b"")
     with pytest.raises(UnreachableError):
         http.get("/")
 
@@ -100,7 +100,7 @@ def test_a_request_names_its_server(serve, keys, start):
     http.get("/ping")
     request = ends[0].recv(4096)
     assert request.startswith(start)
-    assert (b"Proxy-Authorization" in request) == ("proxy" in keys)
+    assert (b"proxy-authorization" in request) == ("proxy" in keys)
 
 
 def test_tls_goes_through_a_tunnel_and_expects_the_servers_name(serve, monkeypatch):
@@ -114,4 +114,4 @@ def test_tls_goes_through_a_tunnel_and_expects_the_servers_name(serve, monkeypat
         http.get("/ping")
     request = ends[0].recv(4096)
     assert request.startswith(b"CONNECT localhost:443 ")
-    assert b"Proxy-Authorization: Basic YTpi" in request and b"secret" not in request
+    assert b"proxy-authorization: Basic YTpi" in request and b"secret" not in request
