@@ -95,7 +95,8 @@ def application(state: PageState) -> ASGIApp:
         Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
         manual.mount(),
     ]
-    return Headers(Starlette(routes=routes, middleware=[Middleware(SameOriginOnly, state.access.log)]))
+    middleware = [Middleware(SameOriginOnly, state.access.log)]
+    return Headers(Starlette(routes=routes, middleware=middleware, exception_handlers={404: pages.not_found}))
 
 
 @final

@@ -25,7 +25,7 @@ TRENDS_KEPT: Final = 20
 FILTERS_MAX: Final = 50  # of one machine
 
 
-@operation("GET", "/source/trends.json", OPERATOR, slow=True)
+@operation("GET", "/source/trends.json", OPERATOR, slow=True, for_viewers=True)
 def last_hour(gateway: Gateway, series: list[str], tags: list[str]) -> object:
     """It is no route of the API. As an operation, it has the role, the ACL and the limits of the history's trend."""
     from gateway.manage.trend import last_hour  # it loads the Sparkplug decoder

@@ -17,7 +17,7 @@ from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
-from gateway.web.views.times import clock_of
+from gateway.web.views.times import clock_of, zone_name
 
 
 class Action(NamedTuple):
@@ -70,20 +70,23 @@ class ManagePages:
         return HTMLResponse(self._state.pages.page("topics", self._pages.frame(visitor, "Raw messages", "/topics")))
 
     async def trend(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return HTMLResponse(self._state.pages.page("trend", self._pages.frame(visitor, "Trend", "/trend")))
+        values = self._pages.frame(visitor, "Trend", "/trend", zone=zone_name())
+        return HTMLResponse(self._state.pages.page("trend", values))
 
     async def ca(self, request: Request, visitor: Visitor, _: Form) -> Response:
         found = await self._read(certificates.ca, self._state.callers.of_visitor(request, visitor))
         if found is None:
-            return PlainTextResponse("this gateway has no certificate authority\n", 404)
+            return self._pages.message(visitor, "No file", "/system", "This gateway has no certificate authority.", 404)
         return respond(Outcome(Download("ca.crt", iter([found["certificate"].encode()])), []))
 
     async def queue(self, request: Request, visitor: Visitor, _: Form) -> Response:
         client_id = request.query_params.get("id", "")
         try:
-            found = await self._pages.run(queues.export, request, visitor, client_id=client_id, format="csv")
+            found = await self._pages.run(
+                queues.export, request, visitor, client_id=client_id, format="csv", zone=zone_name()
+            )
         except HttpError as error:
-            return PlainTextResponse(f"{error}\n", error.status)
+            return self._pages.message(visitor, "No file", "/sessions", str(error), error.status)
         return respond(Outcome(found, []))
 
     async def setup(self, request: Request, visitor: Visitor, form: Form) -> Response:

@@ -19,6 +19,8 @@ FOR_VIEWERS: Final = (  # a viewer may get these paths and no other
     "/sparkplug",
     "/node",
     "/values",
+    "/trend",
+    "/source/trends.json",
     "/machines.json",
     "/destinations",
     "/destination",

@@ -28,6 +28,7 @@ from gateway.web.api import respond
 from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
+from gateway.web.forms import wording
 from gateway.web.navigation import FOR_VIEWERS, TABS, tab_of
 from gateway.web.page_state import VIEWS, PageState
 from gateway.web.render import Values
@@ -294,13 +295,17 @@ class PageHandlers:
             found = await self.run(report.report, request, visitor, hours=True, **_selection(request))
             oldest = {row["client_id"]: row["oldest_ms"] for row in polled["sessions"]} if polled else {}
             counts = await self._state.plant.counts()
-            values["report"] = await asyncio.to_thread(timeline.report, found, now, oldest, counts)
+            refused = await self._queue_lengths() if polled else None
+            values["report"] = await asyncio.to_thread(timeline.report, found, now, oldest, counts, refused)
             groups = await self._reported_machines(request, visitor)
             values["machines"] = await asyncio.to_thread(timeline.machine_bands, found, groups, now)
         except HttpError as error:
-            values["fault"], status = str(error), error.status
+            values["fault"], status = wording.shown(str(error), ()), error.status
         frame = self.frame(visitor, "Report", "/report", query=request.query_params, **values)
         return HTMLResponse(self._state.pages.page("report", frame), status)
+
+    async def _queue_lengths(self) -> dict[str, int]:
+        return {row["client_id"]: row["queue_messages"] for row in (await self._state.plant.queues()).sessions}
 
     async def _reported_machines(self, request: Request, visitor: Visitor) -> list[Group]:
         """Return the machines that have sent, or only the one that the report is about."""
@@ -314,17 +319,18 @@ class PageHandlers:
 
     async def report_csv(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:
-            return respond(Outcome(await self.run(report.csv, request, visitor, **_selection(request)), []))
+            download = await self.run(report.csv, request, visitor, zone=times.zone_name(), **_selection(request))
         except HttpError as error:
-            return PlainTextResponse(f"{error}\n", error.status)
+            return self._no_file(request, visitor, error)
+        return respond(Outcome(download, []))
 
     async def history_file(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:
-            selection = {"since": DEFAULT_PERIOD} | _selection(request)
+            selection: Values = {"since": DEFAULT_PERIOD, **_selection(request)}
+            selection |= {"zone": times.zone_name(), "refuse_empty": True}
             selection["topic"] = request.query_params.get("topic", "").strip() or "#"
             extension = request.url.path.rpartition(".")[2]
             if extension == "xlsx":
-                selection["zone"] = str(times.zone() or "")
                 by_machine = bool(request.query_params.get("by_machine"))
                 download = await self.run(history_workbook.export, request, visitor, by_machine=by_machine, **selection)
             else:
@@ -332,7 +338,11 @@ class PageHandlers:
                 download = await self.run(history_export.export, request, visitor, **selection)
             return respond(Outcome(download, []))
         except HttpError as error:
-            return PlainTextResponse(f"{error}\n", error.status)
+            return self._no_file(request, visitor, error)
+
+    def _no_file(self, request: Request, visitor: Visitor, error: HttpError) -> Response:
+        """Say why there is no download. The way back keeps what was typed."""
+        return self.message(visitor, "No file", "/report", str(error), error.status, f"/report?{request.url.query}")
 
     async def log(self, request: Request, visitor: Visitor, _: Form) -> Response:
         text = request.query_params.get("text", "")[:FILTER_CHARS_MAX]
@@ -376,9 +386,16 @@ class PageHandlers:
         }
         return HTMLResponse(self._state.pages.page("login", values), status)
 
-    def message(self, visitor: Visitor, title: str, here: str, text: str, status: int) -> Response:
-        values = self.frame(visitor, title, here, text=text)
+    def message(self, visitor: Visitor, title: str, here: str, text: str, status: int, back: str = "") -> Response:
+        values = self.frame(visitor, title, here, text=wording.shown(text, ()), back=back or here)
         return HTMLResponse(self._state.pages.page("message", values), status)
+
+    async def not_found(self, request: Request, _: Exception) -> Response:
+        """Answer an unknown address. The page needs no login, so it tells nothing about the gateway."""
+        if request.url.path.startswith("/api/"):
+            return PlainTextResponse("Not Found", 404)
+        values = {"title": "No such page", "text": "This address leads to no page of the gateway.", "back": "/"}
+        return HTMLResponse(self._state.pages.page("message", values), 404)
 
 
 def own_path(to: str) -> str:

@@ -1,12 +1,13 @@
 """Write CSV (RFC 4180, UTF-8) in which a spreadsheet evaluates no cell as a formula, and numbers stay numbers."""
 
 import re
-from collections.abc import Iterable
-from datetime import datetime, timedelta
+from collections.abc import Callable, Iterable
+from datetime import UTC, datetime, timedelta, tzinfo
 from math import isfinite
 from typing import Final
 
 Cell = str | int | float | bool | None
+TimeText = Callable[[int | None], str]  # formats UTC milliseconds
 
 _NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?")
 # Spreadsheets skip leading blanks and control characters, and some accept the full-width signs.
@@ -57,3 +58,14 @@ def utc_text(ms: int | None) -> str:
         return (_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec="milliseconds") + "Z"
     except OverflowError:
         return str(ms)
+
+
+def zoned_text(zone: tzinfo, ms: int | None) -> str:
+    """Like ``utc_text``, but as the time of a zone, with its offset: 2027-01-05T14:30:00.000+05:30."""
+    if ms is None:
+        return ""
+    try:
+        moment = (_EPOCH.replace(tzinfo=UTC) + timedelta(milliseconds=ms)).astimezone(zone)
+    except OverflowError:
+        return utc_text(ms)
+    return moment.isoformat(timespec="milliseconds") if moment.utcoffset() else utc_text(ms)

@@ -17,7 +17,7 @@ from gateway.common.base.line_marks import unpack_mark
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
-from gateway.common.util.safe_csv import Cell, csv_cell, csv_line, encoded_line, utc_text
+from gateway.common.util.safe_csv import Cell, TimeText, csv_cell, csv_line, encoded_line, utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
 from gateway.values.model import BAD, Result
@@ -277,9 +277,9 @@ def _binary(payload: bytes) -> Values:
     return {"value": base64.b64encode(payload).decode(), "datatype": "Bytes"}
 
 
-def lines_of(entry: Entry, rows: Iterable[Values]) -> list[bytes]:
+def lines_of(entry: Entry, rows: Iterable[Values], time_text: TimeText = utc_text) -> list[bytes]:
     """Return the encoded CSV rows of a message's values. What they have in common is formatted once."""
-    about_message = f"{utc_text(entry.arrived)},{csv_cell(entry.clock)},{csv_cell(entry.id)}"
+    about_message = f"{time_text(entry.arrived)},{csv_cell(entry.clock)},{csv_cell(entry.id)}"
     place: tuple[int | None, str] | None = None
     place_cells = ""
     lines = []
@@ -287,7 +287,7 @@ def lines_of(entry: Entry, rows: Iterable[Values]) -> list[bytes]:
         get = row.get
         own_place = (get("timestamp") or entry.time, get("topic", entry.topic))
         if own_place != place:
-            place, place_cells = own_place, f"{utc_text(own_place[0])},{csv_cell(own_place[1])}"
+            place, place_cells = own_place, f"{time_text(own_place[0])},{csv_cell(own_place[1])}"
         value = get("value")
         if isinstance(value, (list, dict)):
             value = json.dumps(value, ensure_ascii=False)

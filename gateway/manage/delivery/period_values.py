@@ -7,6 +7,7 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf
 from gateway.broker.history.own_times import OwnTimes
 from gateway.common.base.carried_decisions import ties_in
 from gateway.common.base.value_options import DEFAULTS
+from gateway.common.util.safe_csv import TimeText
 from gateway.connectors.collect.value_table import HEADER, Entry, Values, ValueTable, lines_of, with_gateway
 from gateway.manage.delivery.exported_values import ExportedValues
 from gateway.manage.delivery.queue_csv import Named, entry_of_message
@@ -21,7 +22,7 @@ class PeriodValues:
         self._table = ValueTable(DEFAULTS, exact_times=True, rules_of=rules_of)
         self._own_times = OwnTimes(rules_of=rules_of)
 
-    def csv_lines(self, messages: Iterable[Named], names_gateways: bool) -> Iterator[bytes]:
+    def csv_lines(self, messages: Iterable[Named], names_gateways: bool, time_text: TimeText) -> Iterator[bytes]:
         """Yield a line for each value. A value that its device has sent twice gets one line, as it gets one row."""
         yield from with_gateway([HEADER], "gateway") if names_gateways else [HEADER]
         exported = ExportedValues()
@@ -30,7 +31,7 @@ class PeriodValues:
                 continue
             entry = entry_of_message(stored, births)
             values = exported.new_among(self._values(entry), entry, ties_in(stored.message.props))
-            lines = lines_of(entry, values)
+            lines = lines_of(entry, values, time_text)
             yield from with_gateway(lines, entry.line) if names_gateways else lines
 
     def count(self, message: Named) -> int:

@@ -18,7 +18,8 @@ from gateway.common.base.line_marks import mark_for
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.value_options import DEFAULTS, Options, combined
-from gateway.connectors.collect.value_table import HEADER, Entry, ValueTable
+from gateway.common.util.safe_csv import TimeText, utc_text
+from gateway.connectors.collect.value_table import HEADER, Entry, ValueTable, lines_of
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 
@@ -56,10 +57,11 @@ def _stamp_of(limits: Limits, database: Path, client_id: str) -> Stamp:
     return collectors[0].stamp if collectors else NO_STAMP
 
 
-def csv_lines(messages: Iterable[Named], table: ValueTable) -> Iterator[bytes]:
+def csv_lines(messages: Iterable[Named], table: ValueTable, time_text: TimeText = utc_text) -> Iterator[bytes]:
     yield HEADER
     for found, births in messages:
-        yield from table.lines(entry_of_message(found, births))
+        entry = entry_of_message(found, births)
+        yield from lines_of(entry, table.values(entry), time_text)
 
 
 def json_lines(messages: Iterable[Named], table: ValueTable) -> Iterator[bytes]:

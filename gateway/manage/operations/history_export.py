@@ -3,7 +3,8 @@
 import json
 import re
 from collections.abc import Iterator
-from itertools import chain
+from contextlib import suppress
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from gateway.broker.core.model.history_coverage import Hole
@@ -24,8 +25,9 @@ from gateway.common.base.topics import check_filter
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.status.history import CAUSES, RETAINED_LOG
-from gateway.common.util.safe_csv import utc_text
+from gateway.common.util.safe_csv import TimeText, utc_text
 from gateway.common.util.times import parse_time, utc_ms
+from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.topic_selection import topic_selection
@@ -48,6 +50,8 @@ def export(
     topic: str = "#",
     source: str = "",
     format: str = "jsonl",
+    zone: str = "",
+    refuse_empty: bool = False,
 ) -> Download:
     """Download the stored messages of a period that the caller may read, whether they were delivered or are queued.
 
@@ -55,10 +59,13 @@ def export(
     `source` a source's name, GROUP/NODE or a prefix. `format` is `jsonl`, or `csv` with one row for each value.
     The period selects by the values' times, as in a database, and ends just before `until`, unless that is given in
     milliseconds. `jsonl` has each whole message with such a value.
+
+    `zone` is the zone of a CSV file's times, such as Europe/Berlin or UTC+01:00. The default is UTC. With
+    `refuse_empty`, a selection without any value is an error.
     """
     if format not in ("jsonl", "csv"):
         raise UsageError(f"format {format}: expected jsonl or csv")
-    selection = selection_of(gateway, since, until, topic, source)
+    selection, time_text = selection_of(gateway, since, until, topic, source), times_in(zone)
     is_running = _write_waiting(gateway, selection.since, selection.until)
     rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
     reading = _reading(gateway, selection, rules_of)
@@ -66,13 +73,27 @@ def export(
     values = _values_in(selection, rules_of)
     if format == "csv":
         has_lines = bool(gateway.settings.timestamp_trusted_users)
-        lines: Iterator[bytes] = chain(values.csv_lines(messages, has_lines), _csv_notes(reading, has_lines))
+        lines = values.csv_lines(messages, has_lines, time_text)
+        header, notes = [next(lines)], _csv_notes(reading, has_lines, time_text)
     else:
         lines = (json_line(one[0]) for one in messages if not ends_in(one[0].message.props) and values.has_any(one))
-        if gateway.caller.address:
-            lines = chain(lines, _json_notes(reading))
-    chunks = in_chunks(lines)
+        header, notes = [], _json_notes(reading) if gateway.caller.address else iter(())
+    first = list(islice(lines, 1))
+    if refuse_empty and not first:
+        raise RefusedError(_why_empty(gateway, selection, reading))
+    chunks = in_chunks(chain(header, first, lines, notes))
     return Download(f"history.{format}", chain([next(chunks)], chunks))  # a missing store fails here, not mid-stream
+
+
+def _why_empty(gateway: Gateway, selection: Selection, reading: Reading) -> str:
+    nothing = "the gateway has no values of this period, machine and topic filter, so there is nothing to export"
+    with suppress(NoBrokerError, RefusedError):
+        begins = gateway.ask(commands.history)["since"]
+        if begins is None:
+            return f"{nothing}; it keeps no history"
+        if selection.since < begins:
+            return f"{nothing}; its history begins at {utc_text(begins)}"
+    return "; ".join([nothing, *map(_text_of, reading.missing()[:1])])
 
 
 def selection_of(gateway: Gateway, since: str, until: str, topic: str, source: str) -> Selection:
@@ -156,12 +177,12 @@ def _waiting(stored: StoredMessage) -> Waiting:
     return Waiting(original, original.qos, 0, original.expires_at, stored.arrived, stored.clock)
 
 
-def _csv_notes(reading: Reading, names_gateways: bool) -> Iterator[bytes]:
+def _csv_notes(reading: Reading, names_gateways: bool, time_text: TimeText) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
     from gateway.connectors.collect.value_table import Entry, lines_of, with_gateway
 
     for hole in reading.missing() if reading.manifest.is_on else reading.unread():
-        lines = lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole)}])
+        lines = lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole, time_text)}], time_text)
         yield from with_gateway(lines, "") if names_gateways else lines
 
 
@@ -177,6 +198,6 @@ def notes_in(ending: bytes) -> list[str]:
     return [note.decode(errors="replace") for note in _NOTE.findall(ending)]
 
 
-def _text_of(hole: Hole) -> str:
+def _text_of(hole: Hole, time_text: TimeText = utc_text) -> str:
     cause = CAUSES.get(hole.cause, hole.cause)
-    return f"the history has a hole from {utc_text(hole.first)} to {utc_text(hole.last)}: {cause}"
+    return f"the history has a hole from {time_text(hole.first)} to {time_text(hole.last)}: {cause}"

@@ -33,11 +33,12 @@ def export(
     source: str = "",
     zone: str = "",
     by_machine: bool = False,
+    refuse_empty: bool = False,
 ) -> Download:
     """Download the values of `/history/export` as an Excel workbook, with a column for each tag.
 
     `zone` is the zone of its times, such as Europe/Berlin or UTC+01:00. The default is the gateway's zone.
-    `by_machine` gives each machine a sheet, under its label or name.
+    `by_machine` gives each machine a sheet, under its label or name. `refuse_empty` is as for that export.
     """
     from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
 
@@ -47,7 +48,7 @@ def export(
         raise UsageError(str(error)) from None
     if refusal := check.function(gateway, since, until, topic, source)["refusal"]:
         raise RefusedError(refusal)
-    values = history_export.export.function(gateway, since, until, topic, source, "csv")
+    values = history_export.export.function(gateway, since, until, topic, source, "csv", refuse_empty=refuse_empty)
     with tempfile.TemporaryDirectory(prefix=DOWNLOAD_PREFIX, dir=gateway.data_dir) as folder:
         filters = machines.function(gateway) if by_machine else None
         file = workbook_of(values.chunks, Path(folder), zone, filters).file.open("rb")

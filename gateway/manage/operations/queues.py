@@ -15,6 +15,7 @@ from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.status.sessions import EditProgress
+from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
@@ -31,11 +32,13 @@ def export(
     count: Annotated[int, Range(1, 1 << 53)] | None = None,
     format: str = "jsonl",
     values: str = "false",
+    zone: str = "",
 ) -> Download:
     """Download the oldest queued messages, or all. They stay in the queue.
 
     `format` is `jsonl`, or `csv` with one row for each Sparkplug value. To read plain messages as values too, set
-    `values` to `true`, or to a JSON object with the reader's options.
+    `values` to `true`, or to a JSON object with the reader's options. `zone` is the zone of a CSV file's times; the
+    default is UTC.
     """
     try:
         options = VALUES.parse(json.loads(values))
@@ -53,8 +56,8 @@ def export(
 
         database = gateway.data_dir / "forebay.db"
         table = table_for_queue(gateway, session_id, options)
-        lines = csv_lines if format == "csv" else json_lines
-        chunks = in_chunks(lines(with_births(messages, database), table))
+        named = with_births(messages, database)
+        chunks = in_chunks(csv_lines(named, table, times_in(zone)) if format == "csv" else json_lines(named, table))
     else:
         chunks = in_chunks(map(json_line, messages))
     return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream

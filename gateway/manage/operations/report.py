@@ -28,7 +28,8 @@ from gateway.common.status.report import (
     Report,
     sender_note,
 )
-from gateway.common.util.safe_csv import csv_line, utc_text
+from gateway.common.util.safe_csv import TimeText, csv_line, utc_text
+from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.destination_names import label_of
 from gateway.manage.delivery.gap_ids import gap_id
 from gateway.manage.delivery.stored_report import (
@@ -184,12 +185,20 @@ def _known(destination: str) -> Iterator[None]:
 
 @operation("GET", "/report/csv", READ_ONLY)
 def csv(
-    gateway: Gateway, since: str = "7d", until: str = "", destination: str = "", source: str = "", strict: bool = False
+    gateway: Gateway,
+    since: str = "7d",
+    until: str = "",
+    destination: str = "",
+    source: str = "",
+    strict: bool = False,
+    zone: str = "",
 ) -> Download:
-    """Download the report as CSV: a row for the verdict, and for each destination, gap, interruption and source."""
-    return Download(
-        "report.csv", iter([b"".join(csv_lines(report.function(gateway, since, until, destination, source, strict)))])
-    )
+    """Download the report as CSV: a row for the verdict, and for each destination, gap, interruption and source.
+
+    `zone` is the zone of its times, such as Europe/Berlin or UTC+01:00. The default is UTC.
+    """
+    found = report.function(gateway, since, until, destination, source, strict)
+    return Download("report.csv", iter([b"".join(csv_lines(found, times_in(zone)))]))
 
 
 def forgotten_note(times: list[int]) -> str:
@@ -207,7 +216,7 @@ def _destination_note(row: DestinationRow) -> str:
     return "ignored" if row.get("ignored") else forgotten_note(row.get("session_forgotten_at", []))
 
 
-def csv_lines(found: Report) -> Iterator[bytes]:
+def csv_lines(found: Report, time_text: TimeText = utc_text) -> Iterator[bytes]:
     totals = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
     columns = ("type", "destination", "source", "from", "to", "cause", "messages", "verdict", *totals, "note")
     yield csv_line(columns)
@@ -219,12 +228,12 @@ def csv_lines(found: Report) -> Iterator[bytes]:
         for row in found["destinations"]
     ]
     rows += [
-        {"type": "gap", **row, "note": _gap_note(row)}
+        {"type": "gap", **row, "note": _gap_note(row, time_text)}
         | {"dead_lettered": row["messages"] if row["dead_lettered"] else None}
         for row in found["gaps"]
     ]
     rows += [
-        {"type": "filled", **row, "note": f"resent by {row['by']} at {utc_text(row['at'])}"}
+        {"type": "filled", **row, "note": f"resent by {row['by']} at {time_text(row['at'])}"}
         for row in found.get("filled", ())
     ]
     rows += [
@@ -242,15 +251,15 @@ def csv_lines(found: Report) -> Iterator[bytes]:
     for row in rows:
         cells = [(name, cell if isinstance(cell := row.get(name), str | int) else None) for name in columns]
         yield csv_line(
-            utc_text(cell) if name in ("from", "to") and isinstance(cell, int) else cell for name, cell in cells
+            time_text(cell) if name in ("from", "to") and isinstance(cell, int) else cell for name, cell in cells
         )
 
 
-def _gap_note(gap: GapRow) -> str:
+def _gap_note(gap: GapRow, time_text: TimeText) -> str:
     seen = gap.get("acknowledged")
     notes = [
         ("merged" if gap["merged"] else ""),
         sender_note(gap),
-        f"acknowledged by {seen['by']} at {utc_text(seen['at'])}: {seen['note']}" if seen else "",
+        f"acknowledged by {seen['by']} at {time_text(seen['at'])}: {seen['note']}" if seen else "",
     ]
     return "; ".join(filter(None, notes))

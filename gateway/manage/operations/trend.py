@@ -1,4 +1,4 @@
-"""The values of one tag from the history, as a chart's points or as a table. The export's role and ACL apply."""
+"""The values of one tag from the history, as a chart's points or as a table. The caller's ACL applies."""
 
 import dataclasses
 from collections.abc import Callable
@@ -13,6 +13,7 @@ from gateway.common.base.topics import matches
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.report import GATEWAY_DOWN, SILENCE
 from gateway.common.status.sources import DEVICE, SourceSummary
+from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.stored_report import query_of, read_stored
 from gateway.manage.editing.row_editor import SOURCES
 from gateway.manage.gateway import Gateway
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from gateway.manage.trend.query import Query
 
 
-@operation("GET", "/history/trend", OPERATOR, slow=True)
+@operation("GET", "/history/trend", OPERATOR, slow=True, for_viewers=True)
 def points(gateway: Gateway, source: str, since: str, until: str = "", tag: str = "", series: str = "") -> Download:
     """Stream a tag's trend as JSON lines: `percent` while it is read, and then the result. Disconnect to cancel.
 
@@ -40,10 +41,12 @@ def points(gateway: Gateway, source: str, since: str, until: str = "", tag: str 
 
 
 @operation("GET", "/history/values", OPERATOR, audited=True, slow=True)
-def table(gateway: Gateway, source: str, tag: str, since: str, until: str = "", series: str = "") -> Download:
-    """Download as CSV all values of a tag whose own times lie in a period."""
+def table(
+    gateway: Gateway, source: str, tag: str, since: str, until: str = "", series: str = "", zone: str = ""
+) -> Download:
+    """Download as CSV all values of a tag whose own times lie in a period. The times are in `zone`, or else in UTC."""
     query = _query(gateway, source, series, tag, since, until)
-    return Download("values.csv", in_chunks(query.csv_lines()))
+    return Download("values.csv", in_chunks(query.csv_lines(times_in(zone))))
 
 
 def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, until: str) -> "Query":

@@ -13,7 +13,7 @@ from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.net import history_flush
 from gateway.common.status.history import CAUSES
-from gateway.common.util.safe_csv import csv_line, utc_text
+from gateway.common.util.safe_csv import TimeText, csv_line
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.trend.samples import Sample, TagReader, origin_of
@@ -87,21 +87,24 @@ class Query:
             }
         )
 
-    def csv_lines(self) -> Iterator[bytes]:
+    def csv_lines(self, time_text: TimeText) -> Iterator[bytes]:
         yield csv_line(("time", "source", "name", "value", "unit", "quality", "note"))
         reading, has_samples = self._reading(self._since, self._until), False
         for stored in reading:
             for sample in self._reader.samples_in(stored):
                 if self._since <= sample.time <= self._until:
                     has_samples = True
-                    yield self._row(sample)
+                    yield self._row(sample, time_text)
         if not has_samples:
             last = _latest((yield from self._last_before(b"")))
-            yield _note(None, self._why_none()) if last is None else self._row(last, "the last value before the period")
+            if last is None:
+                yield _note(self._why_none())
+            else:
+                yield self._row(last, time_text, "the last value before the period")
         if self._reader.unread:
-            yield _note(None, f"{self._reader.unread} messages could not be read")
+            yield _note(f"{self._reader.unread} messages could not be read")
         for first, end, cause in self._holes(reading):
-            yield _note(first, f"the history has a hole until {utc_text(end)}: {cause}")
+            yield _note(f"the history has a hole until {time_text(end)}: {cause}", time_text(first))
 
     def _reading(self, since: int, until: int) -> Reading:
         selection = Selection(since, until, self._is_wanted, by_own_time=True, is_quick=True)
@@ -151,8 +154,8 @@ class Query:
         holes += [(first, last, _WAS_DOWN) for first, last in self._downtimes]
         return sorted(holes)
 
-    def _row(self, sample: Sample, note: str = "") -> bytes:
-        time = utc_text(sample.time)
+    def _row(self, sample: Sample, time_text: TimeText, note: str = "") -> bytes:
+        time = time_text(sample.time)
         return csv_line((time, sample.series, self._tag, sample.value, sample.unit, sample.quality, note))
 
     def _why_none(self) -> str:
@@ -166,8 +169,8 @@ def _latest(by_series: dict[str, Sample]) -> Sample | None:
     return max(by_series.values(), key=lambda sample: sample.time, default=None)
 
 
-def _note(time: int | None, text: str) -> bytes:
-    return csv_line((utc_text(time), "", "", "", "", "", text))
+def _note(text: str, time: str = "") -> bytes:
+    return csv_line((time, "", "", "", "", "", text))
 
 
 def _json_line(content: object) -> bytes:

@@ -19,6 +19,7 @@ from gateway.web.forms.resend_offers import REREAD
 from gateway.web.render import Values
 from gateway.web.views.names import named
 from gateway.web.views.timeline import grouped
+from gateway.web.views.timeline import period as typed_period
 from gateway.web.views.times import clock_of
 
 _SELECTION: Final = ("since", "until", "destination", "source")
@@ -119,10 +120,12 @@ async def _destinations(job: Job) -> Content:
         preview = await _differences(job, checked)
         notes += preview.notes
         tables = list(preview.tables)
+    if source := job.query.get("source", "").strip():
+        notes.append(Note(f"A resend has the messages of all machines, and not only those of {source}."))
     return Content(
         notes,
         tables,
-        values={"since": job.query.get("since") or "1h", "until": job.query.get("until") or None, "kept": is_kept},
+        values={**_asked_period(job), "kept": is_kept},
         options={
             "to": (
                 ("", "Choose one"),
@@ -130,6 +133,16 @@ async def _destinations(job: Job) -> Content:
             )
         },
     )
+
+
+def _asked_period(job: Job) -> Values:
+    """Return the period of the link, or the one that is typed into the fields of the report."""
+    if "from" not in job.query:
+        return {"since": job.query.get("since") or "1h", "until": job.query.get("until") or None}
+    try:
+        return typed_period("", job.query["from"], "", job.query.get("until", ""))
+    except ValueError as error:
+        raise HttpError(422, str(error)) from None
 
 
 def _reread(job: Job) -> list[str]:

@@ -1,6 +1,6 @@
 """Show the messages of operations in a form: with its labels in place of options, and without advice to run commands.
 
-That needs the parts of a ``Message``. Any other text is shown as it is.
+That needs the parts of a ``Message``. Any other text keeps its words. Times are given in the visitor's zone.
 """
 
 from collections.abc import Mapping
@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from gateway.common.messages import Message
 from gateway.common.util.masking import mask_urls
 from gateway.web.forms.fields import SECRET, Field
+from gateway.web.views.times import localized
 
 
 def shown(text: str, fields: tuple[Field, ...], with_lead: bool = True) -> str:
@@ -15,7 +16,7 @@ def shown(text: str, fields: tuple[Field, ...], with_lead: bool = True) -> str:
         field = _field(fields, argument)
         return f'"{field.label}"' if field else argument.replace("_", " ")
 
-    return mask_urls(text.in_form(label_of, with_lead) if isinstance(text, Message) else text)
+    return localized(mask_urls(text.in_form(label_of, with_lead) if isinstance(text, Message) else text))
 
 
 def blame(error: str, fields: tuple[Field, ...], typed: Mapping[str, str]) -> tuple[Field | None, str]:
@@ -26,8 +27,8 @@ def blame(error: str, fields: tuple[Field, ...], typed: Mapping[str, str]) -> tu
     for field in fields:  # an error without parts is about the field whose value it quotes first
         values = () if field.kind is SECRET else typed.get(field.name, "").splitlines()
         if any(error.startswith((f"{value}: ", f"{value!r}: ")) for value in values if value):
-            return field, error
-    return None, error
+            return field, localized(error)
+    return None, localized(error)
 
 
 def printed(lines: list[str]) -> str:

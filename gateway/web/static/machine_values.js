@@ -24,8 +24,8 @@
 
   const readHistory = async (shown) => {
     const lacking = shown.filter((value) => value.trend.length && !hasHistory.has(value.key));
-    const mayRead = !document.body.matches(".viewer") && performance.now() - historyAt >= HISTORY_EVERY_MS;
-    if (!lacking.length || !mayRead || named.value) return;
+    const isDue = performance.now() - historyAt >= HISTORY_EVERY_MS;
+    if (!lacking.length || !isDue || named.value) return;
     historyAt = performance.now();
     const query = new URLSearchParams(lacking.flatMap((value) => [["series", value.source], ["tag", value.name]]));
     const response = await fetch(`/source/trends.json?${query}`, { redirect: "error" }).catch(() => null);

@@ -26,7 +26,14 @@
   };
   const shownSource = (name) => onlyMachineCalled(plant.named(name)?.title)?.title ?? name;
 
-  const queryOf = ({ source, series, tag }) => new URLSearchParams({ source, series, tag, since, until });
+  // The period as it is now typed. A field that was not edited keeps the milliseconds of the chart.
+  const typedTime = (id, shown) => {
+    const typed = new Date(byId(id).value).getTime();
+    return Number.isNaN(typed) || byId(id).value === byId(id).dataset.shown ? shown : typed;
+  };
+  const typedPeriod = () => ({ since: typedTime("since", since), until: typedTime("until", until) });
+
+  const queryOf = ({ source, series, tag, asked }) => new URLSearchParams({ source, series, tag, since, until, ...asked });
 
   const request = async (path, line, signal, retries = MOST_RETRIES) => {
     const headers = { "X-CSRF-Token": byId("period").dataset.token };
@@ -55,7 +62,7 @@
   };
 
   const download = async (line) => {
-    const file = await (await request("values", line)).blob();
+    const file = await (await request("values", { ...line, asked: { ...typedPeriod(), zone: byId("period").dataset.zone } })).blob();
     const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(file), download: `${line.tag}.csv` });
     link.click();
     URL.revokeObjectURL(link.href);
@@ -102,7 +109,7 @@
     }
     const save = () => download(line).catch((error) => say(error.message));
     const remove = () => changeTags(lines.filter((other) => other !== line));
-    add(item, "button", { className: "quiet", textContent: "Download CSV", onclick: save });
+    add(item, "button", { className: "quiet operates", textContent: "Download CSV", onclick: save });
     add(item, "button", { className: "quiet", textContent: "Remove", onclick: remove });
   };
 
@@ -111,8 +118,10 @@
     byId("lines").replaceChildren();
     byId("plot").hidden = !lines.length;
     if (!lines.length) return say("Add a tag below, or click one under Values.");
-    byId("since").value = localText(since);
-    byId("until").value = localText(until);
+    for (const [id, time] of Object.entries({ since, until })) {
+      byId(id).value = localText(time);
+      byId(id).dataset.shown = byId(id).value;
+    }
     byId("source").value ||= shownSource(lines[0].source);
     offerTags(lines.at(-1).result);
     for (const line of lines) line.title = titleOf(line);
@@ -158,16 +167,31 @@
     load(known);
   };
 
-  const changeTags = (wanted) => go(wanted, since, until, wanted);
+  const changeTags = (wanted) => {
+    const typed = typedPeriod();
+    go(wanted, typed.since, typed.until, typed.since === since && typed.until === until ? wanted : []);
+  };
+
+  // A topic that is no machine's is known only from its values.
+  const isKnown = async (source) => {
+    if (plant.named(source) || plant.ownerOf(source)) return true;
+    const line = { source, series: "", tag: "", asked: typedPeriod() };
+    return (await read(line, new AbortController().signal, () => {})).tags.length > 0;
+  };
 
   byId("period").onsubmit = (event) => {
     event.preventDefault();
     go(lines, new Date(byId("since").value).getTime(), new Date(byId("until").value).getTime());
   };
-  byId("add").onsubmit = (event) => {
+  byId("add").onsubmit = async (event) => {
     event.preventDefault();
     if (lines.length === trendChart.COLOURS.length) return say(`A chart has at most ${lines.length} tags.`);
     const [source, tag] = [typedSource(), byId("tag").value];
+    try {
+      if (!(await isKnown(source))) return say(`There is no machine "${source}", and no such topic has values in this period.`);
+    } catch (error) {
+      return say(error.message);
+    }
     const beside = lines.find((line) => line.source === source && line.result?.tags.some(([, name]) => name === tag));
     changeTags([...lines, { source, series: beside?.series ?? "", tag }]);
     byId("tag").value = "";
@@ -177,8 +201,9 @@
     button.onclick = () => go(lines, `${button.dataset.hours}h`, "now");
   }
   byId("wider").onclick = () => {
-    const margin = until - since;
-    if (margin >= 0) go(lines, Math.max(since - margin, 0), Math.max(until, Math.min(until + margin, Date.now())));
+    const { since: from, until: to } = typedPeriod();
+    const margin = to - from;
+    if (margin >= 0) go(lines, Math.max(from - margin, 0), Math.max(to, Math.min(to + margin, Date.now())));
   };
   byId("cancel").onclick = () => reading.abort();
   addEventListener("resize", () => redraw?.());

@@ -101,9 +101,8 @@ const valueWatch = (() => {
     svg.querySelector("polygon").setAttribute("points", line && `0,20 ${line} ${placed(drawn.at(-1)).split(",")[0]},20`);
   };
 
-  // A viewer may not read the history.
   const trendAddress = (value, machine) => {
-    if (!value.name || document.body.matches(".viewer")) return "";
+    if (!value.name) return "";
     return `/trend?${new URLSearchParams({ source: machine || value.source, tag: value.name, series: value.source })}`;
   };
 

@@ -181,9 +181,15 @@ def _within(spans: Iterable[Span], first: int, last: int) -> Iterator[Span]:
     return ((max(start, first), min(end, last)) for start, end in spans if start <= last and end >= first)
 
 
-def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Sequence[traffic.Row] = ()) -> Values:
+def report(
+    found: Report,
+    now_ms: int,
+    oldest_ms: Mapping[str, int],
+    counts: Sequence[traffic.Row] = (),
+    queued: Mapping[str, int] | None = None,
+) -> Values:
     """``oldest_ms`` has the age of the oldest message of the queues for which it is known, and ``counts`` the recorded
-    messages of the sources.
+    messages of the sources. ``queued`` has the length of each queue, unless the broker is not running.
     """
     since = found["from"]
     until = max(min(found["to"], now_ms), since + 1)
@@ -223,7 +229,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
             for row in destinations[:DESTINATIONS_MAX]
         ],
         "more_destinations": max(0, len(destinations) - DESTINATIONS_MAX),
-        "gaps": [_gap(gap, ended) for gap in gaps[:ROWS_MAX]],
+        "gaps": [_gap(gap, ended, queued) for gap in gaps[:ROWS_MAX]],
         "more_gaps": max(0, len(gaps) - ROWS_MAX),
         "filled": [_filled(row) for row in reversed(filled[-ROWS_MAX:])],
         "more_filled": max(0, len(filled) - ROWS_MAX),
@@ -371,12 +377,14 @@ def _interruption(event: list[InterruptionRow]) -> Values:
     }
 
 
-def _gap(gap: Gap, ended: set[str]) -> Values:
+def _gap(gap: Gap, ended: set[str], queued: Mapping[str, int] | None) -> Values:
     """``ended`` has the destinations that no longer have a queue."""
     rows = gap.rows
     seen = next((row["acknowledged"] for row in rows if row.get("acknowledged")), None)
-    is_open, is_kept = any(row["open"] for row in rows), rows[0]["dead_lettered"]
+    is_open = any(row["open"] for row in rows)
     total, topics = sum(row["messages"] or 0 for row in rows), sorted({row["source"] for row in rows})
+    kept = _still_kept(rows[0], total, queued)
+    is_kept = rows[0]["dead_lettered"] and kept == total
     amount = f"{count(total)} message{' is' if total == 1 else 's are'}" if total else "Messages may be"
     destinations = sorted({named(row["destination"]) for row in rows if row["destination"]})
     machines = sorted({name for row in rows if row.get("machines") for name in titles_in(row)})
@@ -392,18 +400,28 @@ def _gap(gap: Gap, ended: set[str]) -> Values:
         "cause": ", ".join(sorted({row["cause"] for row in rows})),
         "why": sender or cause_text(rows) + (", and kept on the gateway" if is_kept else ""),
         "period": range_of(gap.first, gap.last + 999) if gap.first else f"until {clock_of(gap.last + 999)}",
-        "actions": _actions(gap, is_open, ended),
+        "actions": _actions(gap, is_open, ended, kept, is_kept),
     }
 
 
-def _actions(gap: Gap, is_open: bool, ended: set[str]) -> list[tuple[str, str]]:
+def _still_kept(row: GapRow, total: int, queued: Mapping[str, int] | None) -> int:
+    """Return how many of a gap's messages can still be among the refused ones. Somebody may have deleted them."""
+    if not row["dead_lettered"]:
+        return 0
+    if queued is None or not row["destination"]:
+        return total
+    return min(total, queued.get(dead_queue_of(row["destination"]), 0))
+
+
+def _actions(gap: Gap, is_open: bool, ended: set[str], kept: int, is_all_kept: bool) -> list[tuple[str, str]]:
     row, actions = gap.rows[0], []
     has_one_destination = len({part["destination"] for part in gap.rows}) == 1
     to = (row["destination"] or "") if has_one_destination else ""
     times = {"since": f"{gap.first:011d}", "until": f"{gap.last:011d}"}
-    if row["dead_lettered"] and to:
+    if kept and to:
         actions.append(("Show the refused messages", link("/dead-letters", id=dead_queue_of(to))))
-    elif to and to not in ended and (row["cause"] not in OUTSIDE_LOG or (is_open and row["cause"] == REMOVED)):
+    may_be_in_history = row["cause"] not in OUTSIDE_LOG or (is_open and row["cause"] == REMOVED)
+    if to and to not in ended and may_be_in_history and not is_all_kept:
         actions.append(("Resend", link("/resend", to=to, **times)))
     if is_open:
         kinds = {gap_kind(part) for part in gap.rows if part["open"]}

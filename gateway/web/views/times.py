@@ -7,8 +7,9 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
-from gateway.common.util.times import zone_text
+from gateway.common.util.times import utc_ms, zone_text
 from gateway.common.util.units import span
+from gateway.common.util.working_hours import gateway_zone
 
 ZONE_COOKIE: Final = "forebay_zone"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -30,6 +31,15 @@ def use_zone(cookie: str) -> None:
 def zone() -> tzinfo | None:
     """Return the visitor's zone. None stands for the gateway's, as it does in ``datetime``."""
     return _zone.get()
+
+
+def zone_name() -> str:
+    """Name the zone of the page's times as an operation takes it, such as Europe/Berlin or UTC+01:00."""
+    if (own := zone()) is not None:
+        return str(own)
+    name = gateway_zone()
+    is_abbreviation = "/" not in name
+    return str(timezone(local(utc_ms()).utcoffset() or timedelta())) if is_abbreviation else name
 
 
 def local(ms: int) -> datetime:

@@ -46,8 +46,8 @@ async def test_viewer_gets_its_pages_and_nothing_else(tmp_path):
         assert page.status == 200 and 'href="/report"' in page.text and 'href="/settings"' not in page.text
 
 
-def test_only_the_live_values_are_added_to_what_a_read_only_caller_may_do():
-    assert {operation.path for operation in catalog() if operation.for_viewers} == {"/values/watch"}
+def test_only_the_live_values_and_the_trend_are_added_to_what_a_read_only_caller_may_do():
+    assert {operation.path for operation in catalog() if operation.for_viewers} == {"/values/watch", "/history/trend"}
 
 
 async def test_a_role_that_the_owner_has_named_viewer_opens_no_page(tmp_path):
