@@ -10,7 +10,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from gateway.broker.store.admin.backup import (
     HISTORY_PREFIX,
@@ -50,6 +50,16 @@ class Confinement(NamedTuple):
         return below or any(str(real) == os.path.realpath(file) for file in (*self.files, *self.state))
 
 
+class Relocation(NamedTuple):
+    """Other places and other contents for some members of a backup, by their names."""
+
+    places: Mapping[str, Path]
+    contents: Mapping[str, bytes]
+
+
+UNMOVED: Final = Relocation({}, {})
+
+
 def restore(
     file: Archive,
     data_dir: Path | None,
@@ -58,28 +68,26 @@ def restore(
     files: bool = True,
     within: Confinement | None = None,
     min_free_bytes: int = 0,
+    relocation: Relocation = UNMOVED,
 ) -> list[str]:
     """Restore a backup, and return one line per action.
 
-    The database goes to ``data_dir`` or to its original path. Existing files need ``replace``, and are kept with the
-    suffix ``stamp``. Raises BackupError, or StoreError if a gateway is running.
+    The files of the data folder go to ``data_dir``, or to their original paths. Existing files need ``replace``, and
+    are kept with the suffix ``stamp``. Raises BackupError, or StoreError if a gateway is running.
     """
     try:
         with opened(file) as (tar, manifest), ExitStack() as locks:
-            places = targets(file, manifest, data_dir, files, within)
+            places = targets(file, manifest, data_dir, files, within, relocation)
             check_members(file, tar, manifest)  # before any folder is created
             folder = data_dir or Path(manifest.members[DATABASE].path).parent
             make_folder(folder, PRIVATE)
-            # the other files return to their original paths, wherever the database goes
-            origin = Path(manifest.members[DATABASE].path).parent if files else folder
-            for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
-                locks.callback(DirectoryLock(served / "forebay.lock").release)
+            locks.callback(DirectoryLock(folder / "forebay.lock").release)
             require_room(file, manifest, Room(folder, min_free_bytes))
             restored = {os.path.realpath(place) for place in places.values()}
             state = within.state if within is not None and files else ()
             stale = [path for path in state if path.exists() and os.path.realpath(path) not in restored]
             shutil.rmtree(folder / RESTORED, ignore_errors=True)  # of an interrupted restore
-            done = _restore(file, tar, manifest, places, stale, stamp, replace)
+            done = _restore(file, tar, manifest, places, relocation.contents, stale, stamp, replace)
             if (folder / RESTORED).exists():
                 with suppress(OSError):  # the next start does it otherwise
                     adopt_restored(folder)
@@ -101,12 +109,20 @@ def require_room(file: Archive, manifest: Manifest, room: Room) -> None:
 
 
 def targets(
-    file: Archive, manifest: Manifest, data_dir: Path | None, files: bool, within: Confinement | None
+    file: Archive,
+    manifest: Manifest,
+    data_dir: Path | None,
+    files: bool,
+    within: Confinement | None,
+    relocation: Relocation = UNMOVED,
 ) -> dict[str, Path]:
     """Map members to target paths, merging those that symlinked directories make identical."""
     places = {name: Path(member.path) for name, member in manifest.members.items() if files or name == DATABASE}
     if data_dir is not None:
-        places[DATABASE] = data_dir / DATABASE
+        origin = places[DATABASE].parent
+        inside = {name: place for name, place in places.items() if place.is_relative_to(origin)}
+        places |= {name: data_dir / place.relative_to(origin) for name, place in inside.items()}
+    places |= relocation.places
     for name in manifest.members:
         if name.startswith(HISTORY_PREFIX):
             places[name] = places[DATABASE].parent / RESTORED / Path(name).name
@@ -142,6 +158,7 @@ def _restore(
     tar: tarfile.TarFile,
     manifest: Manifest,
     places: Mapping[str, Path],
+    contents: Mapping[str, bytes],
     stale: Sequence[Path],
     stamp: str,
     replace: bool,
@@ -156,7 +173,7 @@ def _restore(
         for name, place in places.items():
             _make_owned_folder(place.parent, data_dir)
             with private(parts[name]) as out:
-                for chunk in chunks(file, tar, name, manifest.members[name]):
+                for chunk in [contents[name]] if name in contents else chunks(file, tar, name, manifest.members[name]):
                     out.write(chunk)
                 out.flush()
                 os.fsync(out.fileno())

@@ -364,3 +364,30 @@ def test_download_replaces_no_file_that_is_not_a_backup(tmp_path):
     (tmp_path / "notes").write_text("mine")
     assert "is not a backup" in Scripted().run(f"backup {tmp_path}/notes").err
     assert (tmp_path / "notes").read_text() == "mine"
+
+
+@pytest.mark.parametrize("option", ["--data-dir", "--config"])
+@pytest.mark.parametrize("is_relative", [False, True])
+def test_a_restore_into_another_gateway_goes_wholly_there_and_spares_the_first(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str, is_relative: bool
+) -> None:
+    first, second = tmp_path / "A", tmp_path / "B"
+    first.mkdir()
+    second.mkdir()
+    start = "" if is_relative else f"{first}/"
+    (first / "forebay.toml").write_text(f'# Ours.\ndata_dir = "{start}var"\npassword_file = "{start}users"\n')
+    monkeypatch.chdir(first)
+    create(first / "var/forebay.db")
+    assert forebay("user", "add", "press", "--generate").code == 0
+    assert forebay("backup", str(tmp_path / "backup")).code == 0
+    before = {path: path.read_bytes() for path in first.rglob("*") if path.is_file()}
+    monkeypatch.chdir(second)
+    config = second / ("var/forebay.toml" if option == "--data-dir" else "own.toml")
+    (second / "own.toml").write_text('data_dir = "var"\n')
+    place = "var" if option == "--data-dir" else str(config)
+    result = forebay("restore", str(tmp_path / "backup"), option, place, "--replace")
+    assert result.code == 0 and "warning" not in result.err, result.err
+    assert forebay("user", "add", "saw", "--generate", "-c", str(config)).code == 0
+    assert forebay("user", "list", "-c", str(config)).out == "press (device)\nsaw (device)\n"
+    assert config.read_text().startswith("# Ours.") and (second / "var/forebay.db").exists()
+    assert {path: path.read_bytes() for path in first.rglob("*") if path.is_file()} == before

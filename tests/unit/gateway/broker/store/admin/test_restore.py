@@ -258,14 +258,13 @@ def test_restoring_two_files_to_the_same_path_is_refused(data: Path, tmp_path: P
     assert contents(data) == before
 
 
-def test_database_can_be_restored_elsewhere_while_the_gateway_runs(data: Path, tmp_path: Path) -> None:
+def test_a_restore_elsewhere_goes_wholly_there_while_the_gateway_runs(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     (data / "passwd").write_text("later")
     lock = DirectoryLock(data / "forebay.lock")
-    with pytest.raises(StoreError, match=f"{data} is in use"):
-        restore(tmp_path / "backup", tmp_path / "new", "old", True)
+    restore(tmp_path / "backup", tmp_path / "new", "old", False)
     assert (data / "passwd").read_text() == "later"
-    restore(tmp_path / "backup", tmp_path / "new", "old", True, files=False)
+    assert (tmp_path / "new/passwd").read_text() == "someone:hash\n"
     lock.release()
 
 
