@@ -27,6 +27,7 @@ _SHUTDOWN_S: Final = 5.0
 _LAG_S: Final = 1.0  # maximum lag to catch up on
 _PAUSE_S: Final = 0.1  # before a reconnect, at first
 _PAUSE_S_MAX: Final = 5.0
+QOS_METRIC: Final = "Node Control/QoS"
 _KINDS: Final = (DataType.Int64, DataType.Double, DataType.Int32, DataType.Boolean, DataType.String)
 
 
@@ -67,6 +68,7 @@ class _Node:
         own = [
             Metric("Properties/Hardware Make", datatype=DataType.String, value="Forebay"),
             Metric("Properties/Hardware Model", datatype=DataType.String, value="simulator"),
+            Metric(QOS_METRIC, datatype=DataType.Int32, value=0),
         ]
         names = ["Counter", *(f"Signals/{_KINDS[i % 5].name} {i}" for i in range(1, plan.metrics))]
         metrics = [
@@ -88,6 +90,7 @@ class _Node:
         self._outbox: deque[Action] = deque()
         self._wake = asyncio.Event()
         self._stopping = False
+        self._qos = 0  # of its births and data
         self._step_s = plan.interval_s / len(self._sources)  # between two messages of this node
         self._due = math.inf  # until there was a first session
         self._written = 0  # messages of all sources
@@ -201,7 +204,7 @@ class _Node:
                 break
             match self._outbox.popleft():
                 case Publish(topic, payload, qos, retain):
-                    await link.send(topic, payload, qos, retain)
+                    await link.send(topic, payload, max(qos, self._qos), retain)
                     self._totals.sent[topic.split("/")[2]] += 1
                 case Subscribe(filters):
                     await link.subscribe([Subscription(name) for name, _ in filters])
@@ -218,6 +221,11 @@ class _Node:
         return True
 
     def _apply_command(self, device: str | None, name: str, value: Any) -> None:
+        if device is None and name == QOS_METRIC:
+            if value not in (0, 1):
+                self._totals.refused += 1
+                return
+            self._qos = int(value)
         try:
             self._outbox.extend(self.machine.write(device, {name: value}, utc_ms()))
         except PayloadError:
@@ -247,7 +255,8 @@ def simulate(
     """Simulate edge nodes (node-1, ...) and devices (device-1, ...) with births, data, rebirths and deaths.
 
     Each data message changes every metric of its device; the first, Counter, counts the messages. Values produced while
-    offline are sent later as historical data.
+    offline are sent later as historical data. A node publishes at QoS 0 until forebay sparkplug upgrade sets its
+    metric Node Control/QoS to 1.
     """
     try:
         check_id("--group", group)

@@ -142,3 +142,19 @@ def test_probe_of_mqtt_spb_wrapper_at_qos_1_matches_its_device_profile(
     ):
         verdict = remote(forebay, "probe", *PROBE)["verdict"]
     assert verdict == profiles.load()[0]["javierfernandez-mqtt-spb-wrapper"].upgrade.verdict == "qos1_no_retry"
+
+
+def test_the_simulator_is_upgraded_to_qos_1_without_any_choice(gateway: Managed, forebay: Forebay, port: int) -> None:
+    node, simulate = "Simulation/node-1", ["sparkplug", "simulate", "--host", "127.0.0.1", "--port", str(port)]
+
+    def data_qos() -> int | None:
+        rows = json.loads(forebay("--gateway", "gw", "sparkplug", "ladder", "--json").out)
+        return rows[0]["data_qos"] if rows else None
+
+    with subprocess.Popen([sys.executable, "-m", "gateway", *simulate], env=environment()) as process:
+        try:
+            wait_for(lambda: data_qos() == 0)
+            assert forebay("--gateway", "gw", "sparkplug", "upgrade", node, "--yes").code == 0
+            wait_for(lambda: data_qos() == 1)
+        finally:
+            process.kill()
