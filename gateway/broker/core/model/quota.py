@@ -70,7 +70,7 @@ class Quota:
         self.log_bytes: i64 = 0  # disk space of the log
         self.history_bytes: i64 = 0  # the part of ``log_bytes`` that gives way to queues
         self.history_freed: i64 = 0  # deleted history that ``used_bytes`` includes until its commit
-        self.entered_bytes: i64 = 0  # total size of all messages that got a log offset, written or not
+        self.entered_bytes: i64 = 0  # total size of the messages that got a log offset, except resent ones
         # recent commits: the bytes of their messages, and what those take on disk
         self.recent_bytes: i64 = 0
         self.recent_disk_bytes: i64 = 0

@@ -37,6 +37,7 @@ class Observed(NamedTuple):
     found: Sequence[Found] = ()  # by the checks that keep their own state
     accepted_life_years: int = 0  # of the storage
     is_paused: Callable[[Found], bool] = lambda found: False  # a pause of its machine silences the problem
+    is_expected: Callable[[Found], bool] = lambda found: False  # its machine or line is known to be still watched
 
 
 def find(seen: Observed, settings: AlarmSettings, active: Active) -> Iterator[Found]:

@@ -14,6 +14,7 @@ from gateway.common.status.health import FAILING
 from gateway.common.util.units import span
 
 TEXTS_MAX: Final = 3  # of the problems that share an alarm
+OR_REMOVED: Final = ", or no longer expected"  # ends the recovery of an alarm that a removal ends too
 ENDED_BY_PAUSE: Final = "ended by a planned pause: "
 
 
@@ -58,6 +59,8 @@ class Conditions:
                 text = ENDED_BY_PAUSE + alarm.text
             elif now - self._due_at[key] >= 1000 * alarm.problem.quiet_s:
                 text = _recovery(alarm, self.source_names)
+                if seen.is_expected(alarm):
+                    text = text.removesuffix(OR_REMOVED)
             else:
                 continue
             del self._due_at[key], self.active[key]

@@ -43,6 +43,7 @@ from gateway.common.problems.problem import Found, Key
 from gateway.common.problems.states import OF_SOURCES
 from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
+from gateway.common.status.broker import Status
 from gateway.common.status.health import HealthFacts
 from gateway.common.util.backoff import backoff
 from gateway.common.util.files import replace
@@ -356,7 +357,8 @@ class Alarms(Service):
         }
         status = without_inputs_off(self.context.broker_status(), self._declared, self.context.utc)
         is_paused = functools.partial(self._pauses.silences, now=self.context.utc())
-        seen = Observed(status, collectors, dropped, backlogs, found, settings.store_accepted_life_years, is_paused)
+        life_years, is_expected = settings.store_accepted_life_years, functools.partial(self._is_expected, status)
+        seen = Observed(status, collectors, dropped, backlogs, found, life_years, is_paused, is_expected)
         yield
         self._conditions.source_names = self._source_names(found)
         news = [
@@ -377,6 +379,14 @@ class Alarms(Service):
     def _failing_outputs(self) -> set[str]:
         """Return the names of the outputs that could not write at the last check."""
         return {found.subject for found in self._conditions.problems() if found.problem is catalogue.OUTPUT_FAILING}
+
+    def _is_expected(self, status: Status, alarm: Found) -> bool:
+        if alarm.problem is catalogue.LINE_SILENT:
+            return any(line["name"] == alarm.subject for line in status.get("lines", ()))
+        if alarm.problem is catalogue.SOURCE_SILENT:
+            machine = self._declared.of_source(alarm.subject)
+            return machine is not None and bool(machine.source.silence)
+        return any(row["name"] == alarm.fields.get("name") for row in status["inputs"])
 
     def _left_out(self) -> set[str]:
         return set() if self.context.recorder is None else self.context.recorder.left_out()

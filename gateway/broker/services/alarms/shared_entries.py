@@ -3,10 +3,9 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE
+from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE, OR_REMOVED
 from gateway.broker.services.alarms.digest import Entry, one_line
 from gateway.common.base.wording import first_few
-from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.lines import Line, Machine, lines_of
 from gateway.common.problems.problem import Found, Key
 
@@ -36,10 +35,11 @@ def _runs(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
 
 def _merged(run: list[Entry], machines: Sequence[Machine], active: Sequence[Found]) -> list[Entry]:
     """A shared entry takes the place of its first alarm."""
-    alike: dict[tuple[str, str, bool], dict[str, int]] = {}  # the positions, by subject
+    alike: dict[tuple[str, str, tuple[bool, bool]], dict[str, int]] = {}  # the positions, by subject
     for position, entry in enumerate(run):
         if entry.case is not None:
-            kind = (entry.case.problem.alarm, entry.state, entry.text.startswith(ENDED_BY_PAUSE))
+            ending = (entry.text.startswith(ENDED_BY_PAUSE), entry.text.endswith(OR_REMOVED))
+            kind = (entry.case.problem.alarm, entry.state, ending)
             alike.setdefault(kind, {})[entry.case.subject] = position
     kept = dict(enumerate(run))
     groups = {subject: machine.group for machine in machines for subject in machine.subjects}
@@ -72,7 +72,7 @@ def _recovery_of(line: Line, first: Entry) -> str:
     verb, _, state = line.fault.partition(" ")
     if verb not in ("is", "are") or state.startswith("not "):
         return f"no longer true: {line.text}"
-    if "no longer expected" in PROBLEMS[line.reason["problem"]].recovery:  # their removal ends the alarms too
+    if first.text.endswith(OR_REMOVED):
         state, colon, count = state.partition(":")
-        state += f", or no longer expected{colon}{count}"
+        state += f"{OR_REMOVED}{colon}{count}"
     return f"{line.subject} {verb} no longer {state}"

@@ -241,7 +241,7 @@ async def test_a_silent_group_is_one_entry_also_beyond_the_limit_of_entries(chat
 async def test_shared_entries_keep_an_alarm_before_its_recovery(chat):
     plant, line = Plant(chat), range(300, 303)
     plant.fall_silent(line)
-    plant.recover(line)
+    plant.recover(line, "it is no longer silent, or no longer expected")
     plant.fall_silent(line)
     plant.recover(line, "ended by a planned pause: it is silent")
     assert plant.waiting()[0] == [
