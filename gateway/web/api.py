@@ -17,13 +17,14 @@ from starlette.routing import Route
 
 from gateway.broker.store.space import NoRoomError, room_of
 from gateway.common.errors import ForbiddenError
+from gateway.common.messages import parts_of
 from gateway.common.util.json_schema import check
 from gateway.common.util.units import size
 from gateway.manage.catalog import catalog
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import PREFIX, UPLOAD, Download, Operation
 from gateway.web import openapi
-from gateway.web.callers import HttpError, with_host
+from gateway.web.callers import CSRF_HEADER, HttpError, with_host
 from gateway.web.connections import trust
 from gateway.web.page_state import PageState
 from gateway.web.runner import Outcome
@@ -148,7 +149,9 @@ def _with_errors(handler: Handler) -> Handler:
         try:
             return await handler(request)
         except HttpError as error:
-            return _json(error.status, {"error": str(error), "code": error.code}, error.headers)
+            is_from_a_page = CSRF_HEADER in request.headers
+            text = error.args[0].in_form(str, True) if is_from_a_page and parts_of(error) else str(error)
+            return _json(error.status, {"error": text, "code": error.code}, error.headers)
 
     return handle
 

@@ -12,13 +12,14 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from gateway.web import manual
 from gateway.web.api import Api
-from gateway.web.edit import Editing
 from gateway.web.forms.routes import form_routes
 from gateway.web.health import Health
 from gateway.web.live import live
 from gateway.web.machine_data import MachineData
 from gateway.web.manage_pages import ManagePages
+from gateway.web.navigation import OWN_PASSWORD
 from gateway.web.origin import SameOriginOnly
+from gateway.web.own_password import OwnPassword
 from gateway.web.page_state import PageState
 from gateway.web.pages import Guard, PageHandlers
 from gateway.web.tags_page import TAGS_BYTES_MAX, TagsPage
@@ -43,7 +44,6 @@ def application(state: PageState) -> ASGIApp:
     settings = state.settings
     health = Health(state.access, state.poll, state.health, settings.http_metrics_open, settings.http_session_metrics)
     pages, guard = PageHandlers(state), Guard(state)
-    editing = Editing(state, pages)
     manage = ManagePages(state, pages)
     data = MachineData(state, pages)
     tags = TagsPage(state, pages)
@@ -85,9 +85,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/sparkplug", guard.wrap(pages.sparkplug)),
         Route("/node", guard.wrap(pages.node)),
         Route("/node/rebirth", guard.wrap(pages.rebirth), methods=["POST"]),
-        Route("/settings", guard.wrap(editing.show)),
-        Route("/settings/review", guard.wrap(editing.review), methods=["POST"]),
-        Route("/settings/save", guard.wrap(editing.save), methods=["POST"]),
+        Route(OWN_PASSWORD, guard.wrap(OwnPassword(state, pages).page), methods=["GET", "POST"]),
         Route("/log", guard.wrap(pages.log)),
         Route("/live", guard.wrap(lambda request, *_: live(state, request))),
         Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),

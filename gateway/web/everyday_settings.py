@@ -1,5 +1,6 @@
 """The settings with which the settings page opens. They have labels in words, and values without TOML's syntax."""
 
+import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -13,6 +14,9 @@ class Everyday(NamedTuple):
 
 
 _SEVERAL: Final = "Separate several with commas."
+_CHANGED_SETTING: Final = re.compile(
+    r"(?P<name>[\w.]+): from (?P<old>.+?)(?P<old_mark> \(default\))? to (?P<new>.+?)(?P<new_mark> \(default\))?"
+)
 
 EVERYDAY: Final[Mapping[str, Everyday]] = {
     "name": Everyday("Gateway's name", "Such as lyon/line-4. Databases and brokers that you add from now on use it."),
@@ -74,6 +78,20 @@ EVERYDAY: Final[Mapping[str, Everyday]] = {
         {"debug": "Everything", "info": "Normal events", "warning": "Warnings and errors", "error": "Only errors"},
     ),
 }
+
+
+def label_of(name: str) -> str:
+    return EVERYDAY[name].label if name in EVERYDAY else name
+
+
+def labelled(line: str) -> str:
+    """Put a line of a change, such as "log.level: from info to debug", into the words of the settings page."""
+    found = _CHANGED_SETTING.fullmatch(line)
+    if found is None or found["name"] not in EVERYDAY:
+        return line
+    label, _, choices = EVERYDAY[found["name"]]
+    old, new = (f'"{choices[value]}"' if value in choices else value for value in found.group("old", "new"))
+    return f"{label}: from {old}{found['old_mark'] or ''} to {new}{found['new_mark'] or ''}"
 
 
 def plain(toml: str) -> str:

@@ -17,6 +17,7 @@ from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
+from gateway.web.views import audit_entries
 from gateway.web.views.times import clock_of, zone_name
 
 
@@ -144,5 +145,8 @@ class ManagePages:
             "update": await self._read(updates.status, caller),
             "authorities": await self._read(updates.trusted, caller) or [],
             "files": await self._read(certificates.uploads, caller) or [],
-            "changes": [row | {"time": clock_of(row["time_ms"] or 0)} for row in reversed(changes)],
+            "changes": [
+                row | {"time": clock_of(row["time_ms"] or 0), "text": audit_entries.text_of(row)}
+                for row in reversed(changes)
+            ],
         }

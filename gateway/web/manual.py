@@ -77,6 +77,7 @@ SECTIONS: Final = {
     "/name": "start/first-day.html",
     "/notifications": "go-live/alarms.html",
     "/users": "change/passwords.html",
+    "/password": "change/passwords.html",
     "/changes": "change/undo.html",
     "/system": "go-live/backup.html",
     "/diagnostics": "fix/troubleshoot.html",

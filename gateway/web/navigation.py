@@ -10,6 +10,7 @@ class Tab(NamedTuple):
     others: tuple[str, ...] = ()  # the first levels of the other paths that belong to it
 
 
+OWN_PASSWORD: Final = "/password"  # the only form for a viewer
 FOR_ADMINS: Final = ("/users",)
 FOR_VIEWERS: Final = (  # a viewer may get these paths and no other
     "/",

@@ -29,8 +29,9 @@ from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.forms import wording
-from gateway.web.navigation import FOR_VIEWERS, TABS, tab_of
+from gateway.web.navigation import FOR_VIEWERS, OWN_PASSWORD, TABS, tab_of
 from gateway.web.page_state import VIEWS, PageState
+from gateway.web.queue_growth import growth_fault
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
 from gateway.web.views import backlog, destination_page, names, timeline, times
@@ -105,7 +106,7 @@ class Guard:
             here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
             return RedirectResponse(f"/login?to={urllib.parse.quote(here)}", 303)
         trust(request)
-        if access.only_views(visitor) and (request.method == "POST" or not _is_for_viewers(request)):
+        if access.only_views(visitor) and not _is_for_viewers(request):
             access.log.record(self._state.callers.of_visitor(request, visitor), request.scope["path"], REFUSED)
             text = f"{visitor.user} is a viewer, and can only look. This needs a login as an operator or admin."
             return PageHandlers(self._state).message(visitor, "View only", "/", text, 403)
@@ -113,6 +114,10 @@ class Guard:
 
 
 def _is_for_viewers(request: Request) -> bool:
+    if request.scope["path"] == OWN_PASSWORD:
+        return True
+    if request.method == "POST":
+        return False
     view = request.query_params.get("view", "") if request.scope["path"] == "/live" else ""
     is_hidden_view = view in VIEWS and view != "overview" and f"/{view}" not in FOR_VIEWERS
     return request.scope["path"] in FOR_VIEWERS and not is_hidden_view
@@ -253,7 +258,10 @@ class PageHandlers:
         client_id = form.get("id", request.query_params.get("id", ""))
         try:
             row = await self._state.control.ask(commands.session.call(client_id=client_id))
-            if request.method == "POST":
+            counted = form.get("queued", "")
+            is_counted = counted.isascii() and counted.isdigit() and len(counted) < 19
+            fault = growth_fault(int(counted) if is_counted else None, queued.in_session(row))
+            if request.method == "POST" and not fault:
                 await self.run(sessions.remove, request, visitor, client_id=client_id)
                 return RedirectResponse("/sessions", 303)
         except (NoBrokerError, RefusedError, HttpError) as error:
@@ -261,8 +269,8 @@ class PageHandlers:
         rules = (await self._state.saved.last_valid()).collector
         keeper = next((rule.name for rule in rules if rule.keep_queue and rule.client_id == client_id), "")
         values = self.frame(visitor, "End this session?", "/sessions", id=client_id, keeper=keeper)
-        values |= {"name": names.named(client_id), "queued": queued.in_session(row)}
-        return HTMLResponse(self._state.pages.page("end", values))
+        values |= {"name": names.named(client_id), "queued": queued.in_session(row), "fault": fault}
+        return HTMLResponse(self._state.pages.page("end", values), 409 if fault else 200)
 
     async def flows(self, request: Request, visitor: Visitor, _: Form) -> Response:
         lead = "If a destination or the network failed now, would every value arrive later?"

@@ -13,6 +13,7 @@ from gateway.common.installation import privileged
 from gateway.common.settings.groups.output import ALL_DATABASES
 from gateway.common.settings.plc.protocols import ANY_PROTOCOL
 from gateway.web import manual
+from gateway.web.everyday_settings import labelled
 from gateway.web.navigation import FOR_ADMINS, FOR_VIEWERS
 
 Values = dict[str, Any]  # the context of a template
@@ -64,7 +65,7 @@ class Pages:
         self._templates.globals.update(all_databases=ALL_DATABASES, any_protocol=ANY_PROTOCOL)
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.globals["manual_for"] = manual.for_page
-        self._templates.filters["pairs"] = _pairs
+        self._templates.filters.update(pairs=_pairs, labelled=labelled)
 
     def fragment(self, name: str, values: Values) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))

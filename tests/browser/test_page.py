@@ -121,7 +121,7 @@ def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
     tab.reset()
 
 
-def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, width: int) -> None:
+def test_setting_is_saved_after_its_review(visitor: Any, stand: Stand, width: int) -> None:
     wanted = str(40 + width % 100)
     visitor.goto(f"{stand.address}/settings")
     see(visitor, "Nothing changed")
@@ -130,19 +130,14 @@ def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, w
     field.fill("many")
     see(visitor, "1 change")
     visitor.get_by_role("button", name="Review changes").click()
-    see(visitor, "mqtt.max_inflight = many: expected")
-    visitor.locator("summary", has_text="mqtt").click()
+    see(visitor, "mqtt.max_inflight: expected")
     visitor.get_by_label("mqtt.max_inflight").fill(wanted)
     before = stand.config.read_text()
     visitor.get_by_role("button", name="Review changes").click()
-    visitor.get_by_role("heading", name="Change these settings?").wait_for()
-    visitor.wait_for_load_state()
-    lines = visitor.locator(".diff li")
-    shown = [(lines.nth(n).get_attribute("class"), lines.nth(n).inner_text()) for n in range(lines.count())]
-    assert [text for kind, text in shown if kind == "add"] == [f"+max_inflight = {wanted} # as the historian asks"]
-    assert len([text for kind, text in shown if kind == "del"]) == 1
+    expected = re.compile(f"^mqtt.max_inflight: from \\d+ to {wanted}$")
+    visitor.locator("#question li", has_text=expected).wait_for()
     assert stand.config.read_text() == before
-    visitor.get_by_role("button", name="Save and apply").click()
+    visitor.get_by_role("button", name="Yes, apply it").click()
     see(visitor, "The changes are active.")
     assert f"max_inflight = {wanted} # as the historian asks" in stand.config.read_text()
     assert stand.config.read_text().startswith("# The gateway of hall 3.")
@@ -264,7 +259,7 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     stranger.keyboard.press("ArrowDown")
     tab_to("Review changes")
     stranger.keyboard.press("Enter")
-    stranger.get_by_role("heading", name="Change these settings?").wait_for()
+    stranger.get_by_role("heading", name="Review the changes.").wait_for()
     tab_to("Cancel")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings", exact=True).wait_for()
@@ -290,10 +285,10 @@ def test_axe_finds_no_accessibility_violation(
     page.locator("summary", has_text="mqtt").click()
     page.get_by_label("mqtt.max_inflight").fill(str(width // 10 + len(paths)))
     page.get_by_role("button", name="Review changes").click()
-    see(page, "Change these settings?")
+    see(page, "Nothing is saved yet.")
     accessible(page, script, "/settings/review")
-    page.get_by_role("button", name="Save and apply").click()
-    see(page, "Settings changed")
+    page.get_by_role("button", name="Yes, apply it").click()
+    see(page, "The settings are saved.")
     accessible(page, script, "/settings/save")
     page.context.clear_cookies()
     sign_in(page, stand, USER, "wrong")

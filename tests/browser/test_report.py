@@ -119,6 +119,34 @@ def test_shift_and_its_export_end_just_before_until(page: Any, site: ReportingGa
     assert "until=2020-01-01T14%3A00" in export.value.url
 
 
+def test_export_and_resend_take_the_period_as_it_is_typed_without_show(page: Any, site: ReportingGateway) -> None:
+    page.goto(f"{site.address}/report?last=15m")
+    for button in ("Values as CSV", "Resend a period"):
+        page.get_by_label("From", exact=True).fill("2020-01-01T06:00")
+        page.get_by_label("Until").fill("2020-01-01T14:00")
+        page.get_by_role("button", name=button).click()
+        if button == "Values as CSV":
+            see(page, "there is nothing to export")
+            page.get_by_role("link", name="Back").click()
+            assert page.get_by_label("Until").input_value() == "2020-01-01T14:00"
+    see(page, "Send a period of the history again")
+    assert [page.locator(f"#field-{name}").input_value() for name in ("since", "until")] == [
+        "2020-01-01T06:00",
+        "2020-01-01T13:59:59",
+    ]
+
+
+def test_csv_files_have_the_times_of_the_browsers_zone(page: Any, site: ReportingGateway) -> None:
+    page.goto(f"{site.address}/report?last=15m")
+    page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
+    page.get_by_label("From", exact=True).fill("2020-01-01T06:00")
+    page.get_by_label("Until").fill("2999-01-01T06:00")
+    for button, column in (("Values as CSV", "time"), ("Download CSV", "from")):
+        with page.expect_download() as download:
+            page.get_by_role("button", name=button).click()
+        assert next(csv.DictReader(Path(download.value.path()).read_text().splitlines()))[column].endswith("+05:30")
+
+
 def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/report?last=15m")
     page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])

@@ -68,6 +68,15 @@ def test_last_night_is_drawn_and_a_test_is_mailed(page, gateway_folder):
             with page.expect_download() as download:
                 page.get_by_role("button", name="Download CSV").first.click()
             assert Path(download.value.path()).read_text().count(",force,") == 200
+            page.get_by_label("Machine or topic").fill("nobody")
+            page.get_by_label("Tag", exact=True).fill("force")
+            page.get_by_role("button", name="Add the tag").click()
+            see(page, 'There is no machine "nobody"')
+            page.get_by_label("From", exact=True).fill("2020-01-01T06:00")
+            page.get_by_label("To", exact=True).fill("2020-01-01T07:00")
+            with page.expect_download() as download:
+                page.get_by_role("button", name="Download CSV").first.click()
+            assert ",force," not in Path(download.value.path()).read_text()
             area = page.locator(".pointer-area")
             area.drag_to(area, source_position={"x": 20, "y": 50}, target_position={"x": 100, "y": 50})
             page.get_by_text("0 values in this period", exact=True).first.wait_for()

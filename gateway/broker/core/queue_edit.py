@@ -51,9 +51,10 @@ PRESENT: Final = -2  # the client is connected, and sent messages cannot be reca
 
 @final
 class Edit:
-    def __init__(self, session: Session, positions: list[int] | None, destination: Session | None) -> None:
+    def __init__(self, session: Session, positions: list[int] | None, destination: Session | None, end: int) -> None:
         self.session = session
         self.positions = positions  # sorted log offsets; None = all
+        self.end = end  # the messages from this log offset on stay; 0 = no such limit
         self.destination = destination  # where the messages go; None = they are dropped
         self.unread_segments: dict[Backlog, list[Segment]] = {}  # the segments that are still to be read
         self.reading: bool = False
@@ -65,6 +66,8 @@ class Edit:
     def selects(self, first: int, last: int) -> bool:
         """Tell whether the edit concerns any offset from ``first`` to ``last``."""
         positions = self.positions
+        if self.end and first >= self.end:
+            return False
         if positions is None:
             return True
         index = bisect_left(positions, first)
@@ -82,14 +85,16 @@ class QueueEditor:
         self._core = core
         self.edit: Edit | None = None  # the latest edit
 
-    def drop(self, client_id: str, positions: list[int] | None, now: int) -> str:
+    def drop(self, client_id: str, positions: list[int] | None, now: int, end: int = 0) -> str:
         """Drop the messages at these log offsets, or all. A client that has one of them inflight is disconnected."""
-        return self.move(client_id, positions, None, now)
+        return self.move(client_id, positions, None, now, end)
 
-    def move(self, client_id: str, positions: list[int] | None, destination: Session | None, now: i64) -> str:
+    def move(
+        self, client_id: str, positions: list[int] | None, destination: Session | None, now: i64, end: int = 0
+    ) -> str:
         """Move the messages at these offsets, or all of them, to the end of another session's queue.
 
-        If that is the session itself, its policy publishes the messages.
+        If that is the session itself, its policy publishes the messages. Those from the offset ``end`` on stay.
         """
         core = self._core
         if self.edit is not None and not self.edit.is_done():
@@ -97,7 +102,7 @@ class QueueEditor:
         session = core.sessions.get(client_id)
         if session is None or session.backlog is None:
             return f"no session for {client_id} with a queue on disk"
-        edit = Edit(session, None if positions is None else sorted(positions), destination)
+        edit = Edit(session, None if positions is None else sorted(positions), destination, end)
         self.edit = edit
         if destination is None:
             drop_inflight(core, edit, now)
@@ -138,6 +143,10 @@ class QueueEditor:
                 del edit.unread_segments[backlog]
             edit.reading = True
             schedule_read(core, SegmentRead(backlog, segments, self._on_rows_read))
+
+    def present_end(self) -> int:
+        """Return the ``end`` with which an edit spares all messages that are queued from now on."""
+        return self._core.log.next_offset
 
     def running(self) -> bool:
         return self.edit is not None and not self.edit.is_done()

@@ -42,7 +42,7 @@ class DeadLetterPort:
             self._core.arrivals.date(message, now)
         return copy_privately(self._core, client_id, message, message.retain, why, now, message.is_foreign())
 
-    def requeue(self, client_id: str, positions: list[int] | None, now: int) -> str:
+    def requeue(self, client_id: str, positions: list[int] | None, now: int, end: int = 0) -> str:
         """Start moving dead letters to the end of the queue that they came from; return why not, or ""."""
         core = self._core
         if login := sender_of_queue(client_id):
@@ -55,7 +55,7 @@ class DeadLetterPort:
         dead = core.sessions.get(client_id)
         if dead is not None and dead.connection is not None:
             return f"{client_id} is connected: stop its reader first"
-        return self._editor.move(client_id, positions, source, now)
+        return self._editor.move(client_id, positions, source, now, end)
 
     def count(self, client_id: str) -> int:
         session = self._core.sessions.get(dead_queue_of(client_id))

@@ -106,6 +106,7 @@ class Commands:
         self._stream(commands.abandoned, functools.partial(sessions.abandoned, context))
         self._handle(commands.reassign, functools.partial(sessions.reassign, context))
         self._handle(commands.discard, functools.partial(sessions.discard, context))
+        self._handle(commands.queue_extent, functools.partial(sessions.extent, context))
         self._handle(commands.queue_drop, functools.partial(sessions.start_edit, context))
         self._handle(commands.queue_requeue, functools.partial(sessions.start_edit, context))
         self._handle(commands.foreign_senders, lambda _: turn.router.port(ForeignPort).senders())

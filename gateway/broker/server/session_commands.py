@@ -15,7 +15,7 @@ from gateway.common.base.name_patterns import matches
 from gateway.common.control import commands
 from gateway.common.control.results import SessionsByRole
 from gateway.common.settings.groups.collector import CollectorRule
-from gateway.common.status.sessions import AbandonedRow, EditProgress, SenderRow, SessionRow
+from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SenderRow, SessionRow
 
 
 def client_id_of(request: Request) -> str:
@@ -118,6 +118,10 @@ def discard(context: Context, request: Request) -> int:
     return dropped
 
 
+def extent(context: Context, request: Request) -> QueueExtent:
+    return {"messages": show(context, request)["queue_messages"], "end": context.turn.router.queue_editor.present_end()}
+
+
 def start_edit(context: Context, request: Request) -> EditProgress:
     """Start ``queue_drop`` or ``queue_requeue`` for the messages at ``positions``, which are log offsets."""
     turn, client_id = context.turn, client_id_of(request)
@@ -127,12 +131,16 @@ def start_edit(context: Context, request: Request) -> EditProgress:
     valid = isinstance(positions, list) and all(
         type(position) is int and 0 < position < 2**62 for position in positions
     )
-    needs_positions = name == commands.queue_drop and not sender_of_queue(client_id)
+    end = request.get("end", 0)
+    if type(end) is not int or not 0 <= end < 2**62:
+        raise CommandError(f"{name} needs a whole number as its end")
+    needs_positions = name == commands.queue_drop and not end and not sender_of_queue(client_id)
     if not valid and (positions is not None or needs_positions):
         raise CommandError(f"{name} needs positions: a list of positive whole numbers")
-    if refusal := start(client_id, positions, turn.now()):
+    if refusal := start(client_id, positions, turn.now(), end):
         raise CommandError(refusal)
     what = "all messages" if positions is None else f"{len(positions)} positions"
+    what += f" before position {end}" if end else ""
     context.log.warning(f"{name.replace('_', ' ')} on {client_id}: {what}")
     turn.touch()
     return edit_progress(context, request)

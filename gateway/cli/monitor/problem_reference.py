@@ -22,7 +22,7 @@ _GUIDES: Final = {  # a section of the user's guide, and the codes that it expla
     "what-happens.md#the-database-is-down": ("collector_offline", "uplink_offline"),
     "what-happens.md#the-gateway-loses-power": ("gateway_was_down",),
     "what-happens.md#the-disk-is-full": ("buffer_filling", "store_full", "disk_budget"),
-    "what-happens.md#a-device-reboots": ("source_silent",),
+    "fix/troubleshoot.md#a-machine-or-a-line-is-silent": ("source_silent", "line_silent"),
     "what-happens.md#a-devices-clock-is-wrong": ("device_clock", "device_clock_stopped", "input_clock"),
     "what-happens.md#the-gateways-clock-is-wrong": ("clock_was_wrong",),
     "what-happens.md#the-database-loses-rows": ("output_repaired", "output_paused"),

@@ -38,7 +38,7 @@ if TYPE_CHECKING:  # a short-lived command need not load every record
     from gateway.common.status.outputs import LastRun, Writing
     from gateway.common.status.process import Bans
     from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
-    from gateway.common.status.sessions import AbandonedRow, EditProgress, SessionRow
+    from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
     from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
     from gateway.common.status.sparkplug import NodeMessages, NodeRow
     from gateway.common.status.uplinks import ListedUplink, UplinkStatus
@@ -169,13 +169,21 @@ def discard(*, client_id: str) -> int:
 
 
 @command
-def queue_drop(*, client_id: str, positions: list[int] | None) -> EditProgress:
-    """Begin to delete the messages at these log offsets. Only for a foreign sender's queue, None means all."""
+def queue_extent(*, client_id: str) -> QueueExtent:
+    """Count the messages of a queue, and tell where they end."""
 
 
 @command
-def queue_requeue(*, client_id: str, positions: list[int] | None = None) -> EditProgress:
-    """Begin to move dead letters back."""
+def queue_drop(*, client_id: str, positions: list[int] | None, end: int = 0) -> EditProgress:
+    """Begin to delete the messages at these log offsets. None means all before ``end``.
+
+    Only a foreign sender's queue needs neither.
+    """
+
+
+@command
+def queue_requeue(*, client_id: str, positions: list[int] | None = None, end: int = 0) -> EditProgress:
+    """Begin to move dead letters back. Those from the log offset ``end`` on stay."""
 
 
 @command

@@ -92,6 +92,11 @@ class AbandonedRow(TypedDict):
     queued: int
 
 
+class QueueExtent(TypedDict):
+    messages: int
+    end: int  # they all have lower positions, and later messages do not
+
+
 class EditProgress(TypedDict):
     done: bool
     messages: int

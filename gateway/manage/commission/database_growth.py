@@ -45,7 +45,7 @@ def growth_of(row: OutputRow) -> str:
     return f"a new table grows by {growth}; {kept}"
 
 
-def layout_of(row: OutputRow) -> str:
+def layout_of(row: OutputRow, way_to_plain: str = "with --no-partitioned and a new --table") -> str:
     """Return what the author of a script or a backup must know about the output's view, or "" if it creates none."""
     if not row.is_partitioned:
         return ""
@@ -53,5 +53,5 @@ def layout_of(row: OutputRow) -> str:
         f"Unless a table of that name existed, {row.table} is a view over compact tables. "
         f"Back up the whole database, because pg_dump -t {row.table} saves no rows. "
         f"The last value of each tag is in {row.table}_last. "
-        "For a plain table instead, add the database with --no-partitioned and a new --table."
+        f"For a plain table instead, add the database {way_to_plain}."
     )

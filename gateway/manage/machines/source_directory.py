@@ -394,7 +394,7 @@ class _Directory:
                 source["refusals"] = self._refusals_of(source)
             quiet_ms = silences.get(source["declaration"] or "") or QUIET_MS
             source["state"] = self._activity(source, now - quiet_ms)
-            if source["pause"] and source["state"] != SENDING:
+            if source["pause"]:
                 source["state"] = PAUSED
             own = [found for subject in subjects_of(source) for found in problems.get(subject, ())]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])

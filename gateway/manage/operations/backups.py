@@ -12,6 +12,7 @@ from gateway.common.auth.tokens import ADMIN
 from gateway.common.control import commands
 from gateway.common.errors import NotStartedError, RefusedError
 from gateway.common.installation import privileged
+from gateway.common.messages import message
 from gateway.common.status.appliance import RestoreStatus
 from gateway.manage.delivery import queued
 from gateway.manage.gateway import Gateway
@@ -55,11 +56,16 @@ def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace
         at_risk = queued.in_gateway(status) if queued.has_backlog(status) else 0
     except NotStartedError as error:
         if not replace:
-            raise RefusedError(f"{error}; it may have queued messages: use --replace to restore anyway") from None
+            raise _refusal(f"{error}; it may have queued messages", ": use --replace to restore anyway") from None
         at_risk = 0
     if at_risk and not replace:
-        raise RefusedError(f"the gateway has {at_risk} queued messages: collect them first, or use --replace")
+        raise _refusal(f"the gateway has {at_risk} queued messages", ": collect them first, or use --replace")
     return privileged.restore(upload.fileno(), data_only=data_only)
+
+
+def _refusal(risk: str, advice: str) -> RefusedError:
+    form_advice = '. To restore anyway, tick "Also if that deletes queued messages"'
+    return RefusedError(message("refused", "{risk}", advice=advice, form_advice=form_advice, risk=risk))
 
 
 @operation("GET", "/restore", ADMIN)

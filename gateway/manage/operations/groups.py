@@ -34,12 +34,18 @@ class Expected(TypedDict):
 def set_(gateway: Gateway, names: list[str], group: str) -> Grouped:
     """Put the machines `names` into a `group`.
 
+    A group that other machines have keeps its capitals.
     The empty text removes their group. A Sparkplug node then returns to its Sparkplug group.
     """
     if not names:
         raise UsageError("names: expected at least one machine")
     checked = checked_group(group)
-    machines = require_machines(read_overview(gateway)["sources"], names)
+    everyone = read_overview(gateway)["sources"]
+    machines = require_machines(everyone, names)
+    moved = {machine["name"] for machine in machines}
+    others = sorted({one["group"] for one in everyone if one["name"] not in moved})
+    if checked and checked not in others:
+        checked = next((known for known in others if known.casefold() == checked.casefold()), checked)
     with_keys_of_all(Edit(gateway), gateway, machines, {"group": checked}).save()
     return {"group": checked or "", "names": [machine["name"] for machine in machines]}
 

@@ -14,7 +14,7 @@ from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.values import VALUES
-from gateway.common.status.sessions import EditProgress
+from gateway.common.status.sessions import EditProgress, QueueExtent
 from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
@@ -63,16 +63,28 @@ def export(
     return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream
 
 
+@operation("GET", "/queue/extent", OPERATOR)
+def extent(gateway: Gateway, client_id: str) -> QueueExtent:
+    """Count a queue's `messages`. With its `end`, a deletion or a requeue covers only the counted messages."""
+    return gateway.ask(commands.queue_extent, client_id=session_named(gateway, client_id))
+
+
 @operation("DELETE", "/queue", OPERATOR, control="discard", slow=True)
-def drop(gateway: Gateway, client_id: str) -> int:
-    """Delete an offline session's queued messages, and return their number."""
+def drop(gateway: Gateway, client_id: str, end: int = 0) -> int:
+    """Delete an offline session's queued messages, and return their number. Those from the position `end` on stay."""
     client_id = session_named(gateway, client_id)
-    if not sender_of_queue(client_id):
+    if not end and not sender_of_queue(client_id):
         return gateway.ask(commands.discard, client_id=client_id)
-    # The report has a gap for each of these messages. Only an edit closes it, and an edit reads what is on disk.
+    # Only an edit can spare later messages, or close the report's gap for the messages of a foreign sender.
+    _write_to_disk(gateway)
+    started = gateway.ask(commands.queue_drop, client_id=client_id, positions=None, end=end)
+    return finish_edit(gateway, client_id, started)
+
+
+def _write_to_disk(gateway: Gateway) -> None:
+    """An edit finds only the messages that are on disk."""
     if warning := history_flush.flush(gateway.ask):
         gateway.warn(warning)
-    return finish_edit(gateway, client_id, gateway.ask(commands.queue_drop, client_id=client_id, positions=None))
 
 
 @operation("POST", "/queue/drop", OPERATOR, slow=True)
@@ -83,9 +95,14 @@ def drop_messages(gateway: Gateway, client_id: str, positions: list[int]) -> int
 
 
 @operation("POST", "/queue/requeue", OPERATOR, slow=True)
-def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None) -> int:
-    """Move dead letters, all or those at these positions, back to their uplink or engine. Return their number."""
-    started = gateway.ask(commands.queue_requeue, client_id=client_id, positions=positions)
+def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None, end: int = 0) -> int:
+    """Move dead letters, all or those at these positions, back to their uplink or engine. Return their number.
+
+    Those from the position `end` on stay.
+    """
+    if end:
+        _write_to_disk(gateway)
+    started = gateway.ask(commands.queue_requeue, client_id=client_id, positions=positions, end=end)
     return finish_edit(gateway, client_id, started)
 
 

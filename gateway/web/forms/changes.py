@@ -7,6 +7,7 @@ from gateway.web.callers import HttpError
 from gateway.web.forms.fields import SWITCH, Field
 from gateway.web.forms.form import Content, Form, Job, Note
 from gateway.web.forms.resend_offers import as_note, resend_link
+from gateway.web.forms.saved_notes import restart_notes
 from gateway.web.render import Values
 
 _DISCARD: Final = Field(
@@ -33,7 +34,7 @@ def _arguments(job: Job) -> Values:
 
 
 async def _undone(_: Job, undone: changes.Undone) -> Content:
-    notes = [Note(f"A restart is needed for {', '.join(undone['later'])}.")] if undone["later"] else []
+    notes = restart_notes(undone["later"])
     if within_s := undone.get("confirm_within_s"):
         notes.append(Note(f"Open this site at its former address within {within_s} s; otherwise the undo reverts."))
     if resends := undone.get("resends", []):

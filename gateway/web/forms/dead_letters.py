@@ -5,11 +5,12 @@ import json
 from typing import Final
 
 from gateway.broker.core.dead_letters import WHY
-from gateway.common.base.destinations import DEAD_LETTERS, kind_of, sender_of_queue
+from gateway.common.base.destinations import DEAD_LETTERS, kind_of, owner_of, sender_of_queue
 from gateway.common.util.units import count
 from gateway.manage.delivery.message_rows import QueuedRow
 from gateway.manage.operations import queues, sessions
 from gateway.web.callers import HttpError
+from gateway.web.forms.fields import SEEN, Field
 from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Table, link, row_named
 from gateway.web.forms.payloads import SHOWN_CHARS_MAX
 from gateway.web.render import Values
@@ -18,10 +19,15 @@ from gateway.web.views.times import clock_of
 PATH: Final = "/dead-letters"
 SHOWN_MAX: Final = 50
 _REASONS: Final = (WHY.decode(), "uplink-refused")  # user properties
+_END: Final = Field("end", "End of the counted messages", SEEN)
 
 
 async def _queues(job: Job) -> list[Values]:
     return [row for row in await job.run(sessions.list_) if kind_of(row["client_id"]) == DEAD_LETTERS]
+
+
+def _owner(id: str) -> str:
+    return owner_of(id).label
 
 
 def _actions(id: str, subject: str, **position: int) -> tuple[Link, ...]:
@@ -47,15 +53,20 @@ def _row(id: str, message: QueuedRow) -> list[Cell]:
 async def _messages(job: Job, id: str) -> Content:
     total = row_named(await _queues(job), id, "queue of refused messages", "client_id")["queue_messages"]
     if not total:
-        return Content([Note(f"{id} is empty.")])
+        return Content([Note(f"There are no refused messages of {_owner(id)}.")])
     actions = list(_actions(id, ""))
     if not job.caller.has(queues.export.role):
-        return Content([Note(f"{id} has {count(total)} messages. Only an admin can read them.")], links=actions)
+        return Content(
+            [Note(f"There are {count(total)} refused messages of {_owner(id)}. Only an admin can read them.")],
+            links=actions,
+        )
     chunks = (await job.run(queues.export, client_id=id, count=SHOWN_MAX)).chunks
     rows = await asyncio.to_thread(
         lambda: [_row(id, json.loads(line)) for chunk in chunks for line in chunk.splitlines()]
     )
-    title = f"{id}: " + (f"the oldest {len(rows)} of {count(total)}" if total > len(rows) else f"{total} messages")
+    title = f"{_owner(id)}: " + (
+        f"the oldest {len(rows)} of {count(total)}" if total > len(rows) else f"{total} messages"
+    )
     table = Table(title, ("Topic", "Payload", "Reason", "Arrived", "Actions"), rows)
     return Content(tables=[table], links=[*actions, link("Download as CSV", "/session/queue.csv", id=id)])
 
@@ -64,12 +75,12 @@ async def _overview(job: Job) -> Content:
     if id := job.query.get("id"):
         return await _messages(job, id)
     rows = [
-        (id, count(row["queue_messages"]), (link("Inspect", PATH, id, id=id), *_actions(id, f"of {id}")))
+        (owner, count(row["queue_messages"]), (link("Inspect", PATH, owner, id=id), *_actions(id, f"of {owner}")))
         for row in await _queues(job)
-        if row["queue_messages"] and (id := row["client_id"])
+        if row["queue_messages"] and (id := row["client_id"]) and (owner := _owner(id))
     ]
     return (
-        Content(tables=[Table("Queues", ("Queue", "Messages", "Actions"), rows)])
+        Content(tables=[Table("Queues", ("Destination or sender", "Messages", "Actions"), rows)])
         if rows
         else Content([Note("There are none.")])
     )
@@ -84,8 +95,19 @@ def _chosen(job: Job) -> Values:
 
 async def _concerned(job: Job, fate: str, bad: bool = False, can_choose: bool = True) -> Content:
     row = row_named(await _queues(job), _chosen(job)["client_id"], "queue of refused messages", "client_id")
-    which = "One message" if can_choose and "position" in job.query else f"All {count(row['queue_messages'])} messages"
-    return Content([Note(f"{which} of {row['client_id']} will be {fate}.", bad)])
+    owner = _owner(row["client_id"])
+    if can_choose and "position" in job.query:
+        return Content([Note(f"One message of {owner} will be {fate}.", bad)])
+    counted = await job.run(queues.extent, client_id=row["client_id"])
+    text = f"All {count(counted['messages'])} messages of {owner} will be {fate}. Later ones stay."
+    return Content([Note(text, bad)], values={_END.name: counted["end"]})
+
+
+def _counted(job: Job) -> Values:
+    """Limit the operation to the messages that the visitor's page has counted."""
+    if job.seen[_END.name] is None:
+        raise HttpError(422, "The form does not say which messages it has counted: open it again.")
+    return {"client_id": job.query["id"], "end": job.seen[_END.name]}
 
 
 async def _done(verb: str, messages: int) -> Content:
@@ -107,7 +129,8 @@ FORMS: Final = (
         back="/destinations",
         operation=queues.requeue,
         load=lambda job: _concerned(job, "moved to the end of the destination's queue"),
-        arguments=_chosen,
+        fields=(_END,),
+        arguments=lambda job: _chosen(job) if "position" in job.query else _counted(job),
         button="Resend",
         result=lambda _, messages: _done("queued again", messages),
     ),
@@ -128,7 +151,8 @@ FORMS: Final = (
         back="/destinations",
         operation=queues.drop,
         load=lambda job: _concerned(job, "lost for good", bad=True, can_choose=False),
-        arguments=lambda job: {"client_id": job.query["id"]},
+        fields=(_END,),
+        arguments=_counted,
         destroys=True,
         button="Delete all",
         result=lambda _, messages: _done("deleted", messages),

@@ -72,6 +72,7 @@ BLOCK: Final = Kind("area")
 TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
 FILE: Final = Kind("file")  # the same, without a box for the text
 HIDDEN: Final = Kind("hidden")
+SEEN: Final = Kind("hidden", _number)  # a figure that the page has shown: see ``Job.seen``
 SUGGESTED: Final = Kind("suggested")  # any text; its options are offered while typing
 CHOICE: Final = Kind("select")
 SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)

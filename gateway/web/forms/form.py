@@ -2,9 +2,10 @@
 
 import dataclasses
 import urllib.parse
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
+from gateway.common.settings.table import Settings
 from gateway.common.util.json_schema import check
 from gateway.manage.draft import Change
 from gateway.manage.gateway import Caller
@@ -65,6 +66,8 @@ class Content:
     links: Sequence[Link] = ()
     values: Values = dataclasses.field(default_factory=dict)
     options: Mapping[str, Options] = dataclasses.field(default_factory=dict)
+    without: Collection[str] = ()  # the fields that do not apply to this subject
+    is_last: bool = False  # of a result: it is shown at once, since the site may not answer another request
 
 
 @final
@@ -77,6 +80,7 @@ class Job:
         self.start = Content()
         self.given: Values = {}
         self.changed: Values = {}
+        self.seen: Values = {}  # the SEEN fields as the visitor's page had them; ``start`` has their present values
         self.warnings: list[str] = []
         self.remarks: list[str] = []  # shown like warnings, and kept from a check to the page of the result
         self.selected: list[str] = []  # the names of the machines, if the form is about a selection
@@ -89,6 +93,13 @@ class Job:
     def name(self) -> str:
         """The name of what the form adds, changes or removes."""
         return str(self.given.get("name") or self.query.get("name", ""))
+
+    async def saved_settings(self) -> Settings:
+        """Return the settings of the file. Raises SettingsError."""
+        return await self._runner.saved.read()
+
+    async def last_valid_settings(self) -> Settings:
+        return await self._runner.saved.last_valid()
 
     def refused(self, operation: Operation[Any, Any]) -> None:
         """Record in the audit log that the caller's role does not allow the operation."""
@@ -162,6 +173,8 @@ class Form:
     destroys: bool = False
     tables_first: bool = False  # its tables stand above the fields, since they are to be read before the button
     asks: bool = True  # before a change that affects the data. False if the page itself is that question.
+    reviews: bool = False  # it asks before every change
+    template: str = "form"  # of the page that has its fields
     progress: Operation[Any, Any] | None = None  # lists the running jobs, each with its `percent` and `messages`
 
 

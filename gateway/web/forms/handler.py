@@ -16,7 +16,7 @@ from gateway.web.callers import HttpError, with_host
 from gateway.web.changes_page import page_of
 from gateway.web.forms import fields, wording
 from gateway.web.forms.edits import WAS, Texts, began_with, digest
-from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
+from gateway.web.forms.fields import SECRET, SEEN, SWITCH, Field, FieldError
 from gateway.web.forms.form import SELECTION, Content, Form, Job, Note, Printed
 from gateway.web.forms.paging import ROWS, Paging, turned
 from gateway.web.forms.typed_passwords import TypedPasswords
@@ -72,7 +72,8 @@ class FormPages:
             view = await self._view(form, job, visitor.session, posted if is_sent else None)
             warnings = [Note(wording.shown(line, form.fields)) for line in dict.fromkeys(job.remarks + job.warnings)]
             change = job.change if view.changed else None
-            if change is not None and job.confirmed is not None and not (view.content.printed or view.content.tables):
+            needs_own_page = view.content.printed or view.content.tables or view.content.is_last
+            if change is not None and job.confirmed is not None and not needs_own_page:
                 result = Result(view.done, change, [*view.content.notes, *warnings], view.content.links)
                 self._state.results.keep(visitor.session, result)
                 return RedirectResponse(page_of(change) or (form.ends_on(job) if form.ends_on else form.back), 303)
@@ -90,13 +91,14 @@ class FormPages:
                 view=view,
                 warnings=warnings,
                 made=change and Result(view.done, change),
-                sections=_sections(form),
+                sections=_sections(form, view.content),
                 paging=paging,
                 was=json.dumps(view.was),
                 zone=zone_at(utc_ms()),
                 action=form.path + (f"?{request.url.query}" if request.url.query else ""),
             )
-            return HTMLResponse(self._state.pages.page("form", frame), view.status)
+            template = "form" if view.texts is None else form.template
+            return HTMLResponse(self._state.pages.page(template, frame), view.status)
 
         return handle
 
@@ -140,7 +142,10 @@ async def _answer(form: Form, job: Job, posted: Texts | None, unknown_passwords:
     if posted is None or not form.button:
         return View(job.start, shown if form.button else None, was)
     texts = {field.name: _posted_text(field, posted, shown[field.name]) for field in form.fields}
-    edited = [field for field in form.fields if digest(texts[field.name]) != was[field.name]]
+    seen_fields = tuple(field for field in form.fields if field.kind is SEEN)
+    seen = {field.name: texts[field.name] for field in seen_fields}
+    texts |= {name: shown[name] for name in seen}  # a page that is shown again has the present figures
+    edited = [field for field in form.fields if field.name not in seen and digest(texts[field.name]) != was[field.name]]
     overtaken: list[Field] = []
     if form.edits or form.destroys:  # the page may be older than somebody else's change
         texts = shown | {field.name: texts[field.name] for field in edited}
@@ -148,17 +153,20 @@ async def _answer(form: Form, job: Job, posted: Texts | None, unknown_passwords:
         overtaken = [
             field for field in edited if digest(shown[field.name]) not in (was[field.name], digest(texts[field.name]))
         ]
+    if form.edits:  # a page that is sent again has nothing left to change
+        edited = [field for field in edited if texts[field.name] != shown[field.name]]
     view = View(job.start, texts, was)
     try:
         for name in unknown_passwords:
             raise FieldError(name, "type it again")
-        job.given = fields.read(form.fields, texts)
+        job.seen = fields.read(seen_fields, seen)
+        job.given = fields.read(tuple(field for field in form.fields if field.name not in seen), texts)
         job.changed = {field.name: job.given[field.name] for field in edited if field.is_saved}
         if form.preview is not None and "preview" in posted:
             job.step = posted["preview"]
             preview = await form.preview(job)
             return view._replace(preview=preview, texts=texts | preview.values)
-        if WAS in posted:  # a program that posts the fields gets no question
+        if WAS in posted or form.reviews:  # a program that posts the fields gets no other question
             job.confirmed = posted.get(CONFIRMED, "")
         return _conflict(view, overtaken[0], shown) if overtaken else await _submit(form, job, view, texts)
     except FieldError as error:
@@ -195,7 +203,7 @@ async def _consequential(form: Form, job: Job, arguments: Values) -> Change | No
     if job.confirmed is None or not (form.operation.edits and form.asks) or form.destroys:
         return None
     await job.run(form.operation, **arguments, **{DRY_RUN: True})
-    return job.change if job.change and job.change["effects"] else None
+    return job.change if job.change and (job.change["effects"] or form.reviews) else None
 
 
 def _title_of(form: Form, job: Job) -> str:
@@ -233,8 +241,9 @@ def _fault(field: Field | None, text: str) -> Fault:
     return Fault(f"{field.label}: {text}", field.name) if field else Fault(text)
 
 
-def _sections(form: Form) -> dict[str, list[Field]]:
+def _sections(form: Form, content: Content) -> dict[str, list[Field]]:
     found: dict[str, list[Field]] = {}
     for field in form.fields:
-        found.setdefault(field.section, []).append(field)
+        if field.name not in content.without:
+            found.setdefault(field.section, []).append(field)
     return found

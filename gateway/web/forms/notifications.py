@@ -8,17 +8,25 @@ from gateway.common.status.alarms import AlarmsStatus
 from gateway.manage.editing.settings_edit import Saved
 from gateway.manage.operations import broker, config
 from gateway.manage.wording.notification_text import channels_of, is_working, state_line
-from gateway.web.forms.fields import CHOICE, SECRET, Field, Kind, folded
+from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, Kind, folded
 from gateway.web.forms.form import Content, Form, Job, Link, Note, uploads
+from gateway.web.render import Values
 
 PATH: Final = "/notifications"
 _PASSWORD: Final = "alarms.smtp_password"
 _CA: Final = "alarms.smtp_ca"
+_FORGET: Final = Field("forget_password", "Remove the stored password", SWITCH)
+_NAMED_ADDRESS: Final = re.compile(r'(?<![^\s,;])("[^"]*"\s*|[^,;<>@"]*)<(?P<address>[^<>]*)>')
 
 
 def _addresses(text: str) -> list[str]:
     """Take a list as a mail program copies it, such as ``Shift lead <lead@plant.example>; it@plant.example``."""
-    return re.findall(r"[^\s,;:<>\"]+@[^\s,;<>\"]+", text) or [text]
+    bare = _NAMED_ADDRESS.sub(r" \g<address> ", text).replace("mailto:", "")
+    addresses = [word.strip('"') for word in re.findall(r"[^\s,;]+", bare)]
+    for address in addresses or [text]:
+        if "@" not in address:
+            raise ValueError(f'an address such as lead@plant.example, but found "{address}"')
+    return addresses
 
 
 _TLS: Final = (
@@ -32,6 +40,7 @@ _FIELDS: Final = (
     Field("alarms.smtp_server", "Mail server", hint="Such as mail.plant.example:587."),
     Field("alarms.smtp_user", "User on the mail server"),
     Field(_PASSWORD, "Its password", SECRET, "Leave it empty to keep the stored one."),
+    _FORGET,
     Field("alarms.teams_url", "Teams", hint="The address of a workflow that posts webhook alerts to a channel."),
     Field("alarms.slack_url", "Slack", hint="An incoming webhook, also of Mattermost or Google Chat."),
     Field("alarms.heartbeat_url", "Heartbeat", hint="Called each minute, so that a monitor notices a dead gateway."),
@@ -52,9 +61,20 @@ def _states(alarms: AlarmsStatus) -> list[Note]:
 
 async def _load(job: Job) -> Content:
     shown = await job.run(config.running)
-    values = {field.name: tomllib.loads(f"value = {shown[field.name]}")["value"] for field in _FIELDS}
-    del values[_PASSWORD]
-    return Content(_states(await job.run(broker.alarms)), values=values, options=await uploads(job, [_CA]))
+    names = [field.name for field in _FIELDS if field is not _FORGET]
+    values = {name: tomllib.loads(f"value = {shown[name]}")["value"] for name in names}
+    without = [] if values.pop(_PASSWORD) else [_FORGET.name]
+    states = _states(await job.run(broker.alarms))
+    return Content(states, values=values, options=await uploads(job, [_CA]), without=without)
+
+
+def _changes(job: Job) -> Values:
+    changes = dict(job.changed)
+    if changes.pop(_FORGET.name, False):
+        if changes.get(_PASSWORD):
+            raise FieldError(_PASSWORD, "leave this empty to remove the stored password")
+        changes[_PASSWORD] = None
+    return {"set": changes}
 
 
 async def _test(job: Job) -> Content:
@@ -66,7 +86,9 @@ async def _test(job: Job) -> Content:
 async def _saved(job: Job, saved: Saved) -> Content:
     if saved["fault"]:
         return Content([Note(f"The broker could not apply it: {saved['fault']}", bad=True)])
-    return Content(_states(await job.run(broker.test_alarm)))
+    states = _states(await job.run(broker.test_alarm))
+    returns_to_form = job.confirmed is not None and job.change is not None  # which shows the states itself
+    return Content([] if returns_to_form else states)
 
 
 FORMS: Final = (
@@ -79,7 +101,7 @@ FORMS: Final = (
         edits=True,
         load=_load,
         fields=_FIELDS,
-        arguments=lambda job: {"set": job.changed},
+        arguments=_changes,
         preview=_test,
         steps=(Link("Send a test", "test=", is_step=True),),
         button="Save and test",

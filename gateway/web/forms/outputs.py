@@ -9,9 +9,10 @@ from gateway.common.settings.groups.output import ANY_DATABASE, EXAMPLE_URLS, FI
 from gateway.common.util.units import count
 from gateway.manage.operations import outputs
 from gateway.manage.operations.outputs import OutputTest
+from gateway.web.forms import removal
 from gateway.web.forms.fields import CHOICE, LINES, SECRET, SWITCH, Field, FieldError, filled
 from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, uploads
-from gateway.web.forms.key_fields import file_keys, key_fields, stored_secrets
+from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields, stored_secrets
 from gateway.web.render import Values
 from gateway.web.views.destinations import path_of
 
@@ -46,7 +47,7 @@ def _keys(values: Values) -> Values:
 
 
 def _table(job: Job) -> Values:
-    return filled(_keys(job.given))
+    return filled(defaults_as_none(FIELDS, _keys(job.given)))
 
 
 def _changes(job: Job) -> Values:
@@ -116,7 +117,7 @@ async def _loses(job: Job) -> Content:
     notes = [Note(f"Nothing more is written to {row['url']}. The rows that are there stay.")]
     if row["queued"]:
         notes.append(Note(f"{count(row['queued'])} queued messages are not stored yet.", bad=True))
-    return Content(notes)
+    return Content(notes, values={removal.QUEUED.name: row["queued"] or 0})
 
 
 FORMS: Final = (
@@ -183,7 +184,8 @@ FORMS: Final = (
         back="/destinations",
         operation=outputs.remove,
         load=_loses,
-        fields=(Field("discard", "Delete its queued and refused messages", SWITCH),),
+        fields=(Field("discard", "Delete its queued and refused messages", SWITCH), removal.QUEUED),
+        check=removal.require_as_counted,
         destroys=True,
         button="Remove the destination",
         done="Destination {name} is removed.",

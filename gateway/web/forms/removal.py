@@ -1,4 +1,4 @@
-"""What becomes of the sessions of a collector or an account that is removed."""
+"""What becomes of the queued messages of a destination or an account that is removed."""
 
 from typing import Final
 
@@ -6,8 +6,10 @@ from gateway.broker.services.backlog.sampler import held_up
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.units import count
 from gateway.manage.operations import sessions
-from gateway.web.forms.fields import SWITCH, Field
+from gateway.web.callers import HttpError
+from gateway.web.forms.fields import SEEN, SWITCH, Field
 from gateway.web.forms.form import Content, Job, Note, link
+from gateway.web.queue_growth import growth_fault
 from gateway.web.render import Values
 
 END: Final = Field(
@@ -16,6 +18,14 @@ END: Final = Field(
     SWITCH,
     "A queue that stays gets no new messages, and counts against the health until you delete it.",
 )
+QUEUED: Final = Field("queued", "Queued messages", SEEN)
+
+
+async def require_as_counted(job: Job) -> None:
+    """Refuse to delete a queue that has outgrown the number on the visitor's page."""
+    if job.given.get(END.name) or job.given.get("discard"):
+        if fault := growth_fault(job.seen.get(QUEUED.name), job.start.values.get(QUEUED.name, 0)):
+            raise HttpError(409, fault)
 
 
 async def _sessions(job: Job) -> list[SessionRow] | None:
@@ -33,7 +43,9 @@ async def asked(job: Job, *notes: Note) -> Content:
         more.append(Note(f"Clients that are disconnected at once: {connected}.", bad=True))
     if queued := sum(row["queue_messages"] + (held_up(row) if row["connected"] else row["inflight"]) for row in own):
         more.append(Note(f"It has not collected {count(queued)} queued messages.", bad=True))
-    return Content([*notes, *more], values={END.name: not queued})
+    if not any(row["persistent"] for row in own):
+        return Content([*notes, *more], without=[END.name])
+    return Content([*notes, *more], values={END.name: not queued, QUEUED.name: queued})
 
 
 def arguments(job: Job) -> Values:

@@ -21,6 +21,7 @@ from gateway.web.forms import (
     outputs,
     pauses,
     selections,
+    settings,
     source_changes,
     sources,
     storage,
@@ -63,7 +64,10 @@ ACTIONS: Final = {  # pages that pass a POST to one of several forms; their remo
 
 def form_routes(state: PageState, pages: PageHandlers, guard: Guard) -> list[Route]:
     forms = FormPages(state, pages)
+    settings_page = guard.wrap(forms.page(settings.SETTINGS))
     return [
+        Route("/settings", settings_page),
+        *(Route(path, settings_page, methods=["POST"]) for path in ("/settings/review", "/settings/save")),
         Route("/changes", guard.wrap(ChangesPage(state, pages).show)),
         *(
             Route(

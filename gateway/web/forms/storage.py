@@ -1,5 +1,7 @@
 """The form for the disk quota, and for the messages that are kept for a resend."""
 
+import contextlib
+import shutil
 import tomllib
 from typing import Final, cast
 
@@ -8,9 +10,11 @@ from gateway.common.util.units import size
 from gateway.manage.editing.settings_edit import Saved
 from gateway.manage.operations import broker, config
 from gateway.web.forms.fields import CHOICE, SWITCH, Field, FieldError
-from gateway.web.forms.form import Content, Form, Job, Note
+from gateway.web.forms.form import Content, Form, Job
+from gateway.web.forms.saved_notes import notes_of
 from gateway.web.render import Values
 
+LIMIT: Final = "store.max_bytes"
 KEEP: Final = "application_log.keep_bytes"
 KEEP_AGE: Final = "application_log.keep_age"
 HISTORY: Final = "application_log.history"
@@ -18,7 +22,7 @@ PATH: Final = "/settings/storage"
 DISCARD: Final = Field("discard", "Delete the messages that no longer fit", SWITCH, is_saved=False)
 _SETTINGS: Final = (
     Field(
-        "store.max_bytes",
+        LIMIT,
         "Disk space for queues",
         hint="auto, or a size such as 4GiB.",
         required=True,
@@ -47,6 +51,20 @@ async def running(job: Job) -> Values:
 
 async def _load(job: Job) -> Content:
     return Content(values=await running(job))
+
+
+async def require_room(job: Job, field: str, limit: object) -> None:
+    """Refuse a disk limit that could never apply."""
+    with contextlib.suppress(ValueError, OSError):  # the operation says what it expects
+        disk_bytes = shutil.disk_usage((await job.last_valid_settings()).data_dir).total
+        if cast(int, TABLE[LIMIT].kind.parse(limit)) > disk_bytes:
+            raise FieldError(field, f"the whole disk has only {size(disk_bytes)}: expected less, or auto")
+
+
+async def _check(job: Job) -> None:
+    if LIMIT in job.changed:
+        await require_room(job, LIMIT, job.changed[LIMIT])
+    await _require_consent(job)
 
 
 async def _require_consent(job: Job) -> None:
@@ -78,10 +96,7 @@ def _changes(job: Job) -> Values:
 
 
 async def _saved(_: Job, saved: Saved) -> Content:
-    notes = [Note(f"A restart is needed for {', '.join(saved['later'])}.")] if saved.get("later") else []
-    if saved["fault"]:
-        notes.append(Note(f"The broker could not apply it: {saved['fault']}", bad=True))
-    return Content(notes)
+    return Content(notes_of(saved))
 
 
 FORMS: Final = (
@@ -94,7 +109,7 @@ FORMS: Final = (
         edits=True,
         load=_load,
         fields=(*_SETTINGS, DISCARD),
-        check=_require_consent,
+        check=_check,
         arguments=_changes,
         button="Save the changes",
         done="The storage settings are changed.",

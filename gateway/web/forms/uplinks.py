@@ -12,7 +12,7 @@ from gateway.common.util.units import count
 from gateway.manage.editing.uplink_rules import filters_of, local_filter, with_filters, with_live_first
 from gateway.manage.operations import uplinks
 from gateway.manage.operations.uplinks import AddedUplink, AddressTest, RemovedUplink
-from gateway.web.forms import coverage, payloads
+from gateway.web.forms import coverage, payloads, removal
 from gateway.web.forms.fields import LINES, SWITCH, Field, FieldError, folded, spread
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link, uploads
 from gateway.web.forms.key_fields import defaults_as_none, file_keys, key_fields, stored_secrets
@@ -101,7 +101,8 @@ def _keys(job: Job, edited: Values) -> Values:
     if "sparkplug" in groups:
         table = {key: value for key, value in (old.get("sparkplug") or {}).items() if key != "primary_host"}
         host = {"primary_host": host} if (host := job.given["sparkplug.primary_host"]) else {}
-        writes = {"commands": bool(job.given["sparkplug.commands"])}
+        keeps_commands = bool(old.get("sparkplug")) and "sparkplug.commands" not in edited
+        writes = {} if keeps_commands else {"commands": bool(job.given["sparkplug.commands"])}
         keys["sparkplug"] = table | host | writes if job.given["sparkplug"] else None
     return {
         key: None if value == _DEFAULTS.get(key) else value for key, value in defaults_as_none(FIELDS, keys).items()
@@ -174,8 +175,10 @@ async def _loses(job: Job) -> Content:
         return Content([Note("The broker does not report on it, so the size of its queue is unknown.")])
     history = row["sparkplug"]["backlog"] if row.get("sparkplug") else 0
     if waiting := row.get("orphaned_messages") or row["queue_messages"] + row["inflight"] + history:
-        return Content([Note(f"{count(waiting)} queued messages have not been sent. They would be lost.", bad=True)])
-    return Content([Note("Its queue is empty. Nothing is forwarded or queued for it afterwards.")])
+        note = Note(f"{count(waiting)} queued messages have not been sent. They would be lost.", bad=True)
+    else:
+        note = Note("Its queue is empty. Nothing is forwarded or queued for it afterwards.")
+    return Content([note], values={removal.QUEUED.name: waiting})
 
 
 async def _removed(_: Job, removed: RemovedUplink) -> Content:
@@ -234,7 +237,9 @@ ACTIONS: Final = {
         load=_loses,
         fields=(
             Field("discard", "Delete its queued messages", SWITCH, "Without this, it is only removed if it has none."),
+            removal.QUEUED,
         ),
+        check=removal.require_as_counted,
         destroys=True,
         button="Remove the destination",
         done="Destination {name} is removed.",

@@ -44,7 +44,8 @@
     onSubmit(form, async (status) => {
       const file = form.querySelector("input").files[0];
       const bar = form.querySelector("progress");
-      const url = form.dataset.upload.replace("{name}", encodeURIComponent(file.name.replaceAll(" ", "-")));
+      const path = form.dataset.upload.replace("{name}", encodeURIComponent(file.name.replaceAll(" ", "-")));
+      const url = form.elements.replace?.checked ? `${path}?replace=true` : path;
       bar.hidden = false;
       try {
         const result = await call("PUT", url, file, (percent) => {

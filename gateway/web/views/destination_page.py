@@ -143,4 +143,5 @@ def _buttons(shown: Shown, output: OutputStatus | None) -> Iterator[Button]:
 def database_help(output: OutputRow) -> Values:
     """Return a first query to copy, the layout of the database, and how fast it grows."""
     query = output.database_type.first_query.format(row=output)
-    return {"query": query, "growth": growth_of(output), "layout": layout_of(output)}
+    layout = layout_of(output, 'with a new table, and without "Compact tables"')
+    return {"query": query, "growth": growth_of(output), "layout": layout}

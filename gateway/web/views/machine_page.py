@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from gateway.broker.machines.sources import node_of
 from gateway.common.status.report import GapRow, InterruptionRow
 from gateway.common.status.sources import ClientRow, SourceDetails, SourceSummary, StoppedField
+from gateway.common.status.sparkplug import Measured
 from gateway.common.util.units import count
 from gateway.manage.delivery import queued
 from gateway.manage.delivery.report_events import by_event, cause_text
@@ -125,6 +126,12 @@ def last_day(
         "events": [_shown(event, now) for event in [*waits, *events(details)][:SHOWN_MAX]],
         "has_gaps": bool(details["gaps"]),
     }
+
+
+def probe_loss(node: str, measured: Measured | None) -> Values | None:
+    """Say how many values the node has lost in its last probe, if any."""
+    lost = (measured["lost"] or 0) + (measured["dead_link_lost"] or 0) if measured else 0
+    return {"values": count(lost), "href": link("/node", id=node)} if lost else None
 
 
 def _waited_ms(shown: Shown) -> int:

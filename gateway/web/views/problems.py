@@ -84,6 +84,8 @@ def _loss(harmful: Sequence[Reason], is_waiting: bool) -> str:
     if not gaps:
         return ""
     cause = f"Cause: {gaps[0]['why']}. " if len(gaps) == 1 and gaps[0].get("why") else ""
+    if cause and gaps[0].get("whose"):
+        cause = f"Missing{gaps[0]['whose']}. {cause}"
     if all(fields.get("has_ended") for fields in gaps):
         return f"{cause}Resend or acknowledge the gap in the report."
     if is_waiting or len(harmful) > len(gaps):

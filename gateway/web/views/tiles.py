@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from gateway.web.render import Values
@@ -84,7 +85,20 @@ def _tile(machine: Machine, text: str, size: str) -> Tile:
 def short_names(titles: tuple[str, ...]) -> list[str]:
     """Return initials, with a second letter where "Chiller 1" and "Compressor 1" would be the same."""
     uses = Counter(_initials(title, 1) for title in titles)
-    return [_initials(title, 1 if uses[_initials(title, 1)] == 1 else 2) for title in titles]
+    texts = [_initials(title, 1 if uses[_initials(title, 1)] == 1 else 2) for title in titles]
+    alike: dict[str, list[str]] = {}
+    for title, text in zip(titles, texts, strict=True):
+        alike.setdefault(text, []).append(title)
+    return [_told_apart(title, alike[text]) or text for title, text in zip(titles, texts, strict=True)]
+
+
+def _told_apart(title: str, alike: list[str]) -> str:
+    """Return the first letter and the first one that differs, as MB for meterB beside meterC. "" if there is none."""
+    shared = takewhile(lambda letters: len(set(letters)) == 1, zip(*alike, strict=False))
+    own = title[len(list(shared)) :]
+    letter = next(filter(str.isalpha, own), "") if len(alike) > 1 and own != title else ""
+    is_numbered = any(map(str.isdigit, title))
+    return title[0].upper() + letter if letter and not is_numbered else ""
 
 
 def _initials(title: str, letters: int) -> str:

@@ -68,9 +68,13 @@ class Seen(HTMLParser):
 
 class WebUser:
     def __init__(self, page: Page, user: str, password: str) -> None:
-        self._page = Page(page.port)
+        self._page = Page(page.port, page.tls)
         form = self.get("/login")
         assert self.post(form.action, form.fields | {"user": user, "password": password}).status == 303
+
+    @property
+    def cookie(self):
+        return self._page.cookie
 
     def get(self, path):
         return self._ask("GET", path, None)

@@ -386,7 +386,7 @@ def test_operator_gets_only_its_own_forms(site):
     assert not {"set.collector", "set.mapping", "set.source", "set.data_dir"} & settings.fields.keys()
     assert 'href="/users"' not in settings.html and 'href="/users"' in site.admin.get("/settings").html
     review = site.operator.post("/settings/review", {"token": token, "set.source": "[]"})
-    assert site.operator.submit("", page=review).status == 403
+    assert review.status == 403
     assert site.state() == before
     pages = ["/", "/sources", "/destinations", "/report", "/dead-letters", "/resend", "/uplinks/edit?name=rich"]
     offered = [{link.partition("?")[0] for path in pages for link in user.get(path).links} for user in site[2:]]
@@ -525,7 +525,7 @@ def test_dead_letters_are_inspected_requeued_and_deleted(site):
     with site.device() as wire:
         for text in (b"<u>one", b"two", b"three"):
             wire.publish_done("t/1", text)
-    wait_for(lambda: re.search(r"mapping\s+3", site.admin.get("/dead-letters").text), "no dead letters")
+    wait_for(lambda: re.search(r"mappings\s+3", site.admin.get("/dead-letters").text), "no dead letters")
     path = next(link for link in site.admin.get("/dead-letters").links if link.startswith("/dead-letters?"))
     page = site.admin.get(path)
     assert "<u>one" in page.text and "<u>" not in page.html and "Int64" in page.text
@@ -539,9 +539,29 @@ def test_dead_letters_are_inspected_requeued_and_deleted(site):
         got = b""
         while b"two" not in got or b"three" not in got:
             got += host.take(1)[0]["payload"]
-    assert b"one" not in got and "is empty" in site.admin.get(path).text
+    assert b"one" not in got and "no refused messages" in site.admin.get(path).text
     assert "forgotten: 0" in done(site.admin.submit("/mappings/forget?name=typed", {})).text
     assert "forgotten: 1" in done(site.admin.submit("/mappings/forget?name=typed", {"older_than": "0"})).text
+
+
+def test_delete_all_spares_the_messages_that_are_refused_after_its_count(site):
+    typed = MAPPING | {"name": "whole", "topic": "w/+", "metric": "v", "types": "v = Int64", "payloads": "off"}
+    done(site.admin.submit("/mappings/add", typed))
+
+    def refuse(count, total):
+        with site.device() as wire:
+            for _ in range(count):
+                wire.publish_done("w/1", b"text")
+        wait_for(lambda: re.search(rf"mappings\s+{total}\b", site.admin.get("/dead-letters").text), "no dead letters")
+
+    with Wire.connect(site.broker.port, "host", username="ann", password=PASSWORD) as host:
+        host.subscribe("spBv1.0/G/+/N")
+        refuse(2, 2)
+        path = next(link for link in site.admin.get("/dead-letters").links if "/delete-all?" in link)
+        question = site.admin.get(path)
+        refuse(70, 72)
+        assert "All 2 messages" in question.text and "deleted: 2." in done(site.admin.submit("", page=question)).text
+        assert "deleted: 70." in done(site.admin.submit(path)).text
 
 
 @pytest.mark.timeout(900)

@@ -31,3 +31,10 @@ async def test_table_marks_the_values_to_wait_for_and_its_refresh_leaves_a_saves
     assert 'data-refresh="/sources/tags?name=oven&amp;refresh=1"' in text
     assert 'data-tag="Heat"' in (await rig.get("/sources/tags?name=oven&refresh=1")).text
     assert len(taken) == 1
+
+
+async def test_page_tells_of_the_values_that_a_node_has_lost_in_its_probe(rig):
+    rig.config.write_text('[[source]]\nname = "saw"\nnode = "shed/saw"\n')
+    rig.answers |= {"traffic": {"rows": []}, "sparkplug_nodes": [{"measured": {"lost": 30, "dead_link_lost": 11}}]}
+    text = (await rig.get("/source?name=saw")).text
+    assert "lost 41 values" in text and "No gap in seven days" not in text

@@ -11,6 +11,7 @@ from gateway.broker.net.control import CommandError
 from gateway.web import pages
 from gateway.web.page_state import PageState
 from gateway.web.pages import FORM_BYTES_MAX, own_path
+from gateway.web.views import times
 from tests.support.process import asgi
 from tests.unit.gateway.web.reports import session
 from tests.unit.gateway.web.rig import FAR, Rig
@@ -175,6 +176,8 @@ async def test_export_takes_the_selection_of_the_page_and_the_format_of_its_path
         "source": "oven",
         "topic": "#",
         "format": "jsonl",
+        "zone": times.zone_name(),
+        "refuse_empty": True,
     }
 
 
@@ -195,3 +198,13 @@ async def test_only_a_login_confirms_a_listener_and_only_a_form_empties_the_cach
     await pages.Guard(state).wrap(AsyncMock())(Request(scope, AsyncMock(return_value={"type": "http.request"})))
     assert (state.runner.reached.called, state.forget.called) == (bool(user), method == "POST")
     assert connection.is_trusted
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "text"),
+    [("/nowhere", 404, "leads to no page"), ("/history.csv?topic=a/%23/b", 422, "expected a topic filter")],
+)
+async def test_an_unknown_address_and_a_bad_export_get_a_page_with_a_way_back(tmp_path, path, status, text):
+    async with Rig(tmp_path, config="") as rig:
+        said = await rig.get(path)
+    assert said.status == status and text in said.text and ">Back</a>" in said.text

@@ -8,7 +8,8 @@ from gateway.common.problems import catalogue
 from gateway.common.settings.table import Settings
 from gateway.manage.doctor.health import judge
 from gateway.manage.wording.problem_lines import problem_lines
-from gateway.web import edit, live
+from gateway.web import live
+from gateway.web.forms import settings
 from gateway.web.views import advice, problems
 
 
@@ -22,13 +23,13 @@ from gateway.web.views import advice, problems
     ],
 )
 def test_setting_needs_no_quotes(name, pasted, value):
-    assert edit.meant({name: pasted}) == {name: value}
+    assert settings.meant(name, pasted) == value
 
 
 def test_settings_begin_with_the_everyday_ones_and_have_each_once():
-    names = [[row["name"] for row in group["settings"]] for group in edit.groups(Settings(), {})]
-    assert names[0] == list(edit.EVERYDAY)
-    assert sorted(name for group in names for name in group) == sorted(edit.TABLE)
+    names = [[row["name"] for row in group["settings"]] for group in settings._groups(Settings())]
+    assert names[0] == list(settings.EVERYDAY)
+    assert sorted(name for group in names for name in group) == sorted(settings.TABLE)
 
 
 def test_text_of_a_driver_stands_below_the_headline():

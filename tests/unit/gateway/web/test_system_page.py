@@ -14,3 +14,19 @@ async def test_restore_form_needs_the_root_service(rig, tmp_path, monkeypatch) -
     with socket.socket(socket.AF_UNIX) as service:
         service.bind("root.sock")
         assert "Backup to restore" in (await rig.get("/system")).text
+
+
+async def test_every_install_is_restarted_with_a_button_or_told_how(rig, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv(SOCKET_VARIABLE, "root.sock")
+    page = (await rig.get("/system")).text
+    assert "Restart the service" not in page and "with Ctrl-C" in page
+    with socket.socket(socket.AF_UNIX) as service:
+        service.bind("root.sock")
+        assert "Restart the service" in (await rig.get("/system")).text
+
+
+async def test_recent_changes_are_told_in_words(rig) -> None:
+    await rig.post("/users", form={"name": "eve", "password": "long enough", "role": "operator"})
+    page = (await rig.get("/system")).text
+    assert "Saved the account eve" in page and "users.add" not in page

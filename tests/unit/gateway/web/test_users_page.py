@@ -65,3 +65,9 @@ async def test_part_of_a_preview_is_chosen_without_saving(rig: Rig, monkeypatch:
     form |= re.findall(r'form="job" name="(rows|step|turn)" value="([^"]*)"', first)
     second = (await rig.post("/inputs/add", form=form)).text
     assert ">tag0<" not in second and f">tag{ROWS_MAX}<" in second
+
+
+async def test_a_viewer_with_a_short_password_cannot_be_made_an_admin(rig: Rig, tmp_path: Path) -> None:
+    assert await save(rig, "wall", "a", "viewer") == 200
+    assert (await rig.post("/users/edit?name=wall", form={"role": "admin"})).status == 422
+    assert Access(tmp_path / "access.toml").role_of("wall") == "viewer"

@@ -13,7 +13,7 @@ from gateway.manage.operations import users
 from gateway.web.navigation import FOR_VIEWERS
 from tests.unit.gateway.web.rig import FAR, Rig
 
-OPEN = {"/healthz", "/readyz", "/metrics", "/login", "/logout", "/setup"}
+OPEN = {"/healthz", "/readyz", "/metrics", "/login", "/logout", "/setup", "/password"}
 
 
 def give_role(folder, role, *sets):
@@ -72,3 +72,18 @@ def test_viewer_reads_topics_and_cannot_publish_whatever_the_general_rules_allow
     assert (access.role_of("wall"), access.rules) == (VIEWER, [])
     rights = access.acl([Rule(True, READ | WRITE, "#")]).of("wall", "screen")
     assert rights.may_read("line/1") and not rights.may_write("line/1")
+
+
+async def test_a_viewer_changes_its_own_password_only_with_the_present_one(tmp_path):
+    async with Rig(tmp_path, config="") as rig:
+        rig.answers["reload_users"] = []
+        await log_in(rig)
+        earlier_login, new = rig.cookie, {"password": "brand new", "again": "brand new"}
+        assert (await rig.post("/password", form=new | {"present": "wrong"}, **FAR)).status == 403
+        assert (await rig.post("/password", form=new | {"present": "right", "again": "other"}, **FAR)).status == 422
+        assert (await rig.post("/password", form=new | {"present": "right"}, **FAR)).status == 303
+        assert (await rig.get("/trend", **FAR)).status == 200
+        assert "brand new" not in rig.text.getvalue() + (tmp_path / "audit.log").read_text()
+        rig.cookie = earlier_login
+        assert (await rig.get("/trend", **FAR)).status == 303
+        assert (await rig.post("/login", form={"user": "wall", "password": "brand new"}, **FAR)).status == 303

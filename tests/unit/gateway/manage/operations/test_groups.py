@@ -94,3 +94,10 @@ def test_a_selection_is_paused_and_resumed(tmp_path):
     assert paused() == {"saw"}
     with pytest.raises(UsageError, match="either"):
         pauses.pause.function(gateway, "1d", names=["oven"], all=True)
+
+
+def test_other_capitals_make_no_second_group_but_rename_a_whole_one(tmp_path):
+    gateway = plant(tmp_path)
+    groups.set_.function(gateway, ["oven"], "Halle Süd")
+    assert groups.set_.function(gateway, ["meter"], "halle süd")["group"] == "Halle Süd"
+    assert groups.set_.function(gateway, ["oven", "meter"], "HALLE SÜD")["group"] == "HALLE SÜD"

@@ -5,6 +5,7 @@ import csv
 import pytest
 
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.errors import RefusedError
 from gateway.common.util.safe_csv import utc_text
 from gateway.manage.operations.history_export import export, notes_in
 from tests.support.history_files import HOUR, T0, write_history
@@ -68,3 +69,19 @@ def test_export_dates_a_nodes_values_as_its_source_declares(tmp_path, settings, 
 @pytest.mark.parametrize(("options", "time"), [("", T0), ("values = {arrival_time = true}", T0 + HOUR)])
 def test_export_reads_a_plain_message_with_the_options_of_its_destination(tmp_path, options, time):
     assert exported_times(tmp_path, OUTPUT + options, "oven", b'{"timestamp":%d,"heat":7}' % T0) == {utc_text(time)}
+
+
+def test_a_file_for_a_browser_has_its_times_with_their_offset_and_texts_stay(tmp_path):
+    write_history(tmp_path, [[("press", b'{"order":"due 2026-01-01T00:00:00.000Z"}', T0)]])
+    with small_log(tmp_path / DATABASE):
+        download = export.function(prepared(tmp_path), str(T0), str(T0 + 9), format="csv", zone="UTC+05:30")
+        (row,) = csv.DictReader(b"".join(download.chunks).decode().splitlines())
+    assert row["time"] == row["arrived"] == utc_text(T0 + 11 * HOUR // 2).replace("Z", "+05:30")
+    assert row["value"] == "due 2026-01-01T00:00:00.000Z"
+
+
+@pytest.mark.parametrize("format", ["csv", "jsonl"])
+def test_a_period_before_the_history_gives_a_browser_a_message_and_no_file(tmp_path, format):
+    write_history(tmp_path, [[("press", b"1", T0)]])
+    with small_log(tmp_path / DATABASE), pytest.raises(RefusedError, match="nothing to export"):
+        export.function(prepared(tmp_path), str(T0 - HOUR), str(T0 - 9), format=format, refuse_empty=True)

@@ -128,3 +128,9 @@ def be_born(plant, names):
         node.publish(f"spBv1.0/plant/NBIRTH/{name}", birth)
     time.sleep(12)
     return nodes
+
+
+def test_a_machine_that_has_just_sent_shows_as_paused_at_once(plant):
+    assert states(plant)[0] == "sending"
+    plant.call(pauses.pause, "1d", name=LINE[0])
+    assert states(plant)[0] == "paused"

@@ -14,7 +14,7 @@ def test_edit_is_awaited_and_tells_of_its_losses(tmp_path, monkeypatch):
     )
     with pytest.raises(RefusedError, match=r"full \(3 messages"):
         queues.requeue.function(gateway, "dead", [5])
-    assert gateway.asked["queue_requeue"] == [{"client_id": "dead", "positions": [5]}]
+    assert gateway.asked["queue_requeue"] == [{"client_id": "dead", "positions": [5], "end": 0}]
     assert gateway.warnings == ["dead: 2 Sparkplug commands were dropped as expired"]
 
 

@@ -29,3 +29,11 @@ async def test_the_layout_is_chosen_only_when_an_output_is_added():
     assert site.calls(outputs.try_)[0]["output"]["layout"] == "fields"
     await site.open("/outputs/edit", typed | {"layout": ""}, name="db")
     assert "layout" not in site.calls(outputs.set_)[0]["changes"]
+
+
+async def test_a_queue_that_has_outgrown_the_confirmed_number_is_not_deleted():
+    site = Site((outputs.show, {"url": "postgresql://db", "queued": 72}), (outputs.remove, {}))
+    asked_again = await site.open("/outputs/remove", {"discard": "on", "queued": "2"}, name="history")
+    assert asked_again.status == 409 and "now has 72" in asked_again.fault.text and not site.calls(outputs.remove)
+    await site.open("/outputs/remove", dict(asked_again.texts), name="history")
+    assert site.calls(outputs.remove) == [{"name": "history", "discard": True}]

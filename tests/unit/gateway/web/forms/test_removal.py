@@ -11,11 +11,11 @@ DECLARED = (collectors.list_, [{"name": "db"}]), (collectors.remove, {}), (sessi
 async def test_unacknowledged_messages_are_not_deleted_by_default_unless_they_are_moving(connected, oldest_ms, preset):
     rows = [session(user="db", queue_messages=0, connected=connected, oldest_ms=oldest_ms), session(user="other")]
     view = await Site(*DECLARED, (sessions.list_, rows)).open("/collectors/remove", name="db")
-    assert view.texts == {"end_sessions": preset}
+    assert view.texts["end_sessions"] == preset
 
 
 async def test_unknown_queues_are_not_deleted_by_default():
-    assert (await Site(*DECLARED).open("/collectors/remove", name="db")).texts == {"end_sessions": ""}
+    assert (await Site(*DECLARED).open("/collectors/remove", name="db")).texts["end_sessions"] == ""
 
 
 async def test_all_its_persistent_sessions_end_and_no_others():

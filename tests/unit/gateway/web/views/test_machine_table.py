@@ -111,3 +111,7 @@ def test_a_group_accounts_for_its_machines_that_are_not_connected():
     assert condition_of(machines(source("a", state="silent"), *lost)).text == "1 silent, 2 not connected"
     wrong = source("a", state="silent") | {"state": "wrong values"}
     assert condition_of(machines(wrong, source("b"))).text == "1 with wrong values"
+
+
+def test_tiles_of_names_that_differ_only_at_their_end_can_be_told_apart():
+    assert tiles.short_names(("meterB", "meterC", "meterD", "Boiler")) == ["MB", "MC", "MD", "Bo"]

@@ -2,7 +2,7 @@ import pytest
 
 from gateway.broker.report.traffic import Run, row_of
 from gateway.manage.delivery.report_events import assign_events
-from gateway.web.views import times
+from gateway.web.views import timeline, times
 from gateway.web.views.timeline import COLUMNS, ROWS_MAX, TICKS_MAX, bars, grouped, period, report, ticks
 
 NOON = 1_769_857_200_000  # 2026-01-31 12:00 in Berlin
@@ -315,3 +315,14 @@ def test_possible_doubles_are_listed_with_the_latest_first():
     found = shown(possible_doubles=rows)
     assert found["doubles"][0] == (f"press{ROWS_MAX + 1}", "2026-01-31 12:00:00 to 12:00:02 CET", "35")
     assert (len(found["doubles"]), found["more_doubles"]) == (ROWS_MAX, 2)
+
+
+@pytest.mark.parametrize(
+    ("kept", "actions"),
+    [(0, ["Resend"]), (1, ["Show the refused messages", "Resend"]), (9, ["Show the refused messages"])],
+)
+def test_refused_messages_that_were_deleted_are_not_called_kept_and_can_be_resent(kept, actions):
+    refused = GAP | {"cause": "refused", "dead_lettered": True, "messages": 3, "open": False}
+    gap = timeline._gap(timeline.grouped([refused])[0], set(), {"$dead/$collector/historian": kept})
+    assert list(dict(gap["actions"])) == [*actions, "Zoom in"]
+    assert ("kept on the gateway" in gap["why"]) == (kept == 9)
