@@ -150,6 +150,7 @@ def test_csv_files_have_the_times_of_the_browsers_zone(page: Any, site: Reportin
 def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/report?last=15m")
     page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
+    page.get_by_label("Until").fill("2999-01-01T06:00")  # the fields were filled in for the former zone
     with page.expect_download() as download:
         page.get_by_role("button", name="Excel, one sheet").click()
     book = openpyxl.load_workbook(io.BytesIO(download.value.path().read_bytes()))
