@@ -7,16 +7,30 @@ suffix, such as ``running:bool`` or ``speed:quality``. docs/reference/outputs.md
 from collections.abc import Iterator
 from typing import Final, final
 
-from gateway.values.forms import PART_CHARS, Points, escaped, fields_of, head_of, prepare_points, quoted, text_lines
+from gateway.common.base.line_protocol import (
+    BOOLEAN_SUFFIX,
+    DIGITS_SUFFIX,
+    GOOD_QUALITY,
+    NUMBER,
+    NUMBER_SUFFIX,
+    QUALITY_SUFFIX,
+    SUFFIXES,
+    TEXT,
+    TEXT_SUFFIX,
+    UNIT_SUFFIX,
+    escaped,
+    quoted,
+)
+from gateway.values.forms import PART_CHARS, Points, fields_of, head_of, prepare_points, text_lines
 from gateway.values.line_writer import Frame, LineWriter
 from gateway.values.model import GOOD, Value
 
-_SUFFIXES: Final = (":number", ":bool", ":text", ":digits", ":quality", ":unit")
 # InfluxDB's own columns, the tags, and the fields of an unreadable payload
 _RESERVED: Final = frozenset(
     "time _time _start _stop _value _field _measurement topic gateway part payload payload_base64 error".split()
 )
-_USUAL_NOTES: Final = ",quality=192i"
+_USUAL_START: Final = NUMBER + "="
+_USUAL_NOTES: Final = "," + GOOD_QUALITY
 
 
 @final
@@ -48,7 +62,7 @@ class FieldPoints(Points):
             reading = value.value
             if isinstance(reading, str) and len(reading) > PART_CHARS:
                 key = _key_of(value.name)
-                lines += text_lines(head, key + ":text", reading, _quality(key, value) + _unit(key, value), time)
+                lines += text_lines(head, key + TEXT_SUFFIX, reading, _quality(key, value) + _unit(key, value), time)
             else:
                 fields.append(_fields(value))
         if fields:
@@ -66,17 +80,16 @@ def number_frame(value: Value, source: str, as_fields: bool) -> Frame:
     field, _, rest = fields_of(value).partition("=")
     notes = rest[rest.index(",") :]
     # Thousands of frames share the usual texts.
-    return Frame(
-        value.series, "value=" if field == "value" else field + "=", _USUAL_NOTES if notes == _USUAL_NOTES else notes
-    )
+    start = _USUAL_START if field == NUMBER else field + "="
+    return Frame(value.series, start, _USUAL_NOTES if notes == _USUAL_NOTES else notes)
 
 
 def _quoted_frame(value: Value, source: str, as_fields: bool) -> Frame:
     if as_fields:
         key = _key_of(value.name)
-        return Frame(head_of(source), f'{key}:text="', _notes(key, value), f'",{_number_key(key, value)}=')
+        return Frame(head_of(source), f'{key}{TEXT_SUFFIX}="', _notes(key, value), f'",{_number_key(key, value)}=')
     fields = fields_of(value)
-    return Frame(value.series, 'value_string="', fields[fields.index(",") :], '",value=')
+    return Frame(value.series, f'{TEXT}="', fields[fields.index(",") :], f'",{NUMBER}=')
 
 
 def whole_frame(value: Value, source: str, as_fields: bool) -> Frame:
@@ -84,7 +97,7 @@ def whole_frame(value: Value, source: str, as_fields: bool) -> Frame:
     if as_fields:
         return Frame(head_of(source), _fields(value), "")
     reading = value.value
-    text = f"value_string={quoted(reading)}," if isinstance(reading, str) else ""
+    text = f"{TEXT}={quoted(reading)}," if isinstance(reading, str) else ""
     return Frame(value.series, text + fields_of(value), "")
 
 
@@ -94,16 +107,16 @@ def _fields(value: Value) -> str:
         return _quality(key, value) + _unit(key, value)
     if isinstance(reading, str):
         twin = f",{_number_key(key, value)}={value.number}" if value.number else ""
-        return f"{key}:text={quoted(reading)}{twin}{_notes(key, value)}"
+        return f"{key}{TEXT_SUFFIX}={quoted(reading)}{twin}{_notes(key, value)}"
     number = "true" if reading is True else "false" if reading is False else repr(reading)
-    digits = "" if value.datatype in ("Double", "Boolean") else f',{key}:digits="{number}"'
+    digits = "" if value.datatype in ("Double", "Boolean") else f',{key}{DIGITS_SUFFIX}="{number}"'
     return f"{_number_key(key, value)}={number}{digits}{_notes(key, value)}"
 
 
 def _key_of(name: str) -> str:
     """Escape a name as a tag is escaped. A quote would begin a text, and a suffix would pass for another field."""
     key = escaped(name).replace('"', "%22")
-    if key.endswith(_SUFFIXES):
+    if key.endswith(SUFFIXES):
         start, _, suffix = key.rpartition(":")
         return f"{start}%3A{suffix}"
     return key
@@ -111,8 +124,8 @@ def _key_of(name: str) -> str:
 
 def _number_key(key: str, value: Value) -> str:
     if isinstance(value.value, bool):
-        return key + ":bool"
-    return key + ":number" if key in _RESERVED else key
+        return key + BOOLEAN_SUFFIX
+    return key + NUMBER_SUFFIX if key in _RESERVED else key
 
 
 def _notes(key: str, value: Value) -> str:
@@ -122,8 +135,8 @@ def _notes(key: str, value: Value) -> str:
 
 
 def _quality(key: str, value: Value) -> str:
-    return f"{key}:quality={value.quality}i"
+    return f"{key}{QUALITY_SUFFIX}={value.quality}i"
 
 
 def _unit(key: str, value: Value) -> str:
-    return f",{key}:unit={quoted(value.unit[:PART_CHARS])}" if value.unit else ""
+    return f",{key}{UNIT_SUFFIX}={quoted(value.unit[:PART_CHARS])}" if value.unit else ""

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.appliance.container import paths
-from gateway.common.util.backoff import backoff
+from gateway.common.base.backoff import backoff
 
 WATCHDOG_S: Final = 30  # a broker that is silent for this long is aborted
 STOP_S: Final = 20.0  # from SIGTERM to SIGKILL

@@ -11,6 +11,8 @@ import math
 from enum import StrEnum
 from typing import Final, NamedTuple, final
 
+from gateway.common.base.backoff import backoff
+
 ALONE_S: Final = 120.0  # after a boot, for the other disk, which may be newer
 VOUCHED_S: Final = 2.0  # if the election takes longer after the link's loss, the other box may have served meanwhile
 FROZEN_S: Final = 2.0  # between two steps; the other box's DRBD may have dropped this one meanwhile
@@ -161,7 +163,7 @@ class Rules:
         elif action == Action.RESCUE and not succeeded:
             self._rescuer = ""
             self._next_try = now + self._retry_s
-            self._retry_s = min(2 * self._retry_s, RETRY_MAX_S)
+            self._retry_s = backoff(self._retry_s, RETRY_MAX_S)
         elif action in (Action.RESCUE, Action.ERASE):
             self._refusals = 0
         elif action == Action.DISCONNECT and succeeded:

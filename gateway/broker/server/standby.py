@@ -22,12 +22,12 @@ from gateway.broker.server import last_good, start_check
 from gateway.broker.server.announcement import sources_of
 from gateway.broker.server.settings_faults import failures_file, note_on_card
 from gateway.broker.server.web_process import StatusPage
+from gateway.common.base.backoff import backoff
 from gateway.common.control import commands
 from gateway.common.messages import message
 from gateway.common.settings.ports import Port, displaced, ports_of
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, as_toml, load
 from gateway.common.system.sd_daemon import EXIT_RESTART, Systemd
-from gateway.common.util.backoff import backoff
 from gateway.common.util.files import file_version
 from gateway.common.util.log import Log
 from gateway.common.util.masking import mask_urls

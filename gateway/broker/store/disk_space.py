@@ -20,8 +20,8 @@ from gateway.broker.store.db.write_batch import delete_segments
 from gateway.broker.store.failure import Failure
 from gateway.broker.store.reserve_file import ReserveFile
 from gateway.broker.store.write_connection import WriteConnection
+from gateway.common.base.backoff import backoff
 from gateway.common.base.store_batch import Batch
-from gateway.common.util.backoff import backoff
 
 _log: Final = logging.getLogger("forebay.store")
 

@@ -16,6 +16,7 @@ from gateway.cli.common.terminal import YesOption, confirm, json_text, print_err
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.delivery.queue import Format, format_of
 from gateway.cli.monitor.report import period_arguments
+from gateway.common.base.wording import plural
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.system import out_of_memory
 from gateway.manage.operation import chunks_of
@@ -98,9 +99,7 @@ def export(
             create(file, chunks, 0o666)
             rows = _count_rows(file, chosen is Format.CSV)
         hint = "; check the period, and the name in forebay source list" if source and not rows else ""
-        cli.say(
-            f"{file}: exported {rows} {'row' if rows == 1 else 'rows'}{hint}", file=file, rows=rows, warnings=warnings
-        )
+        cli.say(f"{file}: exported {rows} {plural(rows, 'row')}{hint}", file=file, rows=rows, warnings=warnings)
 
 
 def _is_workbook(file: Path | None, wanted: ExportFormat | None) -> bool:

@@ -13,6 +13,7 @@ from gateway.cli.common.terminal import json_text, stdout, table
 from gateway.cli.common.transfer import create, open_upload, require_new
 from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS
 from gateway.common.auth.certificates import day
+from gateway.common.base.wording import plural
 from gateway.common.errors import UsageError
 from gateway.common.util import certificate_files, pem
 from gateway.manage.operations import certificates
@@ -158,7 +159,7 @@ def uploads(
 def revoke(cli: Invocation, name: str, folder: FolderOption = None) -> None:
     """Revoke NAME's valid certificates. Existing connections stay open; use forebay user ban to close them."""
     count = _gateway(cli, folder).call(certificates.revoke, name)["revoked"]
-    cli.say(f"{name}: {count} certificate{'' if count == 1 else 's'} revoked", name=name, revoked=count)
+    cli.say(f"{name}: {count} {plural(count, 'certificate')} revoked", name=name, revoked=count)
 
 
 @command(app, "list")

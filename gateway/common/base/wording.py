@@ -10,6 +10,11 @@ def first_few(names: Sequence[str], most: int) -> str:
     return f"{listed} and {len(names) - most} more" if len(names) > most else listed
 
 
+def plural(count: float, one: str, several: str = "") -> str:
+    """Return the words that follow a count, such as "row" or "rows". By default, ``several`` adds an s."""
+    return one if count == 1 else several or f"{one}s"
+
+
 def natural_order(name: str) -> str:
     """Return a key by which "Press 2" sorts before "press 10"."""
-    return re.sub(r"[0-9]+", lambda number: number[0].zfill(12), name.casefold())
+    return re.sub(r"[0-9]+", lambda number: number[0].zfill(20), name.casefold())

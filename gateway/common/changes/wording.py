@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from gateway.common.base.wording import first_few
+from gateway.common.base.wording import first_few, plural
 from gateway.common.changes.differences import (
     CELL,
     KEY,
@@ -218,7 +218,7 @@ def _keys(member: dict[str, Any], path: Path) -> str:
                     count = len(tags.cells(str(value)))
                 except ValueError:
                     continue
-                yield f"{count} tag" if count == 1 else f"{count} tags"
+                yield f"{count} {plural(count, 'tag')}"
             elif (path[0], key) == ("source", "also") and isinstance(value, list):
                 yield _of_parts(value)
             elif value != path[-1]:

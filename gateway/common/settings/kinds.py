@@ -16,11 +16,12 @@ from typing import Final, Protocol, final
 from gateway.common.base.limits import NEVER
 from gateway.common.base.topics import check_filter
 from gateway.common.util.hostname import is_host
+from gateway.common.util.units import UNITS_MS
 
 _SIZES = {"": 1, "b": 1, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}
 _SIZES |= {"kb": 10**3, "mb": 10**6, "gb": 10**9, "tb": 10**12}
 _SIZES |= {"byte": 1, "bytes": 1}
-_DURATIONS_MS = {"": 1000, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+_DURATIONS_MS = {"": UNITS_MS["s"], **UNITS_MS}
 _UNIT_NAMES = {"s": "sec second", "m": "min minute", "h": "hr hour", "d": "day", "w": "week"}
 _DURATIONS_MS |= {
     name + plural: _DURATIONS_MS[unit]

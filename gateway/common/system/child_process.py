@@ -8,6 +8,7 @@ from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
+from gateway.common.base.backoff import backoff
 from gateway.common.system import out_of_memory
 from gateway.common.system.container import memory_limit
 from gateway.common.util.log import Log
@@ -126,4 +127,4 @@ class ChildProcess:
             self._log.noise(self.name, f"{self.name} {why}; restarting in {again_s:.0f} s", "warning")
             self._on_exit()
             await asyncio.sleep(again_s)
-            again_s = min(2 * again_s, AGAIN_S_MAX)
+            again_s = backoff(again_s, AGAIN_S_MAX)

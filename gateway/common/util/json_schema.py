@@ -5,6 +5,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
+from gateway.common.base.wording import plural
 from gateway.common.messages import Message, message
 
 _TYPE_NAMES: Final = {
@@ -77,7 +78,7 @@ def _expected(schema: dict[str, Any]) -> str:
     wanted = schema.get("type", [])
     text = " or ".join(_TYPE_NAMES[name] for name in ([wanted] if isinstance(wanted, str) else wanted)) or "a value"
     least = schema.get("minLength", 0)
-    return text + (f" of at least {least} character{'s' if least > 1 else ''}" if least else "")
+    return text + (f" of at least {least} {plural(least, 'character')}" if least else "")
 
 
 def _shown(value: object) -> str:

@@ -5,13 +5,14 @@ import time
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final
 
+from gateway.common.util.units import UNITS_MS
+
 EXPECTED: Final = "a duration such as 90m, 12h or 7d, a time such as 2026-01-31T06:00, or UTC milliseconds"
 _AGO: Final = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)(s|m|h|d|w)")
 _MILLISECONDS: Final = re.compile(r"0|[0-9]{11,14}")
 # A date with minutes or seconds. As milliseconds, it would be a time in 1976 or after 2600.
 _COMPACT: Final = re.compile(r"20[0-9]{2}(0[1-9]|1[0-2])[0-3][0-9][0-2][0-9]([0-5][0-9]){1,2}")
 _TIME_OF_DAY: Final = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
-_UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 
 
 def is_relative(text: str) -> bool:
@@ -49,7 +50,7 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
     if text == "now":
         return now_ms
     if found := _AGO.fullmatch(text):
-        return max(0, now_ms - round(float(found[1]) * _UNITS_MS[found[2]]))
+        return max(0, now_ms - round(float(found[1]) * UNITS_MS[found[2]]))
     if _COMPACT.fullmatch(text):
         text = f"{text[:8]}T{text[8:]}"
     elif _MILLISECONDS.fullmatch(text):
@@ -66,7 +67,7 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
 def parse_future_time(text: str, now_ms: int) -> int:
     """Like ``parse_time``, but a duration counts on from ``now_ms``."""
     if found := _AGO.fullmatch(text):
-        return now_ms + round(float(found[1]) * _UNITS_MS[found[2]])
+        return now_ms + round(float(found[1]) * UNITS_MS[found[2]])
     return parse_time(text, now_ms)
 
 

@@ -3,6 +3,9 @@
 import math
 from typing import Final
 
+from gateway.common.base.wording import plural
+
+UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _YEAR_S: Final = 365 * 86_400
 # each unit with its seconds, and the least number of them for which it is used
 _ESTIMATES: Final = (("year", _YEAR_S, 2), ("month", _YEAR_S // 12, 3), ("day", 86_400, 2), ("hour", 3600, 0))
@@ -29,6 +32,15 @@ def span(millis: float) -> str:
     return f"{hours} h {minutes} min" if hours < 24 else f"{hours // 24} d {hours % 24} h"
 
 
+def in_one_unit(seconds: float) -> str:
+    """Format a duration for a sentence: 90 s, 45 min, 2.5 h."""
+    for unit, shown in (("d", "d"), ("h", "h"), ("m", "min")):
+        amount = seconds * 1000 / UNITS_MS[unit]
+        if amount >= 2:
+            return f"{figure(amount)} {shown}"
+    return f"{figure(seconds)} s"
+
+
 def about(seconds: float) -> str:
     """Format an estimate as people say it: 12 minutes, 1.5 hours, 52 days, 8 months, over 20 years."""
     if seconds > 20 * _YEAR_S:
@@ -44,7 +56,7 @@ def years(number: float) -> str:
 
 
 def _with_unit(amount: str, unit: str) -> str:
-    return f"{amount} {unit}" if amount == "1" else f"{amount} {unit}s"
+    return f"{amount} {plural(float(amount.replace(',', '')), unit)}"
 
 
 def figure(number: float, digits: int = 3) -> str:

@@ -13,6 +13,7 @@ from typing import Any, Final, final
 from gateway.broker.net.control import ControlProtocol, ControlServer
 from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.services.inputs.job import socket_of
+from gateway.common.base.backoff import backoff
 from gateway.common.messages import Message
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.poll_buffer import buffer_bytes
@@ -29,7 +30,6 @@ from gateway.common.status.inputs import (
     TagValue,
 )
 from gateway.common.system.clock import boottime_ms
-from gateway.common.util.backoff import backoff
 from gateway.common.util.files import make_folder
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.broker_link import BrokerLink, payload_of

@@ -18,10 +18,10 @@ from typing import Final, final
 from gateway.broker.net.control_stream import BrokerLostError, ControlStream
 from gateway.broker.services.inputs.job import SharedJob, StartOrder, StopOrder
 from gateway.broker.services.inputs.step_marker import StepMarker
+from gateway.common.base.backoff import backoff
 from gateway.common.control import commands
 from gateway.common.settings.groups.input import INPUTS_MAX
 from gateway.common.system.child_process import LASTED_S, STOP_S
-from gateway.common.util.backoff import backoff
 from gateway.connectors.inputs.marked_tasks import MEMBER, mark_new_tasks
 from gateway.connectors.inputs.runner import Runner
 

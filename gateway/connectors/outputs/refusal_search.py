@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple, final
 
+from gateway.common.base.line_protocol import METRIC_TAG
 from gateway.connectors.outputs.database import RefusedValuesError
 from gateway.connectors.outputs.points import column_of, time_of
 
@@ -45,7 +46,7 @@ class RefusalSearch:
     def _traits_of(self, point: bytes) -> _Traits:
         field, tags = column_of(point)
         was_refused = hash((field, tags)) in self._suspects
-        return _Traits(was_refused, field, source=tags.partition(b",metric=")[0], series=tags)
+        return _Traits(was_refused, field, source=tags.partition(METRIC_TAG.encode())[0], series=tags)
 
 
 def _best_cut(ordered: list[_Traits]) -> int:

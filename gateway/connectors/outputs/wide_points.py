@@ -7,13 +7,25 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.connectors.outputs.points import column_of, time_of, unescaped
+from gateway.common.base.line_protocol import (
+    ERROR,
+    PAYLOAD,
+    PAYLOAD_BASE64,
+    QUALITY_SUFFIX,
+    SUFFIXES,
+    TEXT_PATTERN,
+    TEXT_SUFFIX,
+    UNIT_SUFFIX,
+    unescaped,
+)
+from gateway.connectors.outputs.points import column_of, time_of
 
-_KEY: Final = rb"(?:[^=\\ \n]++|\\.)++"
-_FIELD: Final = re.compile(rb'(%b)=(?:"(?:[^"\\]++|\\.)*+"|[^, \n]++)' % _KEY, re.DOTALL)
-_SUFFIX: Final = re.compile(rb":(?:number|bool|text|digits|quality|unit)$")
-_UNIT_WITH_EQUALS: Final = re.compile(rb':unit="[^"=\\]*+[=\\]')  # or with an escape, which may hide one
-_OF_UNREADABLE_PAYLOAD: Final = (b"payload", b"payload_base64", b"error")
+_KEY: Final = r"(?:[^=\\ \n]++|\\.)++"
+_FIELD: Final = re.compile(rf"({_KEY})=(?:{TEXT_PATTERN}|[^, \n]++)".encode(), re.DOTALL)
+_SUFFIX: Final = re.compile(f"(?:{'|'.join(SUFFIXES)})$".encode())
+_UNIT_WITH_EQUALS: Final = re.compile(rf'{UNIT_SUFFIX}="[^"=\\]*+[=\\]'.encode())  # or an escape, which may hide one
+_OF_UNREADABLE_PAYLOAD: Final = (PAYLOAD.encode(), PAYLOAD_BASE64.encode(), ERROR.encode())
+_NOT_COUNTABLE: Final = (f'{TEXT_SUFFIX}="'.encode(), f"{QUALITY_SUFFIX}=".encode(), f',{ERROR}="'.encode())
 
 
 def single_values(point: bytes) -> list[bytes]:
@@ -60,7 +72,7 @@ def _needs_parsing(point: bytes) -> bool:
     """Tell whether counting the equals signs, which is much faster, would give a wrong number of values."""
     if _UNIT_WITH_EQUALS.search(point):
         return True
-    return point.find(b':text="') >= 0 or point.find(b":quality=") >= 0 or point.find(b',error="') >= 0
+    return any(point.find(field) >= 0 for field in _NOT_COUNTABLE)
 
 
 def _name_in(key: bytes) -> bytes:

@@ -6,9 +6,9 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar, final
 
+from gateway.common.base.backoff import backoff, longest_pause_s
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
-from gateway.common.util.backoff import backoff, longest_pause_s
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import (
     LOCKED,

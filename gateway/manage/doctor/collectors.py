@@ -20,10 +20,10 @@ from gateway.common.problems.findings import COLLECTOR, COLLECTOR_KILLED, GATEWA
 from gateway.common.problems.problem import argument
 from gateway.common.settings.groups.collector import CollectorRule, covers_sparkplug, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
-from gateway.common.util.units import figure
+from gateway.common.util.units import figure, in_one_unit
 from gateway.manage.doctor.finding import Finding, Scope, finding_of
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
-from gateway.manage.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
+from gateway.manage.doctor.snapshot_index import REFUSED, Case, replayed, setting_span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
 
 TAKEOVERS: Final = 3  # of a session between two clients, from which their id counts as a duplicate
@@ -226,7 +226,7 @@ def _expires(case: Case, session: Session, client: Client | None, expiry_s: int)
     name, outage_s = session.client_id, case.ask.outage_s
     asked = client.expiry_s if client is not None else None
     capped = case.gateway.max_session_expiry_s
-    times = {"lasts": span(expiry_s), "outage": span(outage_s), "wanted": setting_span(outage_s)}
+    times = {"lasts": in_one_unit(expiry_s), "outage": in_one_unit(outage_s), "wanted": setting_span(outage_s)}
     if client is not None and not client.is_v5:
         return finding_of(case.found(catalogue.SESSION_EXPIRY, name, **times), collector=name)
     if asked is not None and asked > expiry_s and capped is not None and capped <= expiry_s:
@@ -314,7 +314,7 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
         yield Finding(
             "collector_stuck",
             WARNING,
-            f"{label} has not acknowledged a message for {span(session.unacked_ms / 1000)}",
+            f"{label} has not acknowledged a message for {in_one_unit(session.unacked_ms / 1000)}",
             f"its database may be down; the {session.inflight} unconfirmed messages stay on the gateway, and are "
             "sent again when it reconnects" + (oldest if session.stuck_position else ""),
             f"read its log, and check its database and {product.word(WINDOW)}",
@@ -472,7 +472,7 @@ def _covered(wanted: str, held: list[str]) -> bool:
 
 
 def _asked(seconds: int) -> str:
-    return '"never"' if seconds >= UNLIMITED_S else span(seconds)
+    return '"never"' if seconds >= UNLIMITED_S else in_one_unit(seconds)
 
 
 def _some(names: list[str]) -> str:

@@ -8,7 +8,7 @@ from gateway.broker.machines.sources import ANY, of_topic
 from gateway.broker.report.period_records import PADDING_MS, shown_source
 from gateway.broker.report.state import Destination
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name, uplink_id
-from gateway.common.base.wording import first_few
+from gateway.common.base.wording import first_few, plural
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
@@ -248,4 +248,4 @@ def _kinds(gaps: list[GapRow]) -> str:
 def _amount(missing: int) -> str:
     if not missing:
         return "messages may be"
-    return "1 message is" if missing == 1 else f"{missing} messages are"
+    return f"{missing} {plural(missing, 'message is', 'messages are')}"

@@ -21,9 +21,10 @@ from gateway.common.problems.findings import (
     WARNING,
 )
 from gateway.common.status.diagnostics import Client, Route
+from gateway.common.util.units import in_one_unit
 from gateway.manage.doctor.finding import Finding, Scope, finding_of
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, KEEPS, QOS
-from gateway.manage.doctor.snapshot_index import Case, span
+from gateway.manage.doctor.snapshot_index import Case
 
 TOPICS_SHOWN: Final = 3
 BUFFERING: Final = ("device", "native")  # the steps of a Sparkplug node that keeps its data while offline
@@ -186,7 +187,7 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
     if expiry_s is not None and expiry_s < case.ask.outage_s:
         yield finding_of(
             catalogue.PUBLISHER_MESSAGE_EXPIRY.found(
-                client.client_id, lasts=span(expiry_s), outage_s=case.ask.outage_s
+                client.client_id, lasts=in_one_unit(expiry_s), outage_s=case.ask.outage_s
             ),
             machine,
             **common,
@@ -286,8 +287,8 @@ def _keep_alives(case: Case) -> Iterator[Finding]:
             yield Finding(
                 "keep_alive_long",
                 WARNING,
-                f"{case.label(name)} has a keep alive of {span(client.keep_alive_s)}",
-                f"a link failure is detected after {span(gap)} (keep alive x "
+                f"{case.label(name)} has a keep alive of {in_one_unit(client.keep_alive_s)}",
+                f"a link failure is detected after {in_one_unit(gap)} (keep alive x "
                 f"{case.gateway.keep_alive_percent / 100:g}), which delays retransmission",
                 word,
                 where,

@@ -15,7 +15,7 @@ from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
 from gateway.common.problems.problem import Found, Problem
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Client, Route, Session
-from gateway.common.util.units import figure
+from gateway.common.util.units import UNITS_MS
 from gateway.manage.delivery.destination_names import label_among
 from gateway.manage.doctor.products import Product, is_generated, product_of, stem
 from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
@@ -268,17 +268,10 @@ def replayed(rule: CollectorRule) -> bool:
     return bool(rule.topics) and all(topic.startswith("spBv1.0/") for topic in rule.topics)
 
 
-def span(seconds: float) -> str:
-    """Format a duration for display."""
-    for unit, size in (("d", 86_400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * size:
-            return f"{figure(seconds / size)} {unit}"
-    return f"{figure(seconds)} s"
-
-
 def setting_span(seconds: int) -> str:
     """Format a duration as a setting value, such as "8h"."""
-    for unit, size in (("d", 86_400), ("h", 3600), ("m", 60)):
-        if seconds and seconds % size == 0:
-            return f"{seconds // size}{unit}"
+    for unit in "dhm":
+        whole, rest = divmod(seconds * 1000, UNITS_MS[unit])
+        if whole and not rest:
+            return f"{whole}{unit}"
     return f"{seconds}s"

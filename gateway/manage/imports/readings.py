@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from typing import Final, final
 
 from gateway.broker.imports.table import Text
+from gateway.common.util.units import UNITS_MS
 
 _ON = {"true": True, "on": True, "yes": True, "1": True}
 _OFF = {"false": False, "off": False, "no": False, "0": False}
-_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _BYTES = {"": 1, "b": 1, "kb": 1 << 10, "mb": 1 << 20, "gb": 1 << 30}
 
 
@@ -73,7 +73,7 @@ class Duration:
         if not re.fullmatch(r"(?:[0-9]{1,15}(?:\.[0-9]{1,6})?(?:ms|[smhdw]))+", text.lower()):
             raise ValueError
         parts = re.findall(r"([0-9.]+)(ms|[smhdw])", text.lower())
-        return f"{round(sum(float(number) * _MS[unit] for number, unit in parts))}ms"
+        return f"{round(sum(float(number) * UNITS_MS[unit] for number, unit in parts))}ms"
 
 
 @final

@@ -4,7 +4,6 @@ A value that arrives on several topics has a row for all of them, and one for ea
 data set or a template has an address such as ``Zones/*``.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
@@ -13,7 +12,7 @@ from gateway.broker.machines.sources import node_of, topics_text
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import ALL_PARTS, breadth_of
 from gateway.common.base.topics import matches, overlap
-from gateway.common.base.wording import first_few
+from gateway.common.base.wording import first_few, natural_order
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.problem import argument
 from gateway.common.settings.groups.source import name_for
@@ -43,7 +42,6 @@ from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherM
 
 _OTHERS_MAX: Final = 256
 _NAMES_MAX: Final = 5
-_DIGITS: Final = re.compile(r"([0-9]{1,20})")
 _Rows = dict[tuple[str, str], SourceTag]  # by address and topic
 _Sent = dict[str, dict[str, LiveValue]]  # by address, and then by topic or Sparkplug device
 
@@ -202,7 +200,7 @@ class DeviceTable:
             for topic in topics:
                 if (address, topic) not in rows:
                     rows[address, topic] = _inherited(address, topic, self._stored_by_address)
-        return sorted(rows.values(), key=lambda tag: (_in_natural_order(tag.address), _in_natural_order(tag.topic)))
+        return sorted(rows.values(), key=lambda tag: (natural_order(tag.address), natural_order(tag.topic)))
 
     def _sent_for(self, tag: SourceTag) -> list[LiveValue]:
         by_topic = self._sent.get(tag.address, {})
@@ -226,7 +224,7 @@ class DeviceTable:
             if other["name"] != self.name and other["topics"]
             if not other["input"] and all(bool(node_of(topic)) == is_node for topic in other["topics"])
         ]
-        return [{"name": name, "is_identical": False} for name in sorted(names, key=_in_natural_order)[:_OTHERS_MAX]]
+        return [{"name": name, "is_identical": False} for name in sorted(names, key=natural_order)[:_OTHERS_MAX]]
 
     def read_file(self, file: bytes | str) -> list[Cells]:
         texts = [with_own_headings(text, source_column_of) for text in texts_of(file, self._warn)]
@@ -400,8 +398,3 @@ def _as_stored(tag: SourceTag, last: LiveValue) -> LastValue:
         if scaled is not None:
             shown["value"], shown["sent"] = repr(scaled).removesuffix(".0"), last["value"]
     return shown
-
-
-def _in_natural_order(text: str) -> list[str]:
-    """Sort ai2 before ai10."""
-    return [part.zfill(20) if part.isdecimal() else part for part in _DIGITS.split(text.lower())]

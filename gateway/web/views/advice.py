@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import quote, urlencode
 
+from gateway.common.base.wording import plural
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.lines import Line
 from gateway.common.problems.problem import Link
@@ -34,7 +35,7 @@ def header(lines: Sequence[Line] | None, error: str, is_being_set_up: bool = Fal
             title = "Nothing is stored until you add a destination"
             return {"level": "checking", "verdict": "setting up", "text": "nothing is stored", "title": title}
         return {"level": GOOD, "verdict": OK, "text": "no problems", "title": "No alarm, error or open gap"}
-    text = "1 problem" if len(lines) == 1 else f"{len(lines)} problems"
+    text = f"{len(lines)} {plural(len(lines), 'problem')}"
     return {"level": LEVELS[lines[0].level], "verdict": lines[0].level, "text": text, "title": localized(lines[0].text)}
 
 

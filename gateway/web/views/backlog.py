@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from gateway.broker.services.backlog.backlog_log import INTERVAL_MS, BacklogLog, Point
 from gateway.broker.services.backlog.sampler import held_up
+from gateway.common.base.wording import plural
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.units import count, size, span
 from gateway.manage.delivery import queued
@@ -160,5 +161,5 @@ def _limit_text(session: SessionRow, quota_bytes: int) -> str:
 
 
 def _peak_text(peak: Point, limit_bytes: int) -> str:
-    messages = f"{count(peak.messages)} message{'' if peak.messages == 1 else 's'}"
+    messages = f"{count(peak.messages)} {plural(peak.messages, 'message')}"
     return f"{messages}, {size(peak.bytes)} ({percent(peak.bytes, limit_bytes)} of the limit)"

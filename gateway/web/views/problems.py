@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from gateway.common.base.wording import first_few
+from gateway.common.base.wording import first_few, plural
 from gateway.common.problems import catalogue
 from gateway.common.problems.lines import MACHINES, Line
 from gateway.common.problems.short_faults import OF_MACHINES
@@ -102,7 +102,7 @@ def _waiting(destinations: Sequence[Row], harmful: Sequence[Reason]) -> str:
         return ""
     text = f"Values for {first_few(names, NAMED_MAX)} wait in the queue."
     if any(reason["code"] in (_FILLING, catalogue.STORE_FULL.code) for reason in harmful):
-        text += f" Bring {'it' if len(names) == 1 else 'them'} back, or raise the limit."
+        text += f" Bring {plural(len(names), 'it', 'them')} back, or raise the limit."
     return text
 
 

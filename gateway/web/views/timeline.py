@@ -10,7 +10,7 @@ from gateway.broker.machines.sources import ANY
 from gateway.broker.report import traffic
 from gateway.broker.report.coverage import Span
 from gateway.common.base.destinations import dead_queue_of
-from gateway.common.base.wording import first_few
+from gateway.common.base.wording import first_few, plural
 from gateway.common.status.report import (
     COMPLETE,
     DOUBLES_MEANING,
@@ -385,7 +385,7 @@ def _gap(gap: Gap, ended: set[str], queued: Mapping[str, int] | None) -> Values:
     total, topics = sum(row["messages"] or 0 for row in rows), sorted({row["source"] for row in rows})
     kept = _still_kept(rows[0], total, queued)
     is_kept = rows[0]["dead_lettered"] and kept == total
-    amount = f"{count(total)} message{' is' if total == 1 else 's are'}" if total else "Messages may be"
+    amount = f"{count(total)} {plural(total, 'message is', 'messages are')}" if total else "Messages may be"
     destinations = sorted({named(row["destination"]) for row in rows if row["destination"]})
     machines = sorted({name for row in rows if row.get("machines") for name in titles_in(row)})
     sender = next(filter(None, map(sender_note, rows)), "")

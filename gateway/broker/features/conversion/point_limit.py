@@ -15,7 +15,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.backlog import Delivery, with_content
 from gateway.broker.core.model.session import Connection, Session
-from gateway.values.forms import MEASUREMENT
+from gateway.common.base.line_protocol import MEASUREMENT
 
 _NEXT_POINT: Final = f"\n{MEASUREMENT},".encode()
 _POINT: Final = re.compile(rb'(?:[^ \\]++|\\.)*+ (?:[^"\n]++|"(?:[^"\\]++|\\.)*+")*+\n', re.DOTALL)

@@ -36,6 +36,7 @@ from gateway.broker.features.uplink.verdict import (
     is_poison,
     is_poison_tail,
 )
+from gateway.common.base.backoff import backoff
 from gateway.common.base.identity import quoted
 from gateway.common.status.drop_reasons import EXPIRED, REFUSED, TOO_LARGE
 
@@ -172,7 +173,7 @@ def pause(core: Core, session: Session, progress: Progress, lacks_probe: bool, n
     progress.isolating = True
     if progress.paused_until:
         return
-    pause_ms: i64 = min(PAUSE_MS << min(progress.pause_count, 10), PAUSE_MS_MAX)
+    pause_ms: i64 = backoff(PAUSE_MS, PAUSE_MS_MAX, progress.pause_count)
     progress.paused_until = now + pause_ms
     progress.paused_for_probe = lacks_probe
     progress.pause_count += 1

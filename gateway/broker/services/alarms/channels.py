@@ -20,11 +20,11 @@ from typing import Any, Final, NamedTuple, final
 from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX, Digest, Entry, one_line, slack_body, teams_body
 from gateway.broker.services.alarms.notices import News, refuses_content
 from gateway.broker.services.alarms.shared_entries import shared
+from gateway.common.base.backoff import backoff
 from gateway.common.problems.lines import Machine, is_of_machine
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.alarms import EMAIL, HEARTBEAT, SLACK, TEAMS, AlarmSettings
 from gateway.common.status.alarms import WebhookStatus
-from gateway.common.util.backoff import backoff
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread
 from gateway.common.util.times import utc_ms
@@ -178,7 +178,7 @@ class Channels:
             failures = 0
             if not is_test:
                 await channel.pause(quiet_s)
-                quiet_s = min(2 * quiet_s, QUIET_S_MAX)
+                quiet_s = backoff(quiet_s, QUIET_S_MAX)
 
     async def _beat(self, channel: _Channel) -> None:
         while True:

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.base.destinations import SESSION, UPLINK, owner_of
+from gateway.common.base.wording import plural
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, argument
 from gateway.common.problems.remedies import command_for_output, command_for_uplink, remedy_for
@@ -155,7 +156,7 @@ def of_channels(channels: dict[str, WebhookStatus]) -> Iterator[Found]:
 
 
 def of_dead_letters(queue: str, count: int) -> Found:
-    amount = "1 message" if count == 1 else f"{count:,} messages"
+    amount = f"{count:,} {plural(count, 'message')}"
     destination = owner_of(queue)
     name = destination.name if destination.kind in (SESSION, UPLINK) else queue  # what the queue commands accept
     return catalogue.DEAD_LETTERS.found(queue, label=destination.label, amount=amount, count=count, arg=argument(name))

@@ -35,6 +35,7 @@ from gateway.broker.services.machine_watch.added_sources import AddedSources
 from gateway.broker.services.machine_watch.pauses import Pauses
 from gateway.broker.services.machine_watch.sources import SourceWatch, without_inputs_off
 from gateway.broker.services.nodes.birthless import still_owes_births
+from gateway.common.base.backoff import backoff
 from gateway.common.base.destinations import output_name
 from gateway.common.control import commands
 from gateway.common.problems import catalogue
@@ -45,7 +46,6 @@ from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
 from gateway.common.status.broker import Status
 from gateway.common.status.health import HealthFacts
-from gateway.common.util.backoff import backoff
 from gateway.common.util.files import replace
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread

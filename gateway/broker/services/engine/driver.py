@@ -29,12 +29,12 @@ from gateway.broker.services.engine.base.protocol import (
     Unconfirmed,
 )
 from gateway.broker.services.engine.factory import make
+from gateway.common.base.backoff import backoff
 from gateway.common.base.destinations import ENGINE_ID
 from gateway.common.settings.table import Settings
 from gateway.common.status import drop_reasons
 from gateway.common.status.engine import EngineLog, ExternalEngine
 from gateway.common.system.clock import read_clocks
-from gateway.common.util.backoff import backoff
 from gateway.common.util.log import Log
 from gateway.mqtt.packets import Publish
 

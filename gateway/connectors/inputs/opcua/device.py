@@ -13,13 +13,13 @@ from typing import Final, NoReturn, final
 
 from asyncua import ua
 
+from gateway.common.base.backoff import backoff
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.status.inputs import FOLDER, NOTES_SUFFIX, Cover, Node
 from gateway.common.status.report import INPUT_GAP, SERVER_RESTART
 from gateway.common.system.clock import boottime_ms
-from gateway.common.util.backoff import backoff
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Sink

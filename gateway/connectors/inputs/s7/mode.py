@@ -2,6 +2,7 @@
 
 from typing import Final, final
 
+from gateway.common.base.backoff import backoff
 from gateway.common.system.clock import boottime_ms
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.s7.connection import Connection
@@ -55,4 +56,4 @@ class ModeWatch:
         if self._failures >= (TRIES_ONCE_TOLD if self._has_told else TRIES_AT_FIRST):
             self.halted, self._has_told = "", False
             self._ask_at = boottime_ms() + self._retry_ms
-            self._retry_ms = min(2 * self._retry_ms, RETRY_MS_MAX)
+            self._retry_ms = backoff(self._retry_ms, RETRY_MS_MAX)

@@ -15,6 +15,7 @@ from http import HTTPStatus
 from typing import Any, Final, final
 from urllib.parse import urlencode
 
+from gateway.common.base.line_protocol import GATEWAY_TAG, METRIC_TAG, escaped, unescaped
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.facts import Complete
@@ -35,8 +36,7 @@ from gateway.connectors.outputs.database import (
 from gateway.connectors.outputs.influxdb import facts
 from gateway.connectors.outputs.influxdb.http_requests import Answer, Http
 from gateway.connectors.outputs.new_sources import NewSources
-from gateway.connectors.outputs.points import GATEWAY_TAG, column_of, time_of, unescaped
-from gateway.values.forms import escaped
+from gateway.connectors.outputs.points import column_of, time_of
 
 PROGRESS: Final = "forebay_progress"
 PERIOD_NS: Final = 1800 * 10**9  # for which a dated mark keeps its time; the shortest retention is an hour
@@ -126,15 +126,17 @@ class InfluxDb:
     def _lines_of(self, points: Sequence[bytes]) -> bytes:
         start = self._start + self._tags
         lines = start.join([b"", *points])
-        if start + GATEWAY_TAG in lines:
+        if start + GATEWAY_TAG.encode() in lines:
             return b"".join([self._start + self._tags_for(point) + point for point in points])
         return lines
 
     def _tags_for(self, point: bytes) -> bytes:
-        return self._tags_without_gateway if point.startswith(GATEWAY_TAG) else self._tags
+        return self._tags_without_gateway if point.startswith(GATEWAY_TAG.encode()) else self._tags
 
     def _series_in(self, points: Sequence[bytes]) -> set[bytes]:
-        beginnings = points if self._row.has_fields else {point.partition(b",metric=")[0] + b" " for point in points}
+        beginnings = (
+            points if self._row.has_fields else {point.partition(METRIC_TAG.encode())[0] + b" " for point in points}
+        )
         return {column_of(beginning)[1] for beginning in beginnings}
 
     def accepts_others(self, stored_point: bytes) -> bool:
@@ -224,7 +226,9 @@ class InfluxDb:
         return self._new_sources.take()
 
     def _tags_of_gateway(self, gateway: str) -> str:
-        return f"{self._tags_without_gateway.decode()},gateway={escaped(gateway)}" if gateway else self._tags.decode()
+        return (
+            f"{self._tags_without_gateway.decode()}{GATEWAY_TAG}{escaped(gateway)}" if gateway else self._tags.decode()
+        )
 
     def _query_if_possible(self, text: str) -> list[dict[str, Any]]:
         """The facts are written for a login that may not read, too. In the cloud, each query has a price."""

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from gateway.common.base.line_protocol import escaped, quoted
 from gateway.common.status.facts import Complete, Gap, Sweep
 from gateway.connectors.outputs.database import NamedSource
-from gateway.values.forms import escaped, quoted
 
 MACHINES: Final = "forebay_machines"
 GAPS: Final = "forebay_gaps"

@@ -8,13 +8,16 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.common.base.line_protocol import GOOD_QUALITY, NUMBER, UNIT
 from gateway.connectors.outputs.points import FIELDS
 
 SET_SIZE: Final = 60  # the places of a row fit the bits of a machine integer
 NO_QUALITY: Final = 4_294_967_296  # in a cell, for a row that has none; a null there means good
 NULL: Final = b"NULL"
 _COMMA: Final = 0x2C
-_GOOD: Final = b",quality=192i"
+_NUMBER_START: Final = f" {NUMBER}=".encode()
+_GOOD: Final = f",{GOOD_QUALITY}".encode()
+_UNIT_START: Final = f",{UNIT}=".encode()
 
 
 @final
@@ -30,11 +33,11 @@ class Tag:
     """A stored tag. ``unit`` is in quotes, or empty."""
 
     def __init__(self, series: bytes, unit: bytes, tag_set: TagSet | None, place: i64) -> None:
-        self.number_start = series + b" value="
+        self.number_start = series + _NUMBER_START
         self.unit = unit
         self.tag_set = tag_set
         self.index: i64 = place - 1
-        self.usual_notes = _GOOD + b",unit=" + unit if unit else _GOOD
+        self.usual_notes = _GOOD + _UNIT_START + unit if unit else _GOOD
         self.is_candidate: bool = False  # for a set
         self.next: Tag | None = None  # that has followed it in the last batch
 

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 
 import psycopg
 
+from gateway.common.base.line_protocol import GOOD_QUALITY, METRIC_TAG, NUMBER, TOPIC_TAG
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.facts import Complete
@@ -45,7 +46,7 @@ _STORED: Final = [(True,)]
 TOO_OLD: Final = "values beyond retention: check the device's clock, and the destination's retention"
 _INTERRUPTED: Final = ("08", "53", "57")  # classes of SQLSTATE: connection, resources, shutdown or timeout
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
-_TRIAL_POINT: Final = b",topic=forebay,metric=trial value=0,quality=192i 0\n"
+_TRIAL_POINT: Final = f"{TOPIC_TAG}forebay{METRIC_TAG}trial {NUMBER}=0,{GOOD_QUALITY} 0\n".encode()
 # The index of times looks cheap to the planner for rows that are newer than its statistics.
 _BY_KEY: Final[Statement] = ("SELECT set_config('enable_bitmapscan', 'off', true)", None)
 _CATALOGUE: Final = """\

@@ -5,10 +5,10 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple, final
 
+from gateway.common.base.line_protocol import quoted
 from gateway.connectors.outputs.points import series_of
 from gateway.connectors.outputs.postgresql.cells import Sorted, Tag, TagSet, series_in, sort_points
 from gateway.connectors.outputs.postgresql.set_choice import Sample
-from gateway.values.forms import quoted
 
 TAGS_MAX: Final = 200_000  # beyond which it forgets all, and asks the server again
 

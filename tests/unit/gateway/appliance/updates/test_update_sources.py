@@ -62,7 +62,7 @@ def test_missing_bundle_on_a_server_raises(server: str, tmp_path: Path) -> None:
     assert "Connection refused" in refused("http://127.0.0.1:1/x.raucb")
     assert refused("http://[/x.raucb")
     assert "must stay" in refused(f"{server}/huge.raucb")
-    assert "file:///etc/hostname" in refused(f"{server}/away.raucb")
+    assert "No host specified" in refused(f"{server}/away.raucb")  # it redirects to a local file
     assert "302" in refused(f"{server}/around.raucb")
     assert refused(f"{server}/chunks.raucb").startswith(f"{server}/chunks.raucb: ")
     assert "control characters" in refused(f"{server}/a b.raucb")

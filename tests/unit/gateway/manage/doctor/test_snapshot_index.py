@@ -7,7 +7,8 @@ import pytest
 from gateway.common.base.destinations import HOST_STREAM_ID, MAPPING_ID
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Client, Session
-from gateway.manage.doctor.snapshot_index import setting_span, span
+from gateway.common.util.units import in_one_unit
+from gateway.manage.doctor.snapshot_index import setting_span
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, PLC, case, scene
 
@@ -58,7 +59,7 @@ def test_client_that_has_long_been_offline_is_not_counted_as_a_collector() -> No
 
 
 def test_durations_are_formatted_for_display_and_for_settings() -> None:
-    assert [span(s) for s in (2, 600, 28_800, 604_800)] == ["2 s", "10 min", "8 h", "7 d"]
+    assert [in_one_unit(s) for s in (2, 600, 28_800, 604_800)] == ["2 s", "10 min", "8 h", "7 d"]
     assert [setting_span(s) for s in (28_800, 90, 86_400, 5400)] == ["8h", "90s", "1d", "90m"]
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.broker.core.model.backlog import with_content
 from gateway.broker.features.conversion.point_limit import first_part
-from gateway.values.forms import MEASUREMENT
+from gateway.common.base.line_protocol import MEASUREMENT
 from tests.support.core.core_rig import broker, connect, fill, session_of
 
 

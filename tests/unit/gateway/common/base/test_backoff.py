@@ -1,6 +1,6 @@
 """Exponential backoff."""
 
-from gateway.common.util.backoff import backoff, longest_pause_s
+from gateway.common.base.backoff import backoff, longest_pause_s
 
 
 def test_delay_doubles_up_to_the_limit_and_never_overflows() -> None:
