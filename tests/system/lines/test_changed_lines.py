@@ -142,7 +142,7 @@ def test_renamed_line_continues_its_series(fleet):
     fleet.central.run(f"uplink dismiss {NAMES[0]}")
     fleet.stop_central()
     fleet.start_central()
-    send(line.wire("oven"), "plant/oven", {"heat": 1})
+    send(robot, "plant/oven", {"heat": 1})
     line.run("resend central --since 1h", code=None)
     time.sleep(100)
     assert {row[0] for row in fleet.assert_equal_rows()} == {NAMES[0]}
