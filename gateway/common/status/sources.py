@@ -46,6 +46,7 @@ class SourceFacts(TypedDict):
     refusals: list[RefusalRow]
     certificates: dict[str, int]  # by user: the end of the one that it has presented, in UTC seconds
     uncollected: list[str]  # topics of the added sources
+    of_lines: list[str]  # the collected topics and nodes that only admitted lines send
     nodes: dict[str, bool]  # whether each Sparkplug node is online
     alarms: list[AlarmRow]  # the problems of the health
     inputs: dict[str, str]  # the state of each input's connection

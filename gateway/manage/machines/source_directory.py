@@ -63,6 +63,7 @@ NO_FACTS: Final[SourceFacts] = {
     "refusals": [],
     "certificates": {},
     "uncollected": [],
+    "of_lines": [],
     "nodes": {},
     "alarms": [],
     "inputs": {},
@@ -93,6 +94,7 @@ def overview_of(
     directory.add_machines(now)
     directory.add_clients(facts["clients"])
     directory.add_traffic(seen, now)
+    directory.drop_nodes_of_lines()
     directory.add_links_by_name()
     directory.add_labels_and_pauses(now)
     directory.add_states(now)
@@ -176,6 +178,7 @@ class _Directory:
         self._replaced_nodes: set[str] = set()  # by filter
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
         self._latest_clients: dict[str, KnownClient] = {}  # the one heard last, by the name of its source
+        self._of_lines = set(facts["of_lines"])
         self._cut_off = set(facts["cut_off"])
         self._declared = settings.machines
         self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
@@ -356,7 +359,8 @@ class _Directory:
             is_recent = now - traffic.last < LISTED_MS and traffic.last > max(retired.overlapping(topic), default=0)
             # Each node of a login that several machines share is a source too.
             is_a_part = topic in nodes and all(map(_has_several_nodes, owners))
-            if topic_group(topic) and (is_a_part or (is_recent and not owners and not self._is_claimed(topic))):
+            may_be_source = topic_group(topic) and topic not in self._of_lines
+            if may_be_source and (is_a_part or (is_recent and not owners and not self._is_claimed(topic))):
                 owners.append(self._other(topic_group(topic)))
             for source in owners:
                 source["messages"] += traffic.messages
@@ -365,6 +369,11 @@ class _Directory:
     def _is_claimed(self, topic: str) -> bool:
         """Tell whether a topic is below a PLC's, or a device's command topic. It is then no sign of another machine."""
         return self._claims.claim_against(acl.ANONYMOUS, topic) is not None
+
+    def drop_nodes_of_lines(self) -> None:
+        """A line lists its own nodes. Here, equal ids of several lines would be one source."""
+        of_lines = {node_of(filter) for filter in self._of_lines}
+        self.sources = [source for source in self.sources if source["kind"] != NODE or source["name"] not in of_lines]
 
     def add_links_by_name(self) -> None:
         """Give machines that were not added their rows. Such a machine stays listed, however long it is off."""

@@ -317,5 +317,6 @@ def test_central_gateway_shows_the_lines_machines_and_takes_none_for_its_own(fle
     fleet.central.run(f"history export {file} --since 1h --by-machine")
     machines = {f"lyon-line-{number} {name}" for number in (1, 2) for name in (f"Press {number}", "robot")}
     assert set(openpyxl.load_workbook(file).sheetnames) >= machines
+    assert fleet.central.run("source list").out.startswith("No source is known")
     fleet.central.run("source add oven --topic plant/oven")
     assert "->" not in fleet.central.run("source tags oven --set heat,scale=1000 --dry-run").out

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.machines.known_sources import SOURCE_PREFIX
@@ -54,6 +55,7 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "refusals": port.recent_refusals(now()),
         "certificates": {user: presented.not_after for user, presented in port.publishers.certificates.items()},
         "uncollected": (topic for topic in topics if topic in moved or not added.takers.takes(topic)),
+        "of_lines": filter(added.takers.takes, router.port(LinePort).sources()),
         "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
         "cut_off": iter(context.recorder.clients_cut_off() if context.recorder else ()),
