@@ -71,8 +71,19 @@ def test_meter_is_scaled_and_replaced_with_a_preview_of_its_rows(browser, width,
         press("Continue the series", "Nothing is saved yet")
         assert changed_rows() == ["Total 1 continues Total 5001 rescaled" + series]
         press("Yes, apply it", "continues the series")
+
+        send("meter", "5C0002", 900)
+        send("meter", "5C0002", 2)  # another meter on the same topics
+        page.goto(f"http://127.0.0.1:{site.port}/sources/replace?name=meter")
+        see(page, "Total (5900 on")
+        press("Continue the series", "Nothing is saved yet")
+        assert changed_rows() == ["Total 5002 continues Total 5902 rescaled" + series]
+        press("Yes, apply it", "continues the series")
         follow(page, "Change its topics")
         see(page, "Its tags now apply to")
+        page.goto(f"http://127.0.0.1:{site.port}/source?name=meter")
+        follow(page, "Alarm when silent")  # also for a machine that has settings, as after a rename
+        see(page, "Longest silence")
         page.goto("about:blank")
     [row] = tomllib.loads(file.read_text())["source"]
     assert (row["topic"], row["also"][0]["topic"]) == ("tele/tasmota_5C0002/#", "stat/tasmota_5C0002/#")

@@ -34,6 +34,15 @@ def newcomer_among(
     return other if firsts and began < min(firsts) and stopped <= min(firsts) + OVERLAP_MS else None
 
 
+def newcomer_on(records: Records, own: Record, parts: Sequence[Part]) -> Record | None:
+    """Return the only other login that now sends on a machine's topics, unless it is a hub with other topics."""
+    senders = {sent.sender for part in parts for sent in records.sent_within(part.filter)}
+    if len(senders) != 1 or (other := senders.pop()) is own or not other.login or other.input:
+        return None
+    topics = (topic for client in other.clients for topic in client.topics)
+    return other if all(_is_within(parts, topic) for topic in topics) else None
+
+
 def refused_newcomer(gateway: Gateway, records: Records, source: SourceSummary, parts: Sequence[Part]) -> Record | None:
     """Return the only login that has sent nothing but refused messages on the topics of a machine that is off."""
     if any(client["connected"] for client in source["clients"]):
@@ -43,10 +52,14 @@ def refused_newcomer(gateway: Gateway, records: Records, source: SourceSummary, 
         refused = [
             records.of_login(sender["login"])
             for sender in gateway.ask(commands.foreign_senders)
-            if sender["messages"] and any(overlap(claim, part.filter) for claim in sender["claims"] for part in parts)
+            if sender["messages"] and all(_is_within(parts, claim) for claim in sender["claims"])
         ]
     found = [record for record in refused if record is not None and not record.clients and record.rule is None]
     return found[0] if len(found) == 1 else None
+
+
+def _is_within(parts: Sequence[Part], filter: str) -> bool:
+    return any(overlap(part.filter, filter) for part in parts)
 
 
 def keys_of_new_login(records: Records, record: Record | None, parts: Sequence[Part], login: str) -> dict[str, Any]:

@@ -9,12 +9,14 @@ from decimal import Decimal
 from itertools import islice, pairwise
 from typing import Final, NamedTuple, final
 
-from gateway.broker.features.conversion.rules_in_force import Rules
+from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules
 from gateway.broker.history.reader import Reading, Selection
+from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.series.last_rows import data_topic
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.carried_decisions import ends_in
+from gateway.common.base.source_tags import TopicTags
 from gateway.common.changes.differences import TAG
 from gateway.common.settings.groups.counts import Count, carried, number_text
 from gateway.common.settings.groups.input import InputRow
@@ -61,6 +63,15 @@ class Restart(NamedTuple):
 
     def as_count(self) -> Count:
         return Count(self.field.address, number_text(self.to_add), self.first.arrived, self.field.topic)
+
+
+def _offset_in(tags: TopicTags | None, address: str) -> Decimal:
+    """Return the offset of a value before its scale."""
+    rule = None if tags is None else tags.rule_of(address)
+    if rule is None:
+        return Decimal(0)
+    _, _, scale, offset, *_ = rule.cells()
+    return Decimal(offset) / Decimal(scale)
 
 
 @final
@@ -133,8 +144,17 @@ class CountHistory:
         for last, first in reversed(falls):
             if readings[-1].total < last.total:
                 earlier = carried(self._counts, field.address, field.topic)
-                return Restart(field, *self._narrowed(field, last, first), earlier)
+                restart = Restart(field, *self._narrowed(field, last, first), earlier)
+                return None if self._has_got_offset(restart) else restart
         return None
+
+    def _has_got_offset(self, restart: Restart) -> bool:
+        """Tell whether a person has continued the count with an offset in the tags."""
+        gateway, (topic, address) = self._gateway, restart.field
+        rules_of = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).as_stored()
+        earlier = rules_of(topic, Place(BY_TIME, BY_TIME, restart.last.arrived)).tags
+        added = _offset_in(self._options.tags_for(topic), address) - _offset_in(earlier, address)
+        return topic not in self._inputs and added > (restart.last.total - restart.first.total) / 2
 
     def _retagged_at(self, field: Field) -> int:
         """A PLC's earlier values had another scale or address, so they cannot be compared with the later ones."""

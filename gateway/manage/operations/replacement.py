@@ -14,6 +14,7 @@ from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import output_name
 from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.groups.source import SourceRule
@@ -39,7 +40,13 @@ from gateway.manage.machines.device_moves import (
 )
 from gateway.manage.machines.machine_rows import keys_of_first_topics, new_row, with_keys
 from gateway.manage.machines.own_filters import free_levels, naming_levels, own_parts, record_of
-from gateway.manage.machines.source_lookup import read_overview, read_records, require_source, traffic_rows
+from gateway.manage.machines.source_lookup import (
+    machines_on_login,
+    read_overview,
+    read_records,
+    require_source,
+    traffic_rows,
+)
 from gateway.manage.operation import operation
 from gateway.manage.operations import source_changes, sources
 
@@ -98,7 +105,7 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
         successor = moved_parts(parts, Part(successor), move_to(Part(successor), parts))[parts[0]].filter
     numbers = _last_numbers(gateway, parts)
     restarts = _restarts_among(gateway, parts, [number for number in numbers if number.is_named_like_counter])
-    counters = _offered(gateway, numbers, restarts) or _offered(gateway, _before_swap(gateway, rule) or numbers, [])
+    counters = _offered(gateway, numbers if restarts else _with_former_counts(gateway, rule, numbers), restarts)
     added = None if source["input"] else merging.refused_newcomer(gateway, records, source, parts)
     return {
         "topics": [part.subject for part in parts],
@@ -109,11 +116,27 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
     }
 
 
-def _before_swap(gateway: Gateway, rule: SourceRule | None) -> "list[Number]":
-    """Return the numbers of the former device, while the count of its successor was not continued."""
-    if rule is None or any(is_device_row(tag, rule.parts) for tag in rule.tags):
+def _with_former_counts(gateway: Gateway, rule: SourceRule | None, numbers: "list[Number]") -> "list[Number]":
+    """While a new device's count is below that of the former device, the former count is the one to go on from."""
+    formers = _last_numbers(gateway, [part for part in rule.also if part.is_former] if rule else [])
+    counts = {number.key: number for number in numbers}
+    for former in (former for former in formers if former.is_counter):
+        if former.key not in counts or counts[former.key].values[-1] < former.values[-1]:
+            counts[former.key] = former
+    return list(counts.values())
+
+
+def lacking_offsets(gateway: Gateway, name: str, parts: Sequence[Part], addresses: Sequence[str]) -> list[str]:
+    """Return notes for a person who gives these values an offset by hand, if their meter was swapped."""
+    numbers = [number for number in _last_numbers(gateway, list(parts), addresses) if number.is_one_of(addresses)]
+    if not (restarts := _restarts_among(gateway, list(parts), numbers)):
         return []
-    return _last_numbers(gateway, [part for part in rule.also if part.is_former and not part.is_set_apart])
+    since = _in_seconds(min(restart.first.arrived for restart in restarts))
+    offer = Replaced(name=name, series="", notes=[], resends=[], counters=[])
+    with contextlib.suppress(NoBrokerError):
+        _offer_resends(gateway, name, [part.filter for part in parts], since, "", offer)
+    note = f"{_WITHOUT_OFFSET.format(since)} To correct them, resend that period with today's tags"
+    return [f"{note}: {command}" for command in offer["resends"]]
 
 
 @operation("POST", "/sources/replace", ADMIN, edits=True)
@@ -161,6 +184,8 @@ def replace(
         _note_other_values(gateway, machine, replaced)
     elif fields:
         _note_earlier_fields(gateway, machine, fields, replaced)
+    else:
+        machine.find_new_login()
     if fields:
         machine.tags = _with_fields(machine.name, machine.tags, fields)
     names = counters or []
@@ -308,7 +333,7 @@ class _Machine:
         if given is None and self._of_successor:
             given = min(self._of_successor, key=lambda own: distance(own.head, present[0].head))
         if given is None:
-            return self._stay(present)
+            return False
         typed = fitted(given, present)
         if typed.is_node != self.parts[0].is_node:
             expected = "a Sparkplug node" if self.parts[0].is_node else "a device with a topic filter"
@@ -323,7 +348,7 @@ class _Machine:
         self._require_same_form(typed, present[0], new)
         self.moved = {old: own for old, own in moved.items() if old.filter != own.filter}
         if not self.moved:
-            return self._stay(present)
+            return False
         claim = Claim(self._records, self._record, self.name, new)
         owners = claim.other_owners(present)
         self.merged = self.merged or merging.newcomer_among(self._records, seen, owners, present)
@@ -347,18 +372,12 @@ class _Machine:
         self._own_levels = [level for level in dict.fromkeys([*levels, *self._own_levels]) if level in in_use]
         return True
 
-    def _stay(self, present: list[Part]) -> bool:
-        """The new device has the same topics, but it may have another login."""
-        records, own = self._records, self._record
-        if self.merged is None and own is not None and own.login:
-            senders = {sent.sender for part in present for sent in records.sent_within(part.filter)}
-            has_given_way = own not in senders and len(senders) == 1 and all(other.login for other in senders)
-            self.merged = (
-                senders.pop()
-                if has_given_way
-                else merging.refused_newcomer(self._gateway, records, self._source, present)
-            )
-        return False
+    def find_new_login(self) -> None:
+        """A new device with the same topics may have another login."""
+        records, present = self._records, [part for part in self.parts if not part.is_former]
+        if self.merged is None and self._record is not None and self._record.login:
+            sending = merging.newcomer_on(records, self._record, present)
+            self.merged = sending or merging.refused_newcomer(self._gateway, records, self._source, present)
 
     def has_new_device(self) -> bool:
         """Tell whether the present device has taken over from those that still feed the series."""
@@ -424,6 +443,10 @@ class _Machine:
     def _save_merged(self, merged: Record, keys: dict[str, Any]) -> None:
         """The machine keeps its name, its tags and its settings, and gets the login of the new device."""
         gateway, name = self._gateway, self._source["name"] if self._source["login"] else self.name
+        if sharing := machines_on_login(gateway, merged.login) if merged.login else []:
+            text = "{login} is the login of several machines, so name one of them: {machines}"
+            machines = first_few(sharing, NAMED_MAX)
+            raise UsageError(message("invalid_value", text, about="added", login=merged.login, machines=machines))
         gateway.draft.notes.append(f"{merged.title} becomes the device of {name}, and is no longer listed by itself.")
         if merged.rule is not None:
             self._edit.remove(SOURCES, merged.rule.name)

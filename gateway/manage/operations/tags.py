@@ -17,6 +17,7 @@ from gateway.manage.machines.machine_rows import with_own_keys
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.operation import Download, Range, operation
 from gateway.manage.operations.inputs import BYTES_MAX, change_tags
+from gateway.manage.operations.replacement import lacking_offsets
 from gateway.manage.tag_editing.cells import guarded
 from gateway.manage.tag_editing.device_table import DeviceTable, read_values
 from gateway.manage.tag_editing.edits import EditedTable, Fault, edit_of
@@ -26,6 +27,7 @@ from gateway.manage.tag_editing.table import (
     LastValue,
     MachineTable,
     OtherMachine,
+    Row,
     cells_of,
     positions_found,
 )
@@ -148,6 +150,8 @@ def set_(
             if counts := edited.table.renamed_counts(edited.rows):
                 edit.change(INPUTS, edited.table.input_name, counts)
         elif edited.is_changed and isinstance(edited.table, DeviceTable):
+            if len(tables) == 1:  # an offset for several machines is no count
+                _offer_resend(gateway, edited.table, edited.rows)
             device_keys.append(edited.table.keys_for(edit, edited.rows))
     with_own_keys(edit, gateway, filter(None, device_keys))
     if plc_tags:
@@ -174,6 +178,13 @@ def check(
     """List the cells that `POST /sources/tags` would refuse, up to 200 for each machine. Nothing is saved."""
     tables = _edited(gateway, names, edits or [], _file(text, file_base64, replace), replace)
     return _faults(tables)
+
+
+def _offer_resend(gateway: Gateway, table: DeviceTable, rows: list[Row]) -> None:
+    if shifted := [row.cells["address"] for row in rows if row.cells["offset"] != row.before["offset"]]:
+        notes = lacking_offsets(gateway, table.name, table.parts_in_use, shifted)
+        table.notes += notes
+        table.warnings += notes
 
 
 def _lines_of(table: MachineTable, positions: Sequence[int]) -> Iterator[Cells]:

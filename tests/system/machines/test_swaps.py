@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from gateway.manage.machines import restarts
 from gateway.manage.operations import replacement
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
@@ -73,6 +74,37 @@ def test_reread_gives_each_meter_of_one_topic_its_own_count_and_todays_scale(pla
     count(plant, 4)
     plant.run("resend db --since 1h --reread meter", None)
     assert counted(plant) == [4, 5, 5.001, 8, 8.002, 8.004]
+
+
+def test_offset_by_hand_ends_the_question_and_offers_the_resend(plant):
+    add(plant, "meter")
+    count(plant, 7019, 1, 2)
+    changed = plant.gateway.json("source tags meter --set kwh,offset=7019")
+    follow(plant, changed["warnings"][0])
+    assert counted(plant) == [7019, 7020, 7021] and not reasons(plant, "count_restarted")
+    plant.run("source replace meter --counter kwh", 2)
+
+
+def test_form_offers_the_former_count_after_a_planned_swap(plant):
+    add(plant, "meter")
+    count(plant, 5000, topic="plant/SN1/energy")
+    replace(plant, "meter --topic plant/SN2/energy")
+    count(plant, 1, 2, topic="plant/SN2/energy")
+    [counter] = plant.call(replacement.outlook, "meter")["counters"]
+    assert (counter["topic"], counter["last"]) == ("plant/SN1/energy", "5000")
+
+
+def test_counter_that_has_also_fallen_on_an_earlier_day_raises_no_question(plant, monkeypatch):
+    monkeypatch.setattr(restarts, "DAY_MS", 60_000)
+    monkeypatch.setattr(restarts, "LAST_DAY_MS", (60_000,))
+    monkeypatch.setattr(restarts, "EARLIER_DAYS_MS", (180_000, 120_000))
+    add(plant, "meter")
+    count(plant, 900, pause_s=54)
+    count(plant, 800, pause_s=54)
+    count(plant, 700, 1, pause_s=20)
+    assert not reasons(plant, "count_restarted")
+    monkeypatch.setattr(restarts, "EARLIER_DAYS_MS", ())
+    assert reasons(plant, "count_restarted")
 
 
 def test_count_before_a_swap_on_the_same_topic_is_offered_and_not_changed(plant):
