@@ -7,6 +7,15 @@ START_HERE: Final = (
     "Start here: forebay demo shows what it does. Then flash a card, log in, connect machines and deliver values. "
     "Without a card, forebay run --local starts a gateway right here, and forebay init sets one up for a network."
 )
+COMMAND_FOR_WORD: Final = {
+    "machine": "source",
+    "device": "source",
+    "plc": "input",
+    "database": "output",
+    "program": "collector",
+    "broker": "uplink",
+}
+"""The kinds of things in the browser, each with the group of commands that manages it."""
 GUESSES: Final = {
     "start": "forebay run starts the gateway, and forebay service install makes it start at boot",
     "serve": "forebay run starts the gateway",
@@ -24,11 +33,19 @@ GUESSES: Final = {
         "forebay device add NAME adds the login of a device; forebay source lists and retires them, and "
         "forebay input reads a PLC",
     ),
-    **dict.fromkeys(("plc", "opcua", "modbus", "s7", "enip"), "forebay input add reads a PLC"),
-    **dict.fromkeys(("database", "db", "influxdb", "postgres"), "forebay output add writes to a database"),
+    **dict.fromkeys(
+        ("machine", "machines"), "forebay source lists and changes machines, and forebay input reads a PLC"
+    ),
+    **dict.fromkeys(("program", "programs"), "forebay collector add connects a program, such as a historian"),
+    **dict.fromkeys(
+        ("tag", "tags"), "forebay source tags has the tags of a machine, and forebay input tags those of a PLC"
+    ),
+    "export": "forebay history export saves values, and forebay config export saves the settings",
+    **dict.fromkeys(("plc", "plcs", "opcua", "modbus", "s7", "enip"), "forebay input add reads a PLC"),
+    **dict.fromkeys(("database", "databases", "db", "influxdb", "postgres"), "forebay output add writes to a database"),
     **dict.fromkeys(("gap", "gaps"), "forebay report lists the gaps, and forebay resend fills them"),
     "historian": "forebay collector add connects a historian, and forebay output add writes to a database",
-    "bridge": "forebay uplink add forwards to another broker",
+    **dict.fromkeys(("broker", "brokers", "bridge"), "forebay uplink add forwards to another broker"),
     "backlog": "forebay sessions list shows the length of each queue, and forebay queue its messages",
     "decoded": "forebay config set decoded.enabled=true publishes Sparkplug as JSON",
     **dict.fromkeys(("live", "watch"), "forebay sub shows messages as they arrive, and the web UI has Live values"),

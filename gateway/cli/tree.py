@@ -10,7 +10,17 @@ from typer.main import get_command, get_group
 
 from gateway.cli import group_help, plain_values
 from gateway.cli.common.other_systems import is_linux
-from gateway.cli.help import ALIASES, COLLECTOR_VERBS, DEVICE_HELP, EVERYDAY, EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
+from gateway.cli.help import (
+    ALIASES,
+    COLLECTOR_VERBS,
+    COMMAND_FOR_WORD,
+    DEVICE_HELP,
+    EVERYDAY,
+    EXAMPLES,
+    GROUPS,
+    GUESSES,
+    HELP_OPTIONS,
+)
 from gateway.cli.summaries import SUMMARIES
 from gateway.common.errors import UsageError
 
@@ -125,7 +135,7 @@ class Commands(TyperGroup):
             typer.echo(DEVICE_HELP)
             raise typer.Exit
         if args and args[0] in GUESSES and not ctx.resilient_parsing:
-            raise UsageError(f"no such command '{args[0]}': {GUESSES[args[0]]}")
+            raise UsageError(self._hint_for(*args[:2]))
         if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
             from gateway.cli.local_only import check_remote
 
@@ -133,6 +143,13 @@ class Commands(TyperGroup):
             if not inner or (len(args) > 1 and not args[1].startswith("-")):
                 check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))
         return super().resolve_command(ctx, args)
+
+    def _hint_for(self, word: str, verb: str = "") -> str:
+        """Lead from a word of the browser, as in "machine list", to the command."""
+        group = COMMAND_FOR_WORD.get(word.removesuffix("s"), "")
+        if verb in getattr(self.commands.get(group), "commands", ()):
+            return f"no such command '{word} {verb}': did you mean forebay {group} {verb}?"
+        return f"no such command '{word}': {GUESSES[word]}"
 
 
 def _summary_of(name: str) -> str:

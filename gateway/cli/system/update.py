@@ -239,7 +239,7 @@ def confirm(
         raise typer.Exit(1)
 
 
-@app.command()
+@app.command(hidden=True)  # only RAUC runs it
 def backend(
     what: Annotated[str, typer.Argument()],
     slot: Annotated[str, typer.Argument()] = "",

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -145,3 +146,31 @@ def test_the_help_of_device_lists_add(forebay: Forebay) -> None:
 def test_device_add_adds_a_user_with_that_role(forebay: Forebay) -> None:
     assert forebay("device", "add", "press", "--generate", "--data-dir", "data")[0] == 0
     assert forebay("user", "list", "--data-dir", "data")[1] == "press (device)\n"
+
+
+@pytest.mark.parametrize(
+    ("typed", "command"),
+    [
+        ("machine list", "source list"),
+        ("machines", "source"),
+        ("device list", "source list"),
+        ("database add", "output add"),
+        ("databases list", "output list"),
+        ("program remove", "collector remove"),
+        ("broker list", "uplink list"),
+        ("broker start", "uplink add"),
+        ("plc tags", "input tags"),
+        ("tag", "source tags"),
+        ("export", "history export"),
+    ],
+)
+def test_a_word_of_the_browser_leads_to_its_command(forebay, typed, command):
+    code, _, error = forebay(*typed.split())
+    assert code == 2 and f"forebay {command}" in error
+
+
+@pytest.mark.parametrize("words", ["appliance provision", "appliance console", "appliance emergency", "update backend"])
+def test_a_command_that_only_a_unit_runs_is_not_listed(forebay, words):
+    group, name = words.split()
+    assert not re.search(rf"^\W*{name}  ", forebay(group, "--help")[1], re.MULTILINE)
+    assert forebay(group, name, "--help")[0] == 0
