@@ -33,13 +33,9 @@ GUESSES: Final = {
         "forebay device add NAME adds the login of a device; forebay source lists and retires them, and "
         "forebay input reads a PLC",
     ),
-    **dict.fromkeys(
-        ("machine", "machines"), "forebay source lists and changes machines, and forebay input reads a PLC"
-    ),
+    **dict.fromkeys(("machine", "machines"), "forebay source manages machines, and forebay input reads a PLC"),
     **dict.fromkeys(("program", "programs"), "forebay collector add connects a program, such as a historian"),
-    **dict.fromkeys(
-        ("tag", "tags"), "forebay source tags has the tags of a machine, and forebay input tags those of a PLC"
-    ),
+    **dict.fromkeys(("tag", "tags"), "forebay source tags lists and changes the tags of a machine"),
     "export": "forebay history export saves values, and forebay config export saves the settings",
     **dict.fromkeys(("plc", "plcs", "opcua", "modbus", "s7", "enip"), "forebay input add reads a PLC"),
     **dict.fromkeys(("database", "databases", "db", "influxdb", "postgres"), "forebay output add writes to a database"),

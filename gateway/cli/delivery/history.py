@@ -26,6 +26,7 @@ from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.manage.spreadsheet.sheets import MachineFilter
 from gateway.manage.wording import history_text
 
+_COUNTED_BYTES: Final = 1 << 20
 _NOTES_BYTES: Final = 32_768
 
 
@@ -132,11 +133,11 @@ def _warning_of_notes(chunks: Iterable[bytes], warn: Callable[[str], None]) -> I
 def _count_rows(file: Path, is_csv: bool) -> int:
     """A CSV file has a header, and its quoted cells can have several lines."""
     rows, is_quoted = 0, False
-    with file.open("rb") as lines:
-        for line in lines:
-            if is_csv and line.count(b'"') % 2:
-                is_quoted = not is_quoted
-            rows += not is_quoted
+    with file.open("rb") as content:
+        while chunk := content.read(_COUNTED_BYTES):
+            pieces = chunk.split(b'"') if is_csv else [chunk]  # outside and inside of quotes, in turn
+            rows += sum(piece.count(b"\n") for piece in pieces[is_quoted::2])
+            is_quoted ^= len(pieces) % 2 == 0
     return rows - 1 if is_csv else rows
 
 

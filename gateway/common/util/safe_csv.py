@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta, tzinfo
+from functools import lru_cache
 from math import isfinite
 from typing import Final
 
@@ -55,9 +56,14 @@ def utc_text(ms: int | None) -> str:
     if ms is None:
         return ""
     try:
-        return (_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec="milliseconds") + "Z"
+        return f"{_second_text(ms // 1000)}.{ms % 1000:03d}Z"
     except OverflowError:
         return str(ms)
+
+
+@lru_cache(16)  # the messages of an export follow each other closely
+def _second_text(utc_s: int) -> str:
+    return (_EPOCH + timedelta(seconds=utc_s)).isoformat()
 
 
 def zoned_text(zone: tzinfo, ms: int | None) -> str:

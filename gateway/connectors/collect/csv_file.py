@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, final
 
+from gateway.connectors.collect.csv_rows import COLUMNS, HEADER, lines_of
 from gateway.connectors.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.connectors.collect.value_table import COLUMNS, HEADER, BatchValues, ValueTable, entry_of, lines_of
+from gateway.connectors.collect.value_table import BatchValues, ValueTable, entry_of
 
 _ID: Final = COLUMNS.index("id")
 _ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")

@@ -1,9 +1,7 @@
 """Turn messages into rows: one for each value, or one for a whole message."""
 
 import base64
-import json
-from collections.abc import Iterable, Sequence
-from functools import lru_cache
+from collections.abc import Sequence
 from time import localtime
 from typing import Any, Final, NamedTuple, final
 
@@ -17,7 +15,7 @@ from gateway.common.base.line_marks import unpack_mark
 from gateway.common.base.source_tags import TopicTags
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
-from gateway.common.util.safe_csv import Cell, TimeText, csv_cell, csv_line, encoded_line, utc_text
+from gateway.common.util.safe_csv import utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
 from gateway.values.model import BAD, Result
@@ -28,24 +26,7 @@ from gateway.values.watch.topics import Arrival, Watch
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
 
-COLUMNS: Final = (
-    "time",
-    "topic",
-    "metric",
-    "value",
-    "datatype",
-    "unit",
-    "quality",
-    "historical",
-    "arrived",
-    "clock",
-    "id",
-    "note",
-)
-HEADER: Final = csv_line(COLUMNS)
 _BIRTH_BYTES_MAX: Final = 67_108_864  # beyond it, the oldest births are forgotten
-_CACHED_TAGS_MAX: Final = 16_384  # whose cells are kept
-_CACHED_CHARS_MAX: Final = 256  # of the name and the unit of such a tag
 
 Values = dict[str, Any]
 
@@ -132,10 +113,6 @@ class ValueTable:
         """Take the names and aliases from a birth that is not part of the output."""
         if (parsed := node_topic(topic)) is not None and parsed.type in BIRTHS:
             self._births.follow(_unnamed(Entry(topic, payload, time)))
-
-    def lines(self, entry: Entry) -> list[bytes]:
-        """Return the encoded CSV rows of the next message."""
-        return lines_of(entry, self.values(entry))
 
     def values(self, entry: Entry) -> list[Values]:
         """Return the rows of the next message: at least one, unless it is a repeated birth or its tags store none."""
@@ -275,40 +252,3 @@ def _plain(payload: bytes) -> Values:
 
 def _binary(payload: bytes) -> Values:
     return {"value": base64.b64encode(payload).decode(), "datatype": "Bytes"}
-
-
-def lines_of(entry: Entry, rows: Iterable[Values], time_text: TimeText = utc_text) -> list[bytes]:
-    """Return the encoded CSV rows of a message's values. What they have in common is formatted once."""
-    about_message = f"{time_text(entry.arrived)},{csv_cell(entry.clock)},{csv_cell(entry.id)}"
-    place: tuple[int | None, str] | None = None
-    place_cells = ""
-    lines = []
-    for row in rows:
-        get = row.get
-        own_place = (get("timestamp") or entry.time, get("topic", entry.topic))
-        if own_place != place:
-            place, place_cells = own_place, f"{time_text(own_place[0])},{csv_cell(own_place[1])}"
-        value = get("value")
-        if isinstance(value, (list, dict)):
-            value = json.dumps(value, ensure_ascii=False)
-        name, unit, note = get("name"), get("unit"), get("note")
-        is_short = len(name or "") + len(unit or "") <= _CACHED_CHARS_MAX
-        cells_around = _cached_cells_around if is_short else _cells_around
-        before, after = cells_around(name, get("datatype"), unit, get("quality"), get("historical"))
-        note_cell = csv_cell(note) if note else ""
-        lines.append(encoded_line(f"{place_cells},{before},{csv_cell(value)},{after},{about_message},{note_cell}"))
-    return lines
-
-
-def with_gateway(lines: Iterable[bytes], name: str) -> list[bytes]:
-    """Add the cell that the export of a central gateway has."""
-    ending = encoded_line(f",{csv_cell(name)}")
-    return [line.removesuffix(b"\r\n") + ending for line in lines]
-
-
-def _cells_around(name: Cell, *description: Cell) -> tuple[str, str]:
-    """Return the cell before a value, and the joined cells after it."""
-    return csv_cell(name), ",".join(map(csv_cell, description))
-
-
-_cached_cells_around: Final = lru_cache(_CACHED_TAGS_MAX)(_cells_around)

@@ -2,10 +2,11 @@
 
 A moment is one tag at one time of its device. A message repeats a moment only if it has the same values for it as the
 last message with that moment. So a device with a stopped clock that sends 1, 0 and 1 keeps all three.
+mypyc compiles this module, since it handles each value.
 """
 
-from collections import defaultdict
-from typing import Final, final
+import marshal
+from typing import Any, Final, final
 
 from gateway.broker.core.model.message import Message
 from gateway.broker.features.conversion.tied_series import tie_source
@@ -13,6 +14,7 @@ from gateway.common.base.carried_decisions import line_in, ties_in
 from gateway.connectors.collect.value_table import Entry, Values
 
 REMEMBERED: Final = 200_000  # at least so many of the latest moments, and at most twice as many
+_WITHOUT_REFERENCES: Final = 2  # the version of marshal in which equal values give equal bytes
 
 
 @final
@@ -40,13 +42,16 @@ class ExportedValues:
         """
         message = hash((entry.place.line, tie_source(entry.topic), ties))  # a resend delivers a birth as data
         moments = [_moment_of(value, entry, message) for value in values]
-        readings: dict[int, list[object]] = defaultdict(list)
+        readings: dict[int, list[Any]] = {}
         for moment, value in zip(moments, values, strict=True):
             if moment is not None:
-                readings[moment].append((value.get("value"), value.get("quality")))
-        hashes = {moment: hash(repr(own)) for moment, own in readings.items()}
+                readings.setdefault(moment, []).append((value.get("value"), value.get("quality")))
+        # Python's own hash is equal for 1 and true, and for -1 and -2.
+        hashes = {moment: hash(marshal.dumps(own, _WITHOUT_REFERENCES)) for moment, own in readings.items()}
         repeated = {moment for moment, own in hashes.items() if own == self._last_hash(moment)}
         self._remember(hashes)
+        if not repeated:
+            return values
         return [value for moment, value in zip(moments, values, strict=True) if moment not in repeated]
 
     def _remember(self, hashes: dict[int, int]) -> None:
@@ -55,10 +60,12 @@ class ExportedValues:
         self._latest.update(hashes)
 
     def _last_hash(self, moment: int) -> int | None:
-        return self._latest.get(moment, self._earlier.get(moment))
+        latest = self._latest.get(moment)
+        return self._earlier.get(moment) if latest is None else latest
 
 
 def _moment_of(value: Values, entry: Entry, message: int) -> int | None:
     """Return None for a value that is dated by its arrival, which only its whole message can repeat."""
     time = value.get("timestamp")
-    return None if time in (None, entry.time) else hash((message, value.get("name"), time))
+    is_dated_by_arrival = time is None or time == entry.time
+    return None if is_dated_by_arrival else hash((message, value.get("name"), time))

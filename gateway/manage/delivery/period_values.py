@@ -8,7 +8,8 @@ from gateway.broker.history.own_times import OwnTimes
 from gateway.common.base.carried_decisions import ties_in
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.util.safe_csv import TimeText
-from gateway.connectors.collect.value_table import HEADER, Entry, Values, ValueTable, lines_of, with_gateway
+from gateway.connectors.collect.csv_rows import HEADER, lines_of, with_gateway
+from gateway.connectors.collect.value_table import Entry, Values, ValueTable
 from gateway.manage.delivery.exported_values import ExportedValues
 from gateway.manage.delivery.queue_csv import Named, entry_of_message
 

@@ -19,7 +19,8 @@ from gateway.common.base.name_patterns import matches
 from gateway.common.base.stamp import NO_STAMP, Stamp
 from gateway.common.base.value_options import DEFAULTS, Options, combined
 from gateway.common.util.safe_csv import TimeText, utc_text
-from gateway.connectors.collect.value_table import HEADER, Entry, ValueTable, lines_of
+from gateway.connectors.collect.csv_rows import HEADER, lines_of
+from gateway.connectors.collect.value_table import Entry, ValueTable
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 
@@ -85,5 +86,5 @@ def entry_of_message(found: Waiting, births: list[KnownBirth]) -> Entry:
     topic = message.topic.decode("utf-8", "replace")
     stored = unnamed_of(message, found.arrived, births) if bare_topic(message).startswith("spBv1.0/") else None
     place = place_of(message, arrived or 0)
-    entry = Entry(topic, message.payload, arrived, arrived, found.clock or None, str(message.offset))
-    return entry._replace(stored=stored, place=place, hints=hints_in(message.props))
+    clock, id, hints = found.clock or None, str(message.offset), hints_in(message.props)
+    return Entry(topic, message.payload, arrived, arrived, clock, id, stored=stored, place=place, hints=hints)

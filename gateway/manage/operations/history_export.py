@@ -179,7 +179,8 @@ def _waiting(stored: StoredMessage) -> Waiting:
 
 def _csv_notes(reading: Reading, names_gateways: bool, time_text: TimeText) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
-    from gateway.connectors.collect.value_table import Entry, lines_of, with_gateway
+    from gateway.connectors.collect.csv_rows import lines_of, with_gateway
+    from gateway.connectors.collect.value_table import Entry
 
     for hole in reading.missing() if reading.manifest.is_on else reading.unread():
         lines = lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole, time_text)}], time_text)

@@ -159,7 +159,7 @@ def test_device_add_adds_a_user_with_that_role(forebay: Forebay) -> None:
         ("program remove", "collector remove"),
         ("broker list", "uplink list"),
         ("broker start", "uplink add"),
-        ("plc tags", "input tags"),
+        ("plc list", "input list"),
         ("tag", "source tags"),
         ("export", "history export"),
     ],

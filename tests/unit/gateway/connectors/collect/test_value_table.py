@@ -6,8 +6,9 @@ import pytest
 
 from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.value_options import Options, SourceOptions
+from gateway.connectors.collect.csv_rows import lines_of
 from gateway.connectors.collect.output import Row
-from gateway.connectors.collect.value_table import Entry, ValueTable, entry_of, lines_of
+from gateway.connectors.collect.value_table import Entry, ValueTable, entry_of
 
 T = 1_767_225_600_000
 

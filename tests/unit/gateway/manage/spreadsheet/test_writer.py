@@ -7,7 +7,8 @@ import pytest
 
 from gateway.common.errors import RefusedError
 from gateway.common.util.times import parse_time, zone_named
-from gateway.connectors.collect.value_table import HEADER, Entry, lines_of
+from gateway.connectors.collect.csv_rows import HEADER, lines_of
+from gateway.connectors.collect.value_table import Entry
 from gateway.manage.spreadsheet import pivot, sheets, writer
 from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.values.model import datatype_of
