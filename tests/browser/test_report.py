@@ -140,7 +140,7 @@ def test_csv_files_have_the_times_of_the_browsers_zone(page: Any, site: Reportin
     page.goto(f"{site.address}/report?last=15m")
     page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
     page.get_by_label("From", exact=True).fill("2020-01-01T06:00")
-    page.get_by_label("Until").fill("2999-01-01T06:00")
+    page.get_by_label("Until").fill("2099-01-01T06:00")
     for button, column in (("Values as CSV", "time"), ("Download CSV", "from")):
         with page.expect_download() as download:
             page.get_by_role("button", name=button).click()
@@ -150,7 +150,7 @@ def test_csv_files_have_the_times_of_the_browsers_zone(page: Any, site: Reportin
 def test_workbook_has_the_values_in_the_browsers_zone(page: Any, site: ReportingGateway) -> None:
     page.goto(f"{site.address}/report?last=15m")
     page.context.add_cookies([{"name": "forebay_zone", "value": "Asia/Kolkata:330", "url": site.address}])
-    page.get_by_label("Until").fill("2999-01-01T06:00")  # the fields were filled in for the former zone
+    page.get_by_label("Until").fill("2099-01-01T06:00")  # the fields were filled in for the former zone
     with page.expect_download() as download:
         page.get_by_role("button", name="Excel, one sheet").click()
     book = openpyxl.load_workbook(io.BytesIO(download.value.path().read_bytes()))

@@ -101,8 +101,7 @@ def _keys(job: Job, edited: Values) -> Values:
     if "sparkplug" in groups:
         table = {key: value for key, value in (old.get("sparkplug") or {}).items() if key != "primary_host"}
         host = {"primary_host": host} if (host := job.given["sparkplug.primary_host"]) else {}
-        keeps_commands = bool(old.get("sparkplug")) and "sparkplug.commands" not in edited
-        writes = {} if keeps_commands else {"commands": bool(job.given["sparkplug.commands"])}
+        writes = {"commands": bool(job.given["sparkplug.commands"])}
         keys["sparkplug"] = table | host | writes if job.given["sparkplug"] else None
     return {
         key: None if value == _DEFAULTS.get(key) else value for key, value in defaults_as_none(FIELDS, keys).items()

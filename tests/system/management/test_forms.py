@@ -39,7 +39,7 @@ password = "remote secret"
 keep_alive = "11s"
 timestamp = "payload"
 timestamp_field = "at"
-sparkplug = { primary_host = "scada", history = "in_order" }
+sparkplug = { primary_host = "scada", history = "in_order", commands = false }
 rules = [
   { direction = "out", filter = "#", local_prefix = "a/", remote_prefix = "site/", qos = 2 },
   { direction = "both", filter = "b/#", qos = 0 },
@@ -138,7 +138,12 @@ def test_every_edit_form_submitted_unchanged_changes_nothing(site):
         ("uplink", "max_bytes", "1GiB", {"max_bytes": "1GiB"}),
         ("uplink", "queue_qos0", "", {"queue_qos0": False}),
         ("uplink", "timestamp_field", "when", {"timestamp_field": "when"}),
-        ("uplink", "sparkplug.primary_host", "h2", {"sparkplug": {"primary_host": "h2", "history": "in_order"}}),
+        (
+            "uplink",
+            "sparkplug.primary_host",
+            "h2",
+            {"sparkplug": {"primary_host": "h2", "history": "in_order", "commands": False}},
+        ),
         ("uplink", "payloads", "values", {"values": True, "timestamp": None}),
         (
             "collector",
