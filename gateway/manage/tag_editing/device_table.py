@@ -195,7 +195,9 @@ class DeviceTable:
     def _listed(self) -> list[SourceTag]:
         rows = dict(self._stored)
         for address, by_topic in self._sent.items():
-            is_only_narrowed = len(by_topic) == 1 and (address, next(iter(by_topic))) in rows
+            narrowed = rows.get((address, next(iter(by_topic)))) if len(by_topic) == 1 else None
+            # A row with the offset of one device does not stand for the machine's value, which outlives that device.
+            is_only_narrowed = narrowed is not None and not is_device_row(narrowed, self._parts)
             topics = ["", *by_topic] if len(by_topic) > 1 else [] if is_only_narrowed else [""]
             for topic in topics:
                 if (address, topic) not in rows:

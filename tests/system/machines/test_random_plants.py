@@ -224,7 +224,7 @@ silence = "never"
 
     def _replace_after_swap(self, machine, new, login):
         """With a new login, the new device was added as a machine of its own."""
-        stranger = Machine(machine.name, new, new, login=login or machine.login)
+        stranger = Machine(machine.name, new, new, login=login or machine.login, later=machine.later)
         self.send(stranger)
         with self.changing(stranger) as command:
             machine.tags = dict(self.model.tags_of(machine))
