@@ -65,13 +65,18 @@ class Pages:
         self._templates.globals.update(all_databases=ALL_DATABASES, any_protocol=ANY_PROTOCOL)
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.globals["manual_for"] = manual.for_page
-        self._templates.filters.update(pairs=_pairs, labelled=labelled)
+        self._templates.filters.update(pairs=_pairs, labelled=labelled, without_command=_without_command)
 
     def fragment(self, name: str, values: Values) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))
 
     def page(self, name: str, values: Values) -> str:
         return self._templates.get_template(f"{name}.html").render(values)
+
+
+def _without_command(line: str) -> str:
+    """Leave out the command that a line of a change offers beside the page."""
+    return line.partition(", or with: forebay ")[0]
 
 
 def _pairs(items: Iterable[Any], value: str = "", text: str = "") -> list[tuple[str, str]]:

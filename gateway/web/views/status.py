@@ -1,5 +1,6 @@
 """Convert broker reports to template values."""
 
+import re
 from typing import Final
 
 from gateway.common.base.destinations import SERVICE, kind_of
@@ -21,6 +22,7 @@ from gateway.web.views.times import clock_of, localized
 SESSION_ROWS: Final = 50
 FILTERS_MAX: Final = 200  # shown of a session
 MEMBERS_MAX: Final = 100  # of a group
+_OWN_CONNECTION: Final = re.compile(r"(dis)?connected client 'forebay-browser-[0-9a-f]+' from management API")
 LOG_ROWS: Final = 200
 
 
@@ -163,8 +165,13 @@ def session(row: SessionRow, history: RecentFigures) -> Values:
 
 
 def log(lines: list[LogLine], wanted: str = "") -> Values:
-    """Return the last lines whose level or text contains ``wanted``, in any case."""
+    """Return the last lines whose level or text contains ``wanted``, in any case.
+
+    The connections with which these pages watch values are shown only in a search.
+    """
     found = [(n, at, level, text) for n, at, level, text in lines if wanted.casefold() in f"{level} {text}".casefold()]
+    if not wanted:
+        found = [(n, at, level, text) for n, at, level, text in found if not _OWN_CONNECTION.match(text)]
     rows: list[Values] = [
         {"number": n, "at": clock_of(at), "level": level, "text": localized(text)}
         for n, at, level, text in found[-LOG_ROWS:]

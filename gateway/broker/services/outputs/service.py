@@ -239,10 +239,11 @@ class Outputs(Supervisor[OutputRow, _Output]):
     def status(self) -> list[OutputStatus]:
         return [self._status_of(row) for row in self.settings.output]
 
-    def _outage_start(self, row: OutputRow, failing_since: int, now: int) -> int:
+    def _outage_start(self, row: OutputRow, state: str, failing_since: int, now: int) -> int:
         """An outage that has outlasted a restart of the gateway is as old as the oldest message that waits."""
         repair = self._repairs.get(row.name)
-        if repair is None or not repair.record.is_failing or row.name in self._stored_at:
+        was_failing = state != STARTING and not row.paused and repair is not None and repair.record.is_failing
+        if not was_failing or row.name in self._stored_at:
             return failing_since
         session = self.context.turn.router.session(row.client_id, now)
         return failing_since if session is None else min(failing_since, now - session["oldest_ms"])
@@ -265,7 +266,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
             "session": row.client_id,
             **writing,
             "pid": None if child is None else child.process.pid,
-            "down_since": None if is_up else self.utc_of(self._outage_start(row, since, now)),
+            "down_since": None if is_up else self.utc_of(self._outage_start(row, writing["state"], since, now)),
             "down_s": 0 if is_up else (now - since) // 1000,
             "dead_letters": self.context.turn.router.port(DeadLetterPort).count(row.client_id),
             "stored_at": self.utc_of(self._stored_at[row.name]) if row.name in self._stored_at else None,

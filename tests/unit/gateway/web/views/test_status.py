@@ -186,3 +186,10 @@ def test_only_a_pair_has_a_line_about_it() -> None:
     assert status.diagnostics(given, RecentFigures())["pair"] == ""
     given["status"]["pair"] = pair_status()
     assert status.diagnostics(given, RecentFigures())["pair"] == "protected; box a (line-a) is active"
+
+
+def test_the_log_shows_the_connections_of_the_pages_only_in_a_search() -> None:
+    texts = ["connected client 'press' from 10.0.0.7", "connected client 'forebay-browser-0a' from management API"]
+    lines = [(number, 0, "info", text) for number, text in enumerate(texts, 1)]
+    assert [row["text"] for row in status.log(lines)["lines"]] == texts[:1]
+    assert len(status.log(lines, "connected")["lines"]) == 2
