@@ -12,9 +12,9 @@ from typing import Any, Final
 import tomlkit
 
 from gateway.appliance.backups import named_paths
-from gateway.broker.store.admin.backup import HISTORY_PREFIX, BackupError, Manifest, chunks, opened
-from gateway.broker.store.admin.restore import Relocation
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access.backup import HISTORY_PREFIX, BackupError, Manifest, chunks, opened
+from gateway.broker_access.restore import Relocation
 from gateway.common.changes import records
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
 from gateway.common.util import typed_toml

@@ -32,9 +32,9 @@ def _masked(text: str) -> str:
 
 def _failure_of(error: Exception) -> Failure | None:
     from gateway.appliance.service_install import ServiceError
-    from gateway.broker.store.admin.backup import BackupError, VersionError
     from gateway.broker.store.admin.queue_reader import QueueError
     from gateway.broker.store.db.connection import StoreError
+    from gateway.broker_access.backup import BackupError, VersionError
     from gateway.common.auth.ca import CertificateError, SubjectError
     from gateway.common.auth.passwords import AuthError, UserError
     from gateway.common.auth.policy import AccessError

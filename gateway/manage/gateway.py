@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple, final
 
-from gateway.broker.net import control_client as control
+from gateway.broker_access import control_client as control
 from gateway.common.auth.tokens import ADMIN, ROLES
 from gateway.common.control import commands
 from gateway.common.control.declaration import Arguments, Command, Result

@@ -19,7 +19,7 @@ from starlette.responses import Response
 
 from gateway.appliance.provisioning import setup_code
 from gateway.broker.net.binding import is_loopback
-from gateway.broker.net.login_lockout import FAILURES_S, BusyError, LoginLockout
+from gateway.broker_access.login_lockout import FAILURES_S, BusyError, LoginLockout
 from gateway.common.auth import policy
 from gateway.common.auth.passwords import AuthError, Passwords
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER

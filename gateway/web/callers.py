@@ -4,7 +4,7 @@ from typing import Final, final
 
 from starlette.requests import Request
 
-from gateway.broker.net.login_lockout import BusyError
+from gateway.broker_access.login_lockout import BusyError
 from gateway.common.auth.tokens import LOGIN, OPERATOR, READ_ONLY, Tokens
 from gateway.common.installation import audit_log
 from gateway.common.messages import parts_of

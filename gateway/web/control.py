@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict, final
 
-from gateway.broker.net.control_client import refusal
 from gateway.broker.net.control_path import ShortPath, elsewhere
+from gateway.broker_access.control_client import refusal
 from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NoBrokerError as NoBrokerError
 from gateway.common.errors import RefusedError as RefusedError

@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from gateway.broker.net.control_path import NOT_STARTED
-from gateway.broker.net.login_lockout import BusyError
+from gateway.broker_access.login_lockout import BusyError
 from gateway.common.errors import NotStartedError
 from gateway.common.status.broker import Report
 from gateway.common.status.health import Health as Verdict

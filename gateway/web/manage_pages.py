@@ -6,7 +6,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.net.login_lockout import BusyError
+from gateway.broker_access.login_lockout import BusyError
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Download, Operation
 from gateway.manage.operations import backups, certificates, login, machine, queues, support, updates

@@ -5,7 +5,7 @@ from typing import final
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
-from gateway.broker.net.login_lockout import BusyError
+from gateway.broker_access.login_lockout import BusyError
 from gateway.common.auth.tokens import READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation

@@ -10,7 +10,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.net.login_lockout import BusyError
+from gateway.broker_access.login_lockout import BusyError
 from gateway.common.auth.policy import ADMIN
 from gateway.common.base.destinations import OUTPUT, DestinationId, destination_of
 from gateway.common.control import commands

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.ca import Authority
 from gateway.common.errors import RefusedError
 from gateway.common.system.clock import read_clocks

@@ -7,8 +7,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.net.control_client import ask
-from gateway.broker.net.history_flush import flush
+from gateway.broker_access.control_client import ask
+from gateway.broker_access.history_flush import flush
 from tests.bench import builds, paired
 from tests.bench.plant.load import Shape
 from tests.bench.plant.rows import Row, connected, usage

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.services.nodes.facts import NodeFacts
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import OPERATOR

@@ -17,7 +17,7 @@ from typing import Final, final
 import pytest
 import trustme
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.process.harness import Broker, Mosquitto, Server
 from tests.support.process.waiting import wait_for
 from tests.system.flow import Sink, Source

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.login_lockout import FAILURES_MAX
+from gateway.broker_access.login_lockout import FAILURES_MAX
 from tests.image.laptop import Laptop, boot, fingerprint_on
 from tests.image.machine import BOOT_S, Machine
 from tests.support.peers.rsyslog import NAME, LogServer, wait_for_text

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.diagnostics import collect
 from gateway.broker.server.snapshot import Ask
+from gateway.broker_access.control_client import ask
 from gateway.common.base.uplink_config import OUT, Rule, Uplink
 from gateway.common.problems.findings import ALWAYS, AWAY_TOO_LONG, COLLECTOR_AWAY, GATEWAY_KILLED
 from gateway.common.settings.table import SettingsOrigins, load

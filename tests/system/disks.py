@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.core.delivery_wait import PATIENCE_S, until_settled
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

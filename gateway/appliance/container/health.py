@@ -3,7 +3,7 @@
 import sys
 
 from gateway.appliance.container import paths
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 

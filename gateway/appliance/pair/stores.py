@@ -90,7 +90,7 @@ def deliver(config: Path, folder: Path, since_ms: int) -> int:
 
 def _ask(control_socket: Path, request: Call[Result]) -> Result:
     """Wait for a broker that is starting or busy."""
-    from gateway.broker.net.control_client import ask
+    from gateway.broker_access.control_client import ask
 
     deadline = time.monotonic() + BROKER_WAIT_S
     while time.monotonic() < deadline:

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from gateway.appliance.provisioning import setup_code
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.net.login_lockout import FAILURES_S, LoginLockout
+from gateway.broker_access.login_lockout import FAILURES_S, LoginLockout
 from gateway.common.auth.passwords import AuthError, Passwords
 from gateway.common.auth.policy import ADMIN, Access, AccessError
 from gateway.common.errors import RefusedError

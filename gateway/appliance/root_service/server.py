@@ -19,8 +19,8 @@ from gateway.appliance.root_service.call import Call, System
 from gateway.appliance.updates.choice import updater_for
 from gateway.appliance.updates.update_sources import is_web
 from gateway.appliance.updates.updater import Source, UpdateError, Updater
-from gateway.broker.store.admin.backup import BackupError
 from gateway.broker.store.db.connection import StoreError
+from gateway.broker_access.backup import BackupError
 from gateway.common.installation.privileged import REQUEST_BYTES_MAX, PrivilegedError, UnavailableError
 from gateway.common.settings.table import SettingsError
 

@@ -13,9 +13,9 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.net.control_client import open_tunnel
 from gateway.broker.net.control_path import elsewhere
 from gateway.broker.net.small_client import ClientError, SmallClient
+from gateway.broker_access.control_client import open_tunnel
 from gateway.common.auth.policy import HEALTH_ID, HEALTH_TOPIC
 from gateway.common.errors import NotStartedError, RefusedError
 from gateway.mqtt.packets import V5, Connect, Disconnect, Properties, Publish

@@ -6,7 +6,7 @@ from typing import Final
 
 import typer
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.policy import Access
 from gateway.common.control import commands
 from gateway.common.settings.table import TABLE, Settings, SettingsOrigins, load

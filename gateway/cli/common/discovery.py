@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.net import control_client as control
 from gateway.broker.server import announcement
+from gateway.broker_access import control_client as control
 from gateway.cli.common.terminal import print_error, print_note
 from gateway.common.control import commands
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.broker.net import control_client as control
+from gateway.broker_access import control_client as control
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.entry import PREFIX

@@ -5,7 +5,7 @@ from typing import Annotated, final
 
 import typer
 
-from gateway.broker.services.nodes.metric_names import Names
+from gateway.broker_access.metric_names import Names
 from gateway.cli.common.command import with_options
 from gateway.cli.common.mqtt_options import BrokerOptions, run_client
 from gateway.cli.common.options import UsageError

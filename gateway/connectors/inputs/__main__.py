@@ -12,8 +12,8 @@ import signal
 import sys
 from collections.abc import Coroutine
 
-from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.services.inputs.job import Job, SharedJob
+from gateway.broker_access.control_stream import BrokerLostError
 from gateway.common.system.child_process import yield_to_broker
 from gateway.common.system.process import collect_rarely, leave
 from gateway.common.system.process_load import measure_loop

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX
-from gateway.broker.net.control_stream import BrokerLostError, ControlStream, open_mqtt
 from gateway.broker.net.small_client import ClientError, SmallClient
+from gateway.broker_access.control_stream import BrokerLostError, ControlStream, open_mqtt
 from gateway.common.control import commands
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import Progress

@@ -11,8 +11,8 @@ from types import ModuleType
 from typing import Any, Final, final
 
 from gateway.broker.net.control import ControlProtocol, ControlServer
-from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.services.inputs.job import socket_of
+from gateway.broker_access.control_stream import BrokerLostError
 from gateway.common.base.backoff import backoff
 from gateway.common.messages import Message
 from gateway.common.settings.groups.input import InputRow

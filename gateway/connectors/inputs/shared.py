@@ -15,9 +15,9 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
-from gateway.broker.net.control_stream import BrokerLostError, ControlStream
 from gateway.broker.services.inputs.job import SharedJob, StartOrder, StopOrder
 from gateway.broker.services.inputs.step_marker import StepMarker
+from gateway.broker_access.control_stream import BrokerLostError, ControlStream
 from gateway.common.base.backoff import backoff
 from gateway.common.control import commands
 from gateway.common.settings.groups.input import INPUTS_MAX

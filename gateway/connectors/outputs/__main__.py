@@ -13,9 +13,9 @@ import sys
 import traceback
 from pathlib import Path
 
-from gateway.broker.net.control_stream import BrokerLostError
 from gateway.broker.net.small_client import ClientError
 from gateway.broker.services.outputs.job import Job
+from gateway.broker_access.control_stream import BrokerLostError
 from gateway.common.system.child_process import yield_to_broker
 from gateway.common.system.process import collect_rarely, loop_factory, reuse_memory
 from gateway.connectors.outputs.database import UnavailableError

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.broker.net.control_stream import ControlStream
+from gateway.broker_access.control_stream import ControlStream
 from gateway.common.control import commands
 from gateway.common.control.results import OutputFacts
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep, unpack

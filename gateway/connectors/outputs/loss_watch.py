@@ -18,7 +18,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Final, Unpack, final
 
-from gateway.broker.net.control_stream import ControlStream
+from gateway.broker_access.control_stream import ControlStream
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.control import commands
 from gateway.common.control.results import Expectation

@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.net.control_stream import ControlStream, open_mqtt
 from gateway.broker.net.small_client import SmallClient
+from gateway.broker_access.control_stream import ControlStream, open_mqtt
 from gateway.common.base.limits import NEVER
 from gateway.common.control import commands
 from gateway.common.settings.gateway_name import name_in_rows

@@ -8,10 +8,10 @@ from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.core.model.unnamed import bare_topic, unnamed_of
 from gateway.broker.features.conversion.rules_in_force import Place, Rules, place_of
 from gateway.broker.history.logged_births import LoggedBirths
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.store.admin.log_reader import open_log
 from gateway.broker.store.admin.queue_reader import Waiting, queue_users
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.limits import Limits
 from gateway.common.base.line_marks import mark_for

@@ -7,11 +7,11 @@ from typing import Final, NamedTuple
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.revisions import Correction
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.machines import sources
-from gateway.broker.net import history_flush
 from gateway.broker.services.series.stored_values import StoredValues
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.source_tags import is_of_source
 from gateway.common.status.resend import Difference
 from gateway.manage.gateway import Gateway

@@ -9,9 +9,9 @@ from typing import Final
 
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.revisions.revisions import NOBODY
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.records import Record, Records
 from gateway.broker.machines.sources import ANY, of_topic, topics_text
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import ALL_PARTS, SPARKPLUG
 from gateway.common.base.topics import overlap, without_share

@@ -6,10 +6,10 @@ from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import Place, place_of
 from gateway.broker.history import reader
-from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import socket_of
 from gateway.broker.store.admin.queue_reader import QueueError, newest
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access import control_client as control
 from gateway.common.base.carried_decisions import ends_in, hints_in
 from gateway.common.base.series_ends import FIRST_ROWS
 from gateway.common.control import commands

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, final
 
-from gateway.broker.net.control_client import open_tunnel, unreachable
 from gateway.broker.net.small_client import FAILURE, ClientError, SmallClient, describe
-from gateway.broker.services.nodes.metric_names import Names
+from gateway.broker_access.control_client import open_tunnel, unreachable
+from gateway.broker_access.metric_names import Names
 from gateway.common.base.carried_decisions import WANTS_HINTS
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.stamp import REQUEST

@@ -3,7 +3,7 @@
 from typing import Final
 
 from gateway.broker.core.model.unnamed import Unnamed
-from gateway.broker.services.nodes.metric_names import Names
+from gateway.broker_access.metric_names import Names
 from sparkplug._codec.json_values import label, plain, value_text
 from sparkplug.model import PayloadError
 from sparkplug.topic import node_topic

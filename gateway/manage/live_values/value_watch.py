@@ -4,9 +4,9 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.machines.sources import common
-from gateway.broker.net import history_flush
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.acl import covers
 from gateway.common.base.carried_decisions import hints_in
 from gateway.common.base.topics import matches

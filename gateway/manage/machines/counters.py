@@ -9,11 +9,11 @@ from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import place_of
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.net import history_flush
 from gateway.broker.services.series.last_rows import REACH_MS, data_topic
 from gateway.broker.services.series.stored_values import StoredValues
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.source_tags import SPARKPLUG, is_of_source
 from gateway.common.settings.groups.source_parts import FORMER, Part, rebased
 from gateway.common.settings.groups.source_tags import SourceTag, tag_set_of

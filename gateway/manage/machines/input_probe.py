@@ -10,8 +10,8 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.broker.net import control_client as control
 from gateway.broker.services.inputs.job import COMMAND, Job, missing_library, socket_of
+from gateway.broker_access import control_client as control
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.groups.input import InputRow

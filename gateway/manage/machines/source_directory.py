@@ -13,7 +13,6 @@ from gateway.broker.machines.known_sources import KnownClient, KnownSource, is_n
 from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of, of_node
-from gateway.broker.machines.subjects import client_names, subjects_of
 from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
@@ -48,6 +47,7 @@ from gateway.common.status.sources import (
 )
 from gateway.common.util.filter_index import FilterIndex
 from gateway.manage.machines.former_names import by_former_name
+from gateway.manage.wording.subjects import client_names, subjects_of
 
 _NAMED_MAX: Final = 20
 QUIET_MS: Final = 300_000  # for a source without a permitted silence of its own

@@ -8,9 +8,9 @@ from collections.abc import Collection
 
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.revisions import NOBODY, Revisions
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
-from gateway.broker.net import history_flush
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.base.source_tags import head_of, is_of_source

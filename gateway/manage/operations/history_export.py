@@ -14,11 +14,11 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf
 from gateway.broker.history.index import NUMBER_MAX
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.net import history_flush
 from gateway.broker.store.admin.queue_reader import QueueError, Waiting
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.topics import check_filter

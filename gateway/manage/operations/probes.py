@@ -4,7 +4,7 @@ the probe's faults.
 
 from typing import Any, Final
 
-from gateway.broker.net.control_client import ControlConnection
+from gateway.broker_access.control_client import ControlConnection
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result

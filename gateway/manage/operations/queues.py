@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Annotated, Final
 
-from gateway.broker.net import history_flush
 from gateway.broker.store.admin.queue_reader import Waiting, waiting
+from gateway.broker_access import history_flush
 from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.destinations import sender_of_queue
 from gateway.common.control import commands

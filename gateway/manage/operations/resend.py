@@ -137,7 +137,7 @@ def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
 
 def _is_given_up(gateway: Gateway, filter: str) -> bool:
     """Tell whether a filter has lost its table, as by the undo of a replacement."""
-    from gateway.broker.history.revisions.stored import stored_revisions  # it loads the store
+    from gateway.broker_access.stored_revisions import stored_revisions  # it loads the store
 
     return bool(stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).given_up([filter]))
 

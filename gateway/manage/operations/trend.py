@@ -4,8 +4,8 @@ import dataclasses
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from gateway.broker.history.revisions.stored import stored_revisions
 from gateway.broker.report.summary import summarize
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import series_filter

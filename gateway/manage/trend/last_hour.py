@@ -5,8 +5,8 @@ from typing import Final, TypedDict
 
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.revisions.stored import stored_revisions
-from gateway.broker.net import history_flush
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway

@@ -10,8 +10,8 @@ from typing import Final, final
 
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.revisions.stored import stored_revisions
-from gateway.broker.net import history_flush
+from gateway.broker_access import history_flush
+from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.status.history import CAUSES
 from gateway.common.util.safe_csv import TimeText, csv_line
 from gateway.common.util.times import utc_ms

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable
 
-from gateway.broker.machines.subjects import subjects_of
 from gateway.common.base.destinations import OUTPUT, DestinationId
 from gateway.common.problems.lines import Line, Machine, lines_of
 from gateway.common.problems.states import PAUSED
 from gateway.common.status.broker import Status
 from gateway.common.status.health import Reason
 from gateway.common.status.sources import SourceSummary, title_of
+from gateway.manage.wording.subjects import subjects_of
 
 
 def problem_lines(

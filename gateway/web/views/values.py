@@ -5,7 +5,7 @@ import binascii
 import json
 from typing import Any, Final, TypedDict, final
 
-from gateway.broker.services.nodes.metric_names import Names
+from gateway.broker_access.metric_names import Names
 from gateway.common.status.sparkplug import NodeMessages
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of

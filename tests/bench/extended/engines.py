@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.bench.extended.applications import APPLICATIONS, GROUP, PAYLOAD_BYTES, WINDOW
 from tests.bench.measuring import Bench, Figures
 from tests.bench.workloads import FOREBAY

@@ -8,7 +8,7 @@ import json
 import time
 from typing import Final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.mqtt.encode import encode_publish
 from tests.bench.measuring import Bench, Figures, cores, pinned
 from tests.bench.workloads import FOREBAY

@@ -8,7 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.system.boards import board
 from gateway.manage.commission import sizing

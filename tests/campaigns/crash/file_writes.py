@@ -28,12 +28,13 @@ from gateway.broker.report.witness import Witness, read_witness, write_witness
 from gateway.broker.server import listener_trial
 from gateway.broker.services.alarms import service as alarms
 from gateway.broker.services.engine.factory import identity
-from gateway.broker.store.admin import backup, stale
-from gateway.broker.store.admin.restore import Confinement, restore
+from gateway.broker.store.admin import stale
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.damage.quarantine import quarantine
 from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER
 from gateway.broker.store.salvage import rebuild
+from gateway.broker_access import backup
+from gateway.broker_access.restore import Confinement, restore
 from gateway.common.auth.ca import Authority
 from gateway.common.auth.passwords import Passwords, generate
 from gateway.common.auth.policy import Access

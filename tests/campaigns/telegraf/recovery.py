@@ -4,7 +4,7 @@ import contextlib
 import json
 from collections import Counter
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.util.times import utc_ms
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import tomlkit
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.store.admin.queue_reader import waiting
+from gateway.broker_access.control_client import ask
 from tests.property.uplinks.network import Route
 from tests.property.uplinks.scenario import COMMAND_EXPIRY_S, OFFLINE_AFTER_S
 from tests.support.process.harness import Broker, Mosquitto, Server

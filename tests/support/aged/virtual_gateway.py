@@ -9,8 +9,8 @@ import sys
 import time
 from unittest import mock
 
-from gateway.broker.net import control_client
 from gateway.broker.server.broker import Broker
+from gateway.broker_access import control_client
 from gateway.cli.main import main
 from gateway.common.settings.table import SettingsOrigins, load
 from gateway.common.system.sd_daemon import Systemd

@@ -13,7 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 from gateway.broker.history import keeper
-from gateway.broker.net import admission, control_client
+from gateway.broker.net import admission
 from gateway.broker.server import broker, certificate_watch, status
 from gateway.broker.services import tie_snapshots
 from gateway.broker.services.alarms import channels, survey
@@ -24,6 +24,7 @@ from gateway.broker.services.resend import history_source, rescue
 from gateway.broker.services.series import service as series_service
 from gateway.broker.services.uplink import connect, saved_state
 from gateway.broker.store.sqlite import Store
+from gateway.broker_access import control_client
 from gateway.common.system import clock, process
 from gateway.common.system.flash_wear import Wear
 

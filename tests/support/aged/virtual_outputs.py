@@ -9,11 +9,11 @@ import socket
 from contextvars import ContextVar
 from unittest import mock
 
-from gateway.broker.net.control_client import connect_socket
-from gateway.broker.net.control_stream import BrokerLostError, ControlStream
 from gateway.broker.net.small_client import ClientError, SmallClient
 from gateway.broker.services import supervisor
 from gateway.broker.services.outputs import service
+from gateway.broker_access.control_client import connect_socket
+from gateway.broker_access.control_stream import BrokerLostError, ControlStream
 from gateway.connectors.outputs import database_types, runner
 
 _NEVER_MS = 1 << 60

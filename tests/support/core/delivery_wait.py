@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import Packet
 from tests.support.process.harness import Broker

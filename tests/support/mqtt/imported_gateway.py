@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from typing import Final, final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import NoBrokerError
 from tests.support.process.harness import Server, beside_env
 from tests.support.process.waiting import wait_for

@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import sys
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Result
 from tests.support.process.harness import Broker, beside_env

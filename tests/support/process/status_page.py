@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, final
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.process.harness import Broker, free_port
 from tests.support.process.waiting import wait_for
 

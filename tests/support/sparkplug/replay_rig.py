@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.support.process.harness import Broker
 

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import NoBrokerError
 from tests.campaigns.drill.plant.clock import HOUR_MS, Clock
 from tests.campaigns.drill.plant.launcher import GatewayProcess

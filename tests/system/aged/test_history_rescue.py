@@ -7,8 +7,8 @@ import pytest
 
 from gateway.broker.server import broker
 from gateway.broker.services.mapping.clock_wait import ClockWait
-from gateway.broker.store.admin.backup import take
-from gateway.broker.store.admin.restore import restore
+from gateway.broker_access.backup import take
+from gateway.broker_access.restore import restore
 from sparkplug.sparkplug_b_pb2 import Payload
 from tests.support.aged import life
 from tests.support.aged.fixtures import only_new

@@ -3,7 +3,7 @@
 import shutil
 import time
 
-from gateway.broker.store.admin.restore import restore
+from gateway.broker_access.restore import restore
 from tests.support.aged.virtual_gateway import VirtualGateway
 
 

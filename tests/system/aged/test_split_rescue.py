@@ -13,7 +13,7 @@ import pytest
 from gateway.appliance.pair import stores
 from gateway.appliance.pair.stores import RescueError
 from gateway.broker.services.mapping.clock_wait import ClockWait
-from gateway.broker.store.admin.restore import restore
+from gateway.broker_access.restore import restore
 from gateway.common.installation import pair
 from gateway.common.settings.gateway_name import RANDOM_NAME_FILE
 from sparkplug.sparkplug_b_pb2 import Payload

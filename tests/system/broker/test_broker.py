@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.errors import RefusedError
 from tests.campaigns.crash.shimlog import build_shim, shim_env

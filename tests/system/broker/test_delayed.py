@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker

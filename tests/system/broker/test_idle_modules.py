@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.process.harness import Broker, running_first
 
 COMMAND_LINE = ("typer", "click", "rich", "pydantic", "gateway.cli")

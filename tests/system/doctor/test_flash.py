@@ -17,7 +17,7 @@ from typing import Any, final
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.system.boards import board
 from gateway.manage.commission.sizing import Load, size
 from tests.support.mqtt import wire_format as mqtt

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.snapshot import Ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.manage.doctor.report import report
 from tests.support.mqtt.wire import Wire

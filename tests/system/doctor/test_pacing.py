@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.services.alarms import faults
+from gateway.broker_access.control_client import ask
 from gateway.common.system.commit_pacer import KEY_ALLOWANCE
 from gateway.manage.doctor import pacing
 from tests.support.mqtt import wire_format as mqtt

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.snapshot import Ask
+from gateway.broker_access.control_client import ask
 from gateway.manage.doctor.report import report
 from tests.support.peers.required import require
 from tests.support.process.harness import Broker

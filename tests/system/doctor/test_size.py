@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES
+from gateway.broker_access.control_client import ask
 from gateway.manage.commission.sizing import (
     DICTIONARY,
     FRAME,

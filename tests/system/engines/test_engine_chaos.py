@@ -16,7 +16,7 @@ from typing import Final, Self, final
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.engines import nats_binary, nats_cluster, nats_settings

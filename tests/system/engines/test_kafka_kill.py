@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.services.engine.kafka.engine import CHUNK
+from gateway.broker_access.control_client import ask
 from tests.support.peers.kafka import Kafka, missing, shared
 from tests.support.process.harness import Broker
 from tests.support.process.waiting import wait_for

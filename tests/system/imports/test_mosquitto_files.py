@@ -17,7 +17,7 @@ import paho.mqtt.client as paho
 import pytest
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.ca import Authority
 from gateway.common.system.clock import read_clocks
 from tests.support.mqtt.imported_gateway import WAIT_S, ImportedGateway, run

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import time
 
-from gateway.broker.net.control_client import open_tunnel
+from gateway.broker_access.control_client import open_tunnel
 from gateway.common.util.times import utc_ms
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import openpyxl
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.settings.groups.output import with_shape

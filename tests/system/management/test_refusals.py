@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from tests.support.mqtt.wire import Wire

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.cli.main import app
 from gateway.common.auth.passwords import Passwords
 from gateway.common.errors import RefusedError

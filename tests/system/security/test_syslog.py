@@ -11,7 +11,7 @@ from gateway.appliance import syslog
 from gateway.appliance.provisioning.console import Actions, answer
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.net.login_lockout import FAILURES_MAX
+from gateway.broker_access.login_lockout import FAILURES_MAX
 from gateway.common.auth.passwords import Passwords, generate
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log, syslog_sender

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.process.harness import REPO, Broker, gateway_root
 
 SYSTEM_TESTS = Path(__file__).parents[1]

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.process.harness import Broker
 
 CLIENT = "forebay-republish-Out-edge"

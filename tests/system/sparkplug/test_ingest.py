@@ -22,8 +22,8 @@ from paho.mqtt.enums import CallbackAPIVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.services.nodes.observer import KEY
+from gateway.broker_access.control_client import ask
 from sparkplug.scan import Scan
 from tests.support.process.harness import Broker
 from tests.support.process.waiting import wait_for

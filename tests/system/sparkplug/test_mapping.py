@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from gateway.broker.net.control_client import open_tunnel
+from gateway.broker_access.control_client import open_tunnel
 from gateway.client import Client, Subscription
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.system.clock import ntp_synchronised

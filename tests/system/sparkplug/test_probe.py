@@ -16,7 +16,7 @@ from typing import Any, final
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.manage.commission.profiles import Profile, read
 from tests.support.peers.required import require
 from tests.support.process.harness import Broker

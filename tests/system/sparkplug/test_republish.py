@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.client import Client, Delivery, Subscription
 from sparkplug.check.checker import Checker
 from sparkplug.check.verdicts import Outcome

@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.campaigns.drill.outage.drill import Collecting
 from tests.campaigns.drill.outage.record import digest, first, read
 from tests.support.peers.required import require

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.store import commits, maintenance, reader, startup
-from gateway.broker.store.admin.backup import BackupError, take
 from gateway.broker.store.admin.queue_reader import QueueError, waiting
 from gateway.broker.store.db.connection import StoreError
 from gateway.broker.store.db.damage import read_errors
 from gateway.broker.store.read_only import ReadOnlyStore
+from gateway.broker_access.backup import BackupError, take
 from gateway.common.base.store_batch import Batch
 from tests.support.process.waiting import wait_for
 from tests.unit.gateway.broker.store.opened import Opened

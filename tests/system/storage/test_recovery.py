@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.snapshot import Ask
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import RefusedError
 from gateway.common.installation.facts import PATH
 from gateway.manage.doctor.report import report

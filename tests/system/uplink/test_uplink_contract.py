@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.store.admin.queue_reader import waiting
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.engines import NatsServer, nats_binary

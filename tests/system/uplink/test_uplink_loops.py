@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import NoBrokerError
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker, free_port

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import NoBrokerError
 from tests.campaigns.drill.outage.node import Node, utc_ms
 from tests.campaigns.drill.outage.record import RECORD, first, read

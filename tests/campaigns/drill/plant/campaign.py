@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.broker.store.admin import backup
-from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access import backup
+from gateway.broker_access.restore import restore
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError
 from gateway.manage.operations.queues import requeue

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.store.admin import backup as store
 from gateway.broker.store.db.migrations import create
+from gateway.broker_access import backup as store
 from gateway.cli import backup as command
 from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote, UnauthorizedError

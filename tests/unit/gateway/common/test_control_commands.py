@@ -11,7 +11,7 @@ from gateway.common.control import commands
 from tests.support.process.harness import REPO
 
 USES = """\
-from gateway.broker.net.control_client import ControlConnection
+from gateway.broker_access.control_client import ControlConnection
 from gateway.common.control import commands
 broker: ControlConnection
 broker.ask(commands.session.call(client_id="press"))["queue_messages"] + 1

@@ -7,7 +7,7 @@ from unittest import mock
 import pytest
 
 from gateway.broker.history.reader import Reading
-from gateway.broker.history.revisions import stored
+from gateway.broker_access import stored_revisions as stored
 from gateway.common.base.acl import READ, Acl, Rule
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError

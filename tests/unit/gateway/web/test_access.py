@@ -11,7 +11,7 @@ import pytest
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.broker.net.login_lockout import FAILURES_MAX, FAILURES_S, BusyError
+from gateway.broker_access.login_lockout import FAILURES_MAX, FAILURES_S, BusyError
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import STORED_VIEWER
 from gateway.common.auth.policy import Access as AccessFile

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from gateway.broker.net.control import CommandError
-from gateway.broker.net.login_lockout import FAILURES_MAX
+from gateway.broker_access.login_lockout import FAILURES_MAX
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.web.api import BYTES_MAX
 from tests.support.process.asgi import Said, called

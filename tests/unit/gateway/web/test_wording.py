@@ -6,7 +6,7 @@ import json
 import pytest
 
 from gateway.broker.net.control import CommandError, _refusal
-from gateway.broker.net.control_client import refusal
+from gateway.broker_access.control_client import refusal
 from gateway.common.messages import invalid, message
 from gateway.common.settings.table import SettingsError, parsed
 from gateway.web.forms import wording

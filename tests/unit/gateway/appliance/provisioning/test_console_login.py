@@ -8,7 +8,7 @@ from gateway.appliance.provisioning.applying import apply
 from gateway.appliance.provisioning.console import Actions, answer
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.net.login_lockout import FAILURES_MAX, FAILURES_S
+from gateway.broker_access.login_lockout import FAILURES_MAX, FAILURES_S
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log
 

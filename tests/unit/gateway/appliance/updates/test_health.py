@@ -12,7 +12,7 @@ import pytest
 
 from gateway.appliance.updates.health import UnhealthyError, round_trip, wait_for_health
 from gateway.broker.net.control import elsewhere, listen
-from gateway.broker.net.control_client import ask
+from gateway.broker_access.control_client import ask
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker

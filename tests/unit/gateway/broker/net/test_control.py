@@ -19,7 +19,7 @@ from gateway.broker.net.control import (
     ShortPath,
     elsewhere,
 )
-from gateway.broker.net.control_client import ask as command_of
+from gateway.broker_access.control_client import ask as command_of
 from tests.support.process.waiting import until
 from tests.unit.gateway.broker.net.stepped_loop import Transport
 

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from gateway.broker.net.control import CommandError, ControlServer
-from gateway.broker.net.control_stream import BrokerLostError, ControlStream
+from gateway.broker_access.control_stream import BrokerLostError, ControlStream
 
 
 async def test_its_answer_is_not_taken_for_a_later_one_and_its_refusal_is_not_lost(tmp_path):

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.net.control_client import RefusedError, open_tunnel
 from gateway.broker.server import broker, safe_mode
 from gateway.broker.server.broker import CLOCK_READING_MS, DISK_CHECK_MS
+from gateway.broker_access.control_client import RefusedError, open_tunnel
 from gateway.common.system.sd_daemon import EXIT_RESTART, Systemd
 from gateway.mqtt.reasons import NOT_AUTHORIZED, SERVER_SHUTTING_DOWN
 from tests.support.aged.virtual_gateway import VirtualGateway

@@ -10,8 +10,8 @@ import pytest
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.control_api import Commands
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import RefusedError
 from gateway.common.settings.table import Settings
 from tests.support.core.ports import replace_ports

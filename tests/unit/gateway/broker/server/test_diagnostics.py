@@ -5,9 +5,9 @@ import sys
 from pathlib import Path
 from unittest.mock import Mock
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server import diagnostics
 from gateway.broker.server.diagnostics import gateway_of, topics_at_limit, value_samples
+from gateway.broker_access.control_client import ask
 from gateway.common.base.limits import NEVER
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.samples import STALE_MS, Sample, Samples

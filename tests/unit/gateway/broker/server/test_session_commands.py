@@ -5,7 +5,7 @@ import time
 import pytest
 
 from gateway.broker.net.control import CommandError
-from gateway.broker.net.control_client import RefusedError
+from gateway.broker_access.control_client import RefusedError
 from tests.support.aged.virtual_gateway import VirtualGateway
 
 SETTINGS = """

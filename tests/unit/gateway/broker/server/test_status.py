@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.server.status import SESSIONS_MAX, Reporter, compiled
+from gateway.broker_access.control_client import ask
 from gateway.common.errors import RefusedError
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from io import BytesIO
 from pathlib import Path
 
-from gateway.broker.store.admin.backup import Manifest, take
+from gateway.broker_access.backup import Manifest, take
 
 
 def quiet(done: int, total: int) -> None:

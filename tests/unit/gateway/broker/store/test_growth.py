@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.store import writer
-from gateway.broker.store.admin.online_copy import copy_database
 from gateway.broker.store.admin.queue_reader import waiting
 from gateway.broker.store.db.damage import quarantine
+from gateway.broker_access.online_copy import copy_database
 from gateway.common.base.store_batch import Batch
 from tests.support.process.waiting import wait_for
 from tests.system.disks import MIB

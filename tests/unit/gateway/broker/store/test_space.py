@@ -9,9 +9,9 @@ from unittest.mock import create_autospec
 import pytest
 
 from gateway.broker.store import space, startup
-from gateway.broker.store.admin.backup import take
 from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.space import NoRoomError, Room
+from gateway.broker_access.backup import take
 from gateway.manage.doctor.store import old_copies
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.pages import PAGE, overwrite, pages_of

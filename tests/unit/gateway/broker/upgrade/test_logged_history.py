@@ -10,12 +10,12 @@ import pytest
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.manifest import read_manifest
 from gateway.broker.history.opening import KEY_STAMP, KEY_STORE_ID
-from gateway.broker.store.admin.backup import take
 from gateway.broker.store.admin.history_files import FOLDER, KEY_LEGACY_COVERAGE, KEY_LEGACY_STAMP
-from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.totals import DAMAGE_FOUND, KEY_RUNNING
 from gateway.broker.upgrade.steps import bring_forward
+from gateway.broker_access.backup import take
+from gateway.broker_access.restore import restore
 from gateway.common.status.history import CRASH, DISK, QUOTA, RESET, WRITE
 from gateway.common.system.clock import KEY_WALL_MS
 from tests.support.history_files import T0

@@ -6,14 +6,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.store.admin.backup import take
-from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db import retained_log, write_batch
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER, min_reader_of
 from gateway.broker.store.db.totals import ROWS_SID, SET_COUNTER
 from gateway.broker.upgrade.steps import bring_forward
+from gateway.broker_access.backup import take
+from gateway.broker_access.restore import restore
 from gateway.common.system.clock import KEY_WALL_MS
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.pages import PAGE, overwrite, pages_of

@@ -10,8 +10,8 @@ from typing import Literal, Union, get_args, get_origin, get_type_hints, is_type
 
 import pytest
 
-from gateway.broker.net.control_client import ask
 from gateway.broker.services.nodes.facts import LossWindow, NodeFacts
+from gateway.broker_access.control_client import ask
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.common.status.broker import Report, Status
 from gateway.common.status.engine import ExternalEngine

@@ -5,7 +5,7 @@ import json
 from unittest.mock import AsyncMock, Mock, create_autospec
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX
-from gateway.broker.net.control_stream import ControlStream
+from gateway.broker_access.control_stream import ControlStream
 from gateway.connectors.inputs import broker_link
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import Sample

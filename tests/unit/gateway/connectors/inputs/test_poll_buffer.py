@@ -9,7 +9,7 @@ from unittest.mock import create_autospec
 import pytest
 
 from gateway.broker.net.control import ControlServer
-from gateway.broker.net.control_stream import ControlStream
+from gateway.broker_access.control_stream import ControlStream
 from gateway.common.settings.plc import poll_buffer as limits
 from gateway.connectors.inputs import broker_link, poll_buffer, runner
 from gateway.connectors.inputs.delivery import Traffic

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock, call
 import pytest
 
 from gateway.broker.net.control import ControlServer
-from gateway.broker.net.control_stream import BrokerLostError
+from gateway.broker_access.control_stream import BrokerLostError
 from gateway.connectors.inputs import runner
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import InputError, Sample

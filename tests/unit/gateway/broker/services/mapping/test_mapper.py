@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from gateway.broker.services.mapping.mapper import Mapper
 from gateway.broker.services.mapping.nodes import Metric, Node, Source
 from gateway.broker.services.mapping.steps import finish
-from gateway.broker.services.mapping.trial import try_sample
 from gateway.common.settings.groups.mapping import Mappings, mapping_of
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.connectors.inputs.broker_link import payload_of
 from gateway.connectors.inputs.model import Sample
+from gateway.manage.commission.mapping_trial import try_sample
 from gateway.values.model import BAD, GOOD
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._metrics.birth import Birth, as_data, as_offline

@@ -4,8 +4,8 @@ import zlib
 
 import pytest
 
-from gateway.broker.services.nodes.metric_names import Names
 from gateway.broker.services.nodes.rebirths import can_rebirth
+from gateway.broker_access.metric_names import Names
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode

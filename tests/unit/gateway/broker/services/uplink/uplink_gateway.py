@@ -13,7 +13,6 @@ from gateway.broker.features.builtin import FEATURES
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.uplink.connect import DialError
-from gateway.broker.services.uplink.connection_test import trial
 from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.broker.services.uplink.saved_state import FILE, SavedState
 from gateway.broker.services.uplink.site import Site
@@ -21,6 +20,7 @@ from gateway.broker.services.uplink.supervisor import Supervisor
 from gateway.common.base.limits import Limits
 from gateway.common.settings.groups.uplink import parsed
 from gateway.common.util.log import Log
+from gateway.manage.commission.uplink_trial import trial
 from tests.support.uplink.mock_remote import FakeRemote
 
 WAIT_S = 60

@@ -13,9 +13,7 @@ import pytest
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.record_format import pack_message
 from gateway.broker.store import startup
-from gateway.broker.store.admin.backup import take
 from gateway.broker.store.admin.queue_reader import waiting
-from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db import journal
 from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.broker.store.db.damage.read_errors import ReadError
@@ -31,6 +29,8 @@ from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.broker.store.stats import WriteMeter
+from gateway.broker_access.backup import take
+from gateway.broker_access.restore import restore
 from gateway.common.base.store_batch import FROM_BACKUP, Batch, Snapshot
 from tests.support.core.memory import DictStore
 from tests.support.process.waiting import wait_for

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.core.model.record_format import SessionState, pack_state
-from gateway.broker.store.admin.backup import take
 from gateway.broker.store.admin.queue_reader import waiting
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.db.totals import KEY_STAMP
 from gateway.broker.store.salvage.write_ahead_log import has_good_header, recovery_of
+from gateway.broker_access.backup import take
 from gateway.common.base.store_batch import Batch
 from gateway.common.system.clock import KEY_WALL_MS
 from tests.unit.gateway.broker.store.opened import Opened

@@ -10,11 +10,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.store.admin.backup import BackupError, VersionError, check, take
 from gateway.broker.store.admin.report_reader import read_rows
-from gateway.broker.store.admin.restore import restore
 from gateway.broker.store.db.connection import DATABASE, beside, file_bytes
 from gateway.broker.store.db.migrations import KEY_MIN_READER, SCHEMA
+from gateway.broker_access.backup import BackupError, VersionError, check, take
+from gateway.broker_access.restore import restore
 from gateway.common.base.store_batch import FROM_BACKUP
 from tests.unit.gateway.broker.store.backups import quiet, taken, with_manifest, with_meta
 from tests.unit.gateway.broker.store.pages import PAGE, overwrite, pages_of

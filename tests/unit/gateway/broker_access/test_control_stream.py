@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.net.control_stream import BrokerLostError, ControlStream
+from gateway.broker_access.control_stream import BrokerLostError, ControlStream
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,13 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.store.admin.backup import (
+from gateway.broker.store.admin.history_files import FOLDER, RESTORED, adopt_restored
+from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside, is_damage
+from gateway.broker.store.db.damage.read_errors import READ_CODES, ReadError
+from gateway.broker.store.db.lock import DirectoryLock
+from gateway.broker.store.salvage.rebuild import set_aside_damaged_log, undo_patches
+from gateway.broker.store.space import Room
+from gateway.broker_access.backup import (
     HISTORY_PREFIX,
     Archive,
     BackupError,
@@ -24,12 +30,6 @@ from gateway.broker.store.admin.backup import (
     removed,
     verify,
 )
-from gateway.broker.store.admin.history_files import FOLDER, RESTORED, adopt_restored
-from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside, is_damage
-from gateway.broker.store.db.damage.read_errors import READ_CODES, ReadError
-from gateway.broker.store.db.lock import DirectoryLock
-from gateway.broker.store.salvage.rebuild import set_aside_damaged_log, undo_patches
-from gateway.broker.store.space import Room
 from gateway.common.util.files import PRIVATE, copy_owner, make_folder, sync_folder
 
 

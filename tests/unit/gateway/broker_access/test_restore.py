@@ -12,13 +12,13 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.store.admin import backup
-from gateway.broker.store.admin.backup import BackupError, VersionError, take
 from gateway.broker.store.admin.history_files import FOLDER, MANIFEST, RESTORED
-from gateway.broker.store.admin.restore import Confinement, restore
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.db.lock import DirectoryLock
 from gateway.broker.store.db.migrations import KEY_SCHEMA, SCHEMA
+from gateway.broker_access import backup
+from gateway.broker_access.backup import BackupError, VersionError, take
+from gateway.broker_access.restore import Confinement, restore
 from tests.support.history_files import T0, write_history
 from tests.unit.gateway.broker.store.backups import quiet, taken, with_meta
 from tests.unit.gateway.broker.store.opened import Opened

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.net.control_client import ask, refusal
 from gateway.broker.net.control_path import NOT_STARTED, NOT_STARTED_CODE, ShortPath
+from gateway.broker_access.control_client import ask, refusal
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.common.messages import message
 

@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import IO, Final, Literal, NamedTuple, cast, final
 
 from gateway.broker.store.admin import history_files
-from gateway.broker.store.admin.online_copy import Progress, copy_database
 from gateway.broker.store.db.connection import DATABASE, beside, connect_read_only, file_bytes, one_line
 from gateway.broker.store.db.damage.read_errors import reading, retrying
 from gateway.broker.store.db.journal import JournalContent, Position, apply_replay, read_position
 from gateway.broker.store.db.migrations import SCHEMA, versions
 from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.broker.store.space import NoRoomError, Room
+from gateway.broker_access.online_copy import Progress, copy_database
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status.appliance import HostTables
 from gateway.common.util.files import lock_now, rename_durably

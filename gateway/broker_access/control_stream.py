@@ -7,8 +7,8 @@ import json
 from pathlib import Path
 from typing import Any, final
 
-from gateway.broker.net.control_client import connect_socket, open_tunnel
 from gateway.broker.net.small_client import SmallClient
+from gateway.broker_access.control_client import connect_socket, open_tunnel
 from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NotStartedError, RefusedError
 

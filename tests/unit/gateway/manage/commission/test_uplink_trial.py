@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock, Mock, create_autospec
 import pytest
 
 from gateway.broker.net.small_client import ClientError
-from gateway.broker.services.uplink import connection_test
 from gateway.broker.services.uplink.connect import DialError
-from gateway.broker.services.uplink.connection_test import trial
 from gateway.broker.services.uplink.core_config import NO_HEARTBEAT
 from gateway.common.settings.groups.uplink import parsed
+from gateway.manage.commission import uplink_trial as connection_test
+from gateway.manage.commission.uplink_trial import trial
 from gateway.mqtt.encode import make_publish
 from gateway.mqtt.packets import Connack, Properties, Suback, Subscribe, Unsubscribe
 from tests.support.process.harness import free_port

@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.net import history_flush
-from gateway.broker.net.history_flush import flush
+from gateway.broker_access import history_flush
+from gateway.broker_access.history_flush import flush
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError
 
 

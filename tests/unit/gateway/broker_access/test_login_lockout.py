@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.net.login_lockout import ADDRESSES_MAX, FAILURES_MAX, FAILURES_S, BusyError, LoginLockout
+from gateway.broker_access.login_lockout import ADDRESSES_MAX, FAILURES_MAX, FAILURES_S, BusyError, LoginLockout
 
 
 class Clock:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.services.nodes.metric_names import Names
+from gateway.broker_access.metric_names import Names
 from sparkplug.model import PayloadError
 from sparkplug.topic import CERTIFICATES, TopicError
 from tests.support.sparkplug.spb_bytes import chunk, metric, nbirth, ndeath, number, payload

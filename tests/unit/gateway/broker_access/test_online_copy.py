@@ -3,8 +3,8 @@
 import sqlite3
 from contextlib import closing
 
-from gateway.broker.store.admin import online_copy
 from gateway.broker.store.db.connection import DATABASE
+from gateway.broker_access import online_copy
 from tests.unit.gateway.broker.store.segments import segment, write_plain
 from tests.unit.gateway.broker.store.small_log import packed_state, small_log
 
