@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from gateway.common.errors import UsageError
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Integer, Kind
+from gateway.common.settings.kinds import Integer, ValueKind
 from gateway.common.settings.row_kinds import Key, Unset
 from gateway.manage.operation import Range
 
@@ -16,7 +16,7 @@ def key_arguments(keys: Mapping[str, Key], *, changes: bool = False) -> list[ins
     return [_argument(name, key, changes) for name, key in keys.items()]
 
 
-def range_of(kind: Kind) -> Range:
+def range_of(kind: ValueKind) -> Range:
     """Return the bounds of an integer that has both."""
     if not isinstance(kind, Integer) or kind.low is None or kind.high is None:
         raise TypeError(f"{kind.allowed} has no range")

@@ -92,7 +92,7 @@ class Plant:
 
         return await self._answer(commands.sessions_by_role, made, _NO_QUEUES)
 
-    async def counts(self) -> list[traffic.Row]:
+    async def counts(self) -> list[traffic.TrafficRow]:
         """Return the recorded messages of the sources, as of now."""
         try:
             return _counts(await self._control.ask(commands.traffic.call()))
@@ -201,5 +201,5 @@ def _running_inputs(status: Status | None) -> dict[str, InputStatus]:
     return {} if status is None else {row["name"]: row for row in status.get("inputs", [])}
 
 
-def _counts(answer: TrafficRows) -> list[traffic.Row]:
+def _counts(answer: TrafficRows) -> list[traffic.TrafficRow]:
     return traffic.stored_rows({key: base64.b64decode(data) for key, data in answer["rows"]})

@@ -2,7 +2,7 @@
 
 import random
 
-from gateway.broker.core.model.record_format import Reader, read_message
+from gateway.broker.core.model.record_format import RecordReader, read_message
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
 from gateway.broker.features.builtin import FEATURES
@@ -122,7 +122,7 @@ class Loop:
                 self.stored.add(copy_of(e.message.payload))
         for row in batch.retained.values():
             if row is not None:
-                self.stored.add(copy_of(read_message(Reader(row)).payload))
+                self.stored.add(copy_of(read_message(RecordReader(row)).payload))
 
     def _decode(self, link: Link) -> None:
         client = link.client

@@ -1,7 +1,7 @@
 """Write a history without a broker."""
 
 from gateway.broker.core.model.history_coverage import Coverage
-from gateway.broker.core.model.history_record import BirthRecord, Record, pack_sids
+from gateway.broker.core.model.history_record import BirthRecord, HistoryRecord, pack_sids
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.history.file_writer import Block
 from gateway.broker.history.folder import FileLimits, Folder
@@ -21,7 +21,7 @@ def record(offset, topic, payload, arrived, clock_state=SYNCHRONISED):
     message.offset, message.arrived_utc, message.clock_state = offset, arrived, clock_state
     if topic == DATA_TOPIC:
         message.ingested_utc = arrived
-    return Record(message, pack_sids([1]), pack_sids([]), (BIRTH,) if topic == DATA_TOPIC else ())
+    return HistoryRecord(message, pack_sids([1]), pack_sids([]), (BIRTH,) if topic == DATA_TOPIC else ())
 
 
 def write_history(data_dir, blocks, limits=ONE_FILE, is_finished=True, **manifest):

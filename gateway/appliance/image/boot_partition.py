@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.image.build_tools import environment, run
-from gateway.appliance.image.plan import BuildError, Plan
+from gateway.appliance.image.plan import BuildError, ImagePlan
 
 SLOT: Final = "a"  # the other one is empty until the first update
 OWNER_SETTINGS: Final = "usercfg.txt"
@@ -17,7 +17,7 @@ FIRMWARE_FILES: Final = ("bootcode.bin", "start.elf", "fixup.dat", "start4.elf",
 TREE_ALIASES: Final = {"bcm2712-d-rpi-5-b.dtb": ("bcm2712d0-rpi-5-b.dtb",)}
 
 
-def loader_entry(plan: Plan, version: str, slot: str) -> str:
+def loader_entry(plan: ImagePlan, version: str, slot: str) -> str:
     """Return the systemd-boot entry of one slot. The entry with the highest version boots."""
     lines = [f"title Forebay {version} ({slot})", "sort-key forebay", f"version {version}"]
     lines += [f"linux /{slot}/vmlinuz", f"initrd /{slot}/initrd.img", f"options {plan.command_line(slot)}"]
@@ -38,7 +38,7 @@ def pi_settings(slot: str) -> str:
     return "".join(line + "\n" for line in lines)
 
 
-def fill(plan: Plan, root: Path, initrd: bytes, version: str, out: Path) -> None:
+def fill(plan: ImagePlan, root: Path, initrd: bytes, version: str, out: Path) -> None:
     """Write the boot partition's files into the folder ``out``. Raises BuildError."""
     slot = out / SLOT
     slot.mkdir(parents=True)
@@ -58,7 +58,7 @@ def fill(plan: Plan, root: Path, initrd: bytes, version: str, out: Path) -> None
     _fill_pi(plan, root, out)
 
 
-def _fill_pi(plan: Plan, root: Path, out: Path) -> None:
+def _fill_pi(plan: ImagePlan, root: Path, out: Path) -> None:
     slot = out / SLOT
     if "raspi-firmware" in plan.packages:  # a Pi 5 has all its firmware in its EEPROM
         for path in _all(root / FIRMWARE, FIRMWARE_FILES, "raspi-firmware"):

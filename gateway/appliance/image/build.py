@@ -19,7 +19,7 @@ from gateway.appliance.image.disk import assemble, disk_id, fits, ident, make_da
 from gateway.appliance.image.emulation import allow
 from gateway.appliance.image.initrd import entries, newc
 from gateway.appliance.image.manifest import SIGNATURE, SUFFIX, describe
-from gateway.appliance.image.plan import MIB, SETTINGS_MIB, BuildError, Plan
+from gateway.appliance.image.plan import MIB, SETTINGS_MIB, BuildError, ImagePlan
 from gateway.appliance.image.root import bootstrap, finish, kernel_release, require_drivers, squash, trim_modules
 from gateway.appliance.image.sbom import document, installed
 from gateway.appliance.image.signing import Signing, sign
@@ -32,7 +32,7 @@ LABEL: Final = "FOREBAY"  # of the partition that people edit
 class BuildRequest:
     """The inputs of a build. ``tree``: the source tree, with ``images``; ``packages``: Forebay's .deb files."""
 
-    plan: Plan
+    plan: ImagePlan
     tree: Path
     packages: Sequence[Path]
     apt: Path

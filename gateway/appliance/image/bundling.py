@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.appliance.image.boot_partition import loader_entry, pi_settings
 from gateway.appliance.image.build_tools import environment, run
-from gateway.appliance.image.plan import BuildError, Plan
+from gateway.appliance.image.plan import BuildError, ImagePlan
 from gateway.appliance.image.signing import Signing
 from gateway.appliance.updates.bundle import build_field
 from gateway.appliance.updates.update_history import Version
@@ -20,7 +20,7 @@ SLOT: Final = "slot"  # folder of a build's output
 _ANY: Final = "@"  # stands for the letter of the slot that it will be written to
 
 
-def make_bundle(plan: Plan, built: Path, version: Version, signing: Signing, out: Path) -> Path:
+def make_bundle(plan: ImagePlan, built: Path, version: Version, signing: Signing, out: Path) -> Path:
     """Write ``forebay-VERSION-BOARD.raucb`` and its index to ``out``. Raises BuildError.
 
     ``built``: the output folder of a build for that board; ``version``: its program and data versions.

@@ -8,23 +8,23 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.image.build_tools import environment, run
-from gateway.appliance.image.plan import MIB, Plan
+from gateway.appliance.image.plan import MIB, ImagePlan
 
 _SPACE: Final = uuid.UUID("5b0c3e9e-6d0e-4b53-9a55-0d6a3f0b6d1c")
 
 
-def ident(plan: Plan, version: str, name: str) -> uuid.UUID:
+def ident(plan: ImagePlan, version: str, name: str) -> uuid.UUID:
     """Return the initial id of the disk or a partition. It is the same in each build of a version."""
     return uuid.uuid5(_SPACE, f"{plan.board}/{version}/{name}")
 
 
-def disk_id(plan: Plan, version: str) -> str:
+def disk_id(plan: ImagePlan, version: str) -> str:
     """Return the disk id in sfdisk's format."""
     whole = ident(plan, version, "disk")
     return str(whole).upper() if plan.is_gpt else f"0x{whole.time_low:08x}"
 
 
-def layout(plan: Plan, version: str, files: Mapping[str, str]) -> str:
+def layout(plan: ImagePlan, version: str, files: Mapping[str, str]) -> str:
     """Return the genimage configuration. ``files`` has the image of each partition that has one."""
     lines = ["image disk.img {", "  hdimage {", "    align = 1M"]
     if plan.is_gpt:
@@ -69,7 +69,7 @@ def make_data(path: Path, mib: int, number: uuid.UUID, epoch: int) -> None:
     run([*command, path, f"{mib}M"], environment(epoch))
 
 
-def assemble(plan: Plan, version: str, folder: Path, epoch: int) -> Path:
+def assemble(plan: ImagePlan, version: str, folder: Path, epoch: int) -> Path:
     """Build ``disk.img`` from ``boot.fat``, ``root.squashfs``, ``settings.fat`` and ``data.ext4`` in the folder."""
     files = {"boot": "boot.fat", "root-a": "root.squashfs", "settings": "settings.fat", "data": "data.ext4"}
     config = folder / "genimage.cfg"

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, TypedDict
 
-from gateway.appliance.image.plan import BuildError, Plan
+from gateway.appliance.image.plan import BuildError, ImagePlan
 from gateway.appliance.image.signing import check
 
 SUFFIX: Final = ".manifest.json"
@@ -28,7 +28,7 @@ def digest(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def describe(plan: Plan, version: str, epoch: int, disk: Path, files: Sequence[Path]) -> str:
+def describe(plan: ImagePlan, version: str, epoch: int, disk: Path, files: Sequence[Path]) -> str:
     """Return the manifest's text; ``disk`` is the uncompressed image."""
     table: Manifest = {
         "board": plan.board,

@@ -30,7 +30,7 @@ class Partition:
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class ImagePlan:
     """The description of one image. ``modules_early``: kernel modules loaded by the initrd; ``modules_keep``: path
     prefixes of the modules that stay in the root file system.
     """
@@ -102,7 +102,7 @@ def boards(images: Path) -> list[str]:
     return sorted(path.parent.name for path in images.glob("*/image.toml"))
 
 
-def read_plan(images: Path, board: str) -> Plan:
+def read_plan(images: Path, board: str) -> ImagePlan:
     """Read and validate a board's ``image.toml``. Raises BuildError."""
     path = images / board / "image.toml"
     try:
@@ -123,7 +123,7 @@ def read_plan(images: Path, board: str) -> Plan:
     found = {key: table[key] for key in (*_TEXTS, *_SIZES)}
     found |= {key: _list(path, key, table.get(key, [])) for key in _LISTS}
     early, keep = (_list(path, key, modules.get(key, [])) for key in ("early", "keep"))
-    return Plan(board=board, folder=path.parent, modules_early=early, modules_keep=keep, **found)
+    return ImagePlan(board=board, folder=path.parent, modules_early=early, modules_keep=keep, **found)
 
 
 def _list(path: Path, key: str, value: object) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from gateway import __version__
 from gateway.appliance.image.apt_sources import SUITE, Source
 from gateway.appliance.image.build_tools import environment, run
 from gateway.appliance.image.initrd import dependencies, module_name, modules_below, named
-from gateway.appliance.image.plan import BuildError, Plan
+from gateway.appliance.image.plan import BuildError, ImagePlan
 
 PACKAGES: Final = (
     "busybox-static",
@@ -105,7 +105,7 @@ _COMPILE: Final = (
 )
 
 
-def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], root: Path, epoch: int) -> None:
+def bootstrap(plan: ImagePlan, sources: Sequence[Source], packages: Sequence[Path], root: Path, epoch: int) -> None:
     """Install Debian's packages and these .deb files into ``root``. Raises BuildError."""
     listed = root.with_name("sources.list")
     listed.write_text("".join(source.line() + "\n" for source in sources))
@@ -142,7 +142,7 @@ def kernel_release(root: Path) -> str:
     return found[0]
 
 
-def require_drivers(plan: Plan, root: Path) -> None:
+def require_drivers(plan: ImagePlan, root: Path) -> None:
     """Raise BuildError for a listed driver that the kernel has neither as a module nor built in, and for another
     version of DRBD than the pair's commands are written for.
     """
@@ -159,7 +159,7 @@ def require_drivers(plan: Plan, root: Path) -> None:
             raise BuildError(f"the kernel {folder.name} has DRBD {version or '?'}, but a standby pair needs DRBD 8.4")
 
 
-def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
+def trim_modules(plan: ImagePlan, root: Path, epoch: int) -> None:
     """Remove the kernel modules that the image description neither lists nor needs."""
     release = kernel_release(root)
     folder = root / "lib/modules" / release
@@ -170,7 +170,7 @@ def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
     run(["depmod", "-b", root, release], environment(epoch))
 
 
-def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) -> None:
+def finish(plan: ImagePlan, root: Path, overlay: Path, keyring: bytes, disk_id: str) -> None:
     """Add Forebay's files, and remove those that an appliance does not need."""
     for pattern in _REMOVED:
         for path in sorted(root.glob(pattern)):

@@ -18,7 +18,7 @@ from debian.deb822 import Deb822
 from packageurl import PackageURL
 
 from gateway.appliance.image.apt_sources import RELEASES, SUITE
-from gateway.appliance.image.plan import Plan
+from gateway.appliance.image.plan import ImagePlan
 
 SOURCE_PROPERTY: Final = "forebay:debian-source"  # NAME=VERSION
 _SITES: Final = "opt/forebay/lib/python3*/site-packages"
@@ -94,7 +94,7 @@ def python(folders: Iterable[Path]) -> Iterator[Part]:
                 yield Part(name, version, purl, licence_names=tuple(names))
 
 
-def document(plan: Plan, version: str, parts: Iterable[Part]) -> str:
+def document(plan: ImagePlan, version: str, parts: Iterable[Part]) -> str:
     """Return the bill of an image."""
     return bill(Subject(f"forebay-{plan.board}", plan.description, ComponentType.FIRMWARE), version, parts)
 

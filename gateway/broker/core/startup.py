@@ -43,7 +43,7 @@ from gateway.broker.core.model.log_row import LogRow, target_of
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
 from gateway.broker.core.model.record_format import (
     Corrupt,
-    Reader,
+    RecordReader,
     SessionState,
     read_message,
     unpack_segment_targets,
@@ -296,7 +296,7 @@ def add_segment(core: Core, row_segment: Segment) -> Segment:
 def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
     for topic, data in snapshot.retained:
         try:
-            message = read_message(Reader(data))
+            message = read_message(RecordReader(data))
         except Corrupt:
             core.alarms.append(f"retained message of {topic} is damaged: skipped")
             continue

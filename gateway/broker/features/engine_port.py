@@ -16,7 +16,7 @@ from gateway.broker.core.client.policy import ClientPolicy, reader_of
 from gateway.broker.core.log import outcomes
 from gateway.broker.core.log.deferred_write import commit_for_session
 from gateway.broker.core.model.backlog import Delivery
-from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
+from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, SessionKind
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.core.model.pace import RATE_MIN
 from gateway.broker.core.model.policy import FOREVER_MS, OUTAGE_MS, Policy
@@ -78,7 +78,7 @@ class EnginePolicy(Policy):
 
 
 @final
-class EngineKind(Kind):
+class EngineKind(SessionKind):
     def policy(self, core: Core, session: Session) -> Policy:
         return EnginePolicy(core, session)
 

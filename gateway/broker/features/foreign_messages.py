@@ -17,7 +17,7 @@ from gateway.broker.core.dead_letters import WHY, WHY_CHARS_MAX
 from gateway.broker.core.log.arrival import inherit_arrival
 from gateway.broker.core.log.deferred_write import append_copy
 from gateway.broker.core.log.outcomes import arrival_of, arrived
-from gateway.broker.core.model.broker_state import Core, Kind
+from gateway.broker.core.model.broker_state import Core, SessionKind
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.outcomes import DEAD, REQUEUED
 from gateway.broker.core.model.policy import Policy
@@ -219,7 +219,7 @@ def _queues_of(core: Core) -> list[ForeignPolicy]:
 
 
 @final
-class ForeignKind(Kind):
+class ForeignKind(SessionKind):
     def policy(self, core: Core, session: Session) -> Policy:
         policy = ForeignPolicy(core, session)
         core.state(ForeignQueues).by_login[policy.login] = policy

@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.broker.core.client.declared import Clients
 from gateway.broker.core.dead_letters import DeadLetterKind
-from gateway.broker.core.model.broker_state import Kind
+from gateway.broker.core.model.broker_state import SessionKind
 from gateway.broker.core.model.outcomes import SENT
 from gateway.broker.features.engine_port import EngineKind
 from gateway.broker.features.foreign_messages import ForeignKind
@@ -25,7 +25,7 @@ from gateway.common.base.destinations import (
     UPLINK_PREFIX,
 )
 
-KINDS: Final[list[Kind]] = [
+KINDS: Final[list[SessionKind]] = [
     UplinkKind(UPLINK_PREFIX),
     StreamKind(MAPPING_ID, stores_qos0=True),
     StreamKind(HOST_STREAM_ID, SENT),

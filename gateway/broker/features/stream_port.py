@@ -20,7 +20,7 @@ from gateway.broker.core.log.readahead import count_damage, entries_for
 from gateway.broker.core.log.scan import has_unreadable, next_batch, rows_by_segment, schedule_read
 from gateway.broker.core.log.write_stall import no_room
 from gateway.broker.core.model.backlog import Backlog
-from gateway.broker.core.model.broker_state import Core, Kind, SegmentRead
+from gateway.broker.core.model.broker_state import Core, SegmentRead, SessionKind
 from gateway.broker.core.model.log_row import target_of
 from gateway.broker.core.model.message import PROVISIONAL, Message, Segment
 from gateway.broker.core.model.outcomes import ACKNOWLEDGED
@@ -95,7 +95,7 @@ class StreamPolicy(Policy):
 
 
 @final
-class StreamKind(Kind):
+class StreamKind(SessionKind):
     """``total`` is what a released message counts as in the report: SENT if the receiver gets it at QoS 0."""
 
     def __init__(self, name: str, total: int = ACKNOWLEDGED, stores_qos0: bool = False) -> None:

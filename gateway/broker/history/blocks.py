@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.broker.core.model.history_record import BirthRecord, Record
+from gateway.broker.core.model.history_record import BirthRecord, HistoryRecord
 from gateway.broker.history.file_writer import Block
 
 BLOCK_BYTES: Final = 2 << 20
@@ -17,7 +17,7 @@ _REFERENCE_BYTES: Final = 100
 class Blocks:
     def __init__(self, first_offset: int) -> None:
         self.first = first_offset  # of the open block
-        self.records: list[Record] = []  # of the open block
+        self.records: list[HistoryRecord] = []  # of the open block
         self.closed: deque[Block] = deque()
         self.closed_bytes = 0
         self._sizes: deque[int] = deque()  # of the closed blocks
@@ -25,7 +25,7 @@ class Blocks:
         self._births: dict[tuple[BirthRecord, ...], tuple[BirthRecord, ...]] = {}
         self._birth_bytes = 0
 
-    def add(self, records: Iterable[Record], file_bytes: int) -> None:
+    def add(self, records: Iterable[HistoryRecord], file_bytes: int) -> None:
         """Add records in the order of their offsets. A block is not larger than a file should be."""
         limit = min(BLOCK_BYTES, file_bytes)
         for record in records:
@@ -36,7 +36,7 @@ class Blocks:
             if self._bytes >= limit or self._birth_bytes >= BIRTH_BYTES_MAX:
                 self.close(record.offset + 1)
 
-    def _share_births(self, record: Record) -> None:
+    def _share_births(self, record: HistoryRecord) -> None:
         known = self._births.get(record.births)
         if known is None:
             self._births[record.births] = record.births
@@ -54,7 +54,7 @@ class Blocks:
             self.first, self.records, self._bytes = end, [], 0
             self._births, self._birth_bytes = {}, 0
 
-    def oldest_record(self) -> Record | None:
+    def oldest_record(self) -> HistoryRecord | None:
         records = self.closed[0].records if self.closed else self.records
         return records[0] if records else None
 

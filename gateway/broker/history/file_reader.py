@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
-from gateway.broker.core.model.record_format import Corrupt, Reader, read_message, text
+from gateway.broker.core.model.record_format import Corrupt, RecordReader, read_message, text
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, parse
 from gateway.broker.history import frames, index
 from gateway.broker.history.chunks import RECORDS_MAX, unpack_topics
@@ -150,7 +150,7 @@ class FileReader:
         topics = {topic.encode(errors="replace") for topic in wanted.values()}
         head = None
         for offset, record in unpack_topics(content, wanted):
-            reader = Reader(record)
+            reader = RecordReader(record)
             fields = reader.field(), reader.field(), reader.field()
             if fields != head:  # most records of a topic have the same births and queues
                 head = fields
@@ -168,7 +168,7 @@ class FileReader:
             raise DamageError("a block expands too far")
 
     def _numbers_in(self, data: bytes) -> list[int]:
-        reader, numbers = Reader(data), []
+        reader, numbers = RecordReader(data), []
         while reader.more():
             self._spend(_NUMBER_BYTES)
             numbers.append(int(reader.number()))
@@ -192,7 +192,7 @@ class FileReader:
         if position not in self._births:
             content = self._frames.content(position, frames.BIRTH)
             self._spend(_BIRTH_BYTES + len(content))
-            reader = Reader(content)
+            reader = RecordReader(content)
             offset, ingested_utc, is_late, topic = reader.number(), reader.number(), reader.number(), text(reader)
             if parse(topic) is None:
                 raise DamageError("a birth has no Sparkplug topic")

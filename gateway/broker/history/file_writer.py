@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
-from gateway.broker.core.model.history_record import BirthRecord, Record
-from gateway.broker.core.model.record_format import Reader, field, number, read_message
+from gateway.broker.core.model.history_record import BirthRecord, HistoryRecord
+from gateway.broker.core.model.record_format import RecordReader, field, number, read_message
 from gateway.broker.history import frames, index
 from gateway.broker.history.chunks import pack_topic
 from gateway.broker.history.frames import Content, compressed
-from gateway.broker.history.index import BlockEntry, BlockIndex, ChunkEntry, Extent, Moment, Span
+from gateway.broker.history.index import BlockEntry, BlockIndex, ChunkEntry, Extent, Moment, TimeSpan
 from gateway.broker.history.own_times import OwnTimes
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.util.files import sync_folder
@@ -32,7 +32,7 @@ class Block(NamedTuple):
 
     first: int
     end: int
-    records: list[Record]
+    records: list[HistoryRecord]
 
     def bounds(self) -> list[Moment]:
         by_time = sorted(self.records, key=lambda record: record.arrived_utc)
@@ -45,7 +45,7 @@ class Block(NamedTuple):
 
 
 def _addressed_in(queues: bytes) -> set[int]:
-    reader, sids = Reader(Reader(queues).field()), set()
+    reader, sids = RecordReader(RecordReader(queues).field()), set()
     while reader.more():
         sids.add(int(reader.number()) % PRIORITY_SID_STEP)
     return sids
@@ -53,8 +53,8 @@ def _addressed_in(queues: bytes) -> set[int]:
 
 class _Topic(NamedTuple):
     name: bytes
-    records: list[Record]
-    own_times: list[Span]
+    records: list[HistoryRecord]
+    own_times: list[TimeSpan]
 
 
 class _WrittenBirth(NamedTuple):
@@ -190,7 +190,7 @@ class FileWriter:
 
 def _by_chunk(block: Block, own_times: OwnTimes | None) -> Iterator[list[_Topic]]:
     """Divide the topics among chunks. Those with late values are kept apart, since other periods read them too."""
-    by_name: dict[bytes, list[Record]] = {}
+    by_name: dict[bytes, list[HistoryRecord]] = {}
     for record in block.records:
         by_name.setdefault(record.topic, []).append(record)
     topics = [_Topic(name, by_name[name], _far_times(by_name[name], own_times)) for name in sorted(by_name)]
@@ -209,14 +209,14 @@ def _by_chunk(block: Block, own_times: OwnTimes | None) -> Iterator[list[_Topic]
             yield chunk
 
 
-def _far_times(records: list[Record], own_times: OwnTimes | None) -> list[Span]:
+def _far_times(records: list[HistoryRecord], own_times: OwnTimes | None) -> list[TimeSpan]:
     if own_times is None:
         return [index.ANY_TIME]
     unread = [record for record in records if not record.is_timely and not record.far_time]
     known_times = [record.far_time for record in records if record.far_time]
     if len(unread) < len(records) and own_times.options_of(records[0].topic.decode(errors="replace")) != DEFAULTS:
         unread, known_times = records, []  # the arrival has read them with the default options
-    read_times = own_times.far_from_arrival(read_message(Reader(record.message)) for record in unread)
+    read_times = own_times.far_from_arrival(read_message(RecordReader(record.message)) for record in unread)
     return index.spans_of(known_times + read_times)
 
 

@@ -15,7 +15,7 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.history.frames import DamageError
 
 T = TypeVar("T")
-Span = tuple[int, int]  # the first and the last UTC ms
+TimeSpan = tuple[int, int]  # the first and the last UTC ms
 
 NUMBER_MAX: Final = 1 << 62
 ANY_TIME: Final = (0, NUMBER_MAX)
@@ -51,8 +51,8 @@ class Extent(NamedTuple):
     first: int
     end: int
     bounds: list[Moment]  # of the first, the last, the earliest and the latest message
-    arrivals: list[Span]
-    own_times: list[Span]
+    arrivals: list[TimeSpan]
+    own_times: list[TimeSpan]
     queues: Sequence[int] = ()  # of a block: the stored ids of the sessions and groups that every message was for
 
     def lacks_own_times(self) -> bool:
@@ -62,7 +62,7 @@ class Extent(NamedTuple):
 class ChunkEntry(NamedTuple):
     frame_bytes: int
     topics: list[str]
-    own_times: list[Span]
+    own_times: list[TimeSpan]
 
 
 class BlockIndex(NamedTuple):
@@ -75,9 +75,9 @@ class BlockEntry(NamedTuple):
     extent: Extent
 
 
-def joined(spans: Iterable[Span]) -> list[Span]:
+def joined(spans: Iterable[TimeSpan]) -> list[TimeSpan]:
     """Cover these spans with a few. The longest pauses stay, so one wrong clock does not cover the time between."""
-    found: list[Span] = []
+    found: list[TimeSpan] = []
     for first, last in sorted(spans):
         if found and first <= found[-1][1] + _JOIN_MS:
             found[-1] = (found[-1][0], max(last, found[-1][1]))
@@ -91,7 +91,7 @@ def joined(spans: Iterable[Span]) -> list[Span]:
     return [(found[start][0], found[end - 1][1]) for start, end in pairwise(cuts)]
 
 
-def spans_of(times: Sequence[int]) -> list[Span]:
+def spans_of(times: Sequence[int]) -> list[TimeSpan]:
     if not times:
         return []
     if max(times) - min(times) <= _JOIN_MS:
@@ -99,7 +99,7 @@ def spans_of(times: Sequence[int]) -> list[Span]:
     return joined((time, time) for time in times)
 
 
-def touches(spans: Iterable[Span], since: int, until: int) -> bool:
+def touches(spans: Iterable[TimeSpan], since: int, until: int) -> bool:
     return any(first <= until and last >= since for first, last in spans)
 
 

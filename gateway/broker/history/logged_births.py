@@ -19,7 +19,7 @@ from gateway.broker.core.model.sparkplug_nodes import DBIRTH, Birth, KnownBirth,
 from gateway.broker.core.model.unnamed import unnamed_of
 from gateway.broker.features.conversion.sparkplug_births import candidates
 from gateway.broker.history.file_reader import FileReader
-from gateway.broker.history.index import Span, period_of, touches
+from gateway.broker.history.index import TimeSpan, period_of, touches
 from gateway.broker.history.manifest import Manifest, files_in, path_of
 from gateway.broker.history.stored_message import StoredMessage, dated
 from gateway.broker.store.admin.log_reader import StoredLog
@@ -34,7 +34,7 @@ _BIRTH_BYTES: Final = 300  # RAM of a birth, without its payload
 class LoggedBirths:
     """Takes the log's messages in the order of their offsets. The caller may add to ``holes`` meanwhile."""
 
-    def __init__(self, stored: Iterable[KnownBirth], clock: ArrivalClock, holes: Iterable[Span] = ()) -> None:
+    def __init__(self, stored: Iterable[KnownBirth], clock: ArrivalClock, holes: Iterable[TimeSpan] = ()) -> None:
         self.holes = list(holes)
         self._clock = clock
         self._nodes = Nodes()

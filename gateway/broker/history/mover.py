@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.broker.core.model.history_coverage import UNWRITTEN_MS, Coverage
-from gateway.broker.core.model.history_record import Record, birth_records, has_original, pack_sids
+from gateway.broker.core.model.history_record import HistoryRecord, birth_records, has_original, pack_sids
 from gateway.broker.features.history_port import MoveStep
-from gateway.broker.history.index import Span
+from gateway.broker.history.index import TimeSpan
 from gateway.broker.history.logged_births import LoggedBirths, births_before
 from gateway.broker.history.manifest import Manifest
 from gateway.broker.store.admin.history_files import FOLDER
@@ -28,13 +28,13 @@ ATTEMPTS: Final = 20  # to read a step, before its unreadable rows are given up
 @final
 class Mover:
     def __init__(self, data_dir: Path) -> None:
-        self.damaged: list[Span] = []  # the times of the rows that the last step could not read
+        self.damaged: list[TimeSpan] = []  # the times of the rows that the last step could not read
         self._data_dir = data_dir
         self._births: LoggedBirths | None = None
         self._end = -1  # of the last step
         self._failures = 0
 
-    def read(self, step: MoveStep, manifest: Manifest, coverage: Coverage) -> list[Record]:
+    def read(self, step: MoveStep, manifest: Manifest, coverage: Coverage) -> list[HistoryRecord]:
         """Return the records of a step. It blocks, and raises OSError."""
         self.damaged = []
         try:
@@ -46,7 +46,7 @@ class Mover:
         self._end, self._failures = step.end, 0
         return records
 
-    def _records(self, step: MoveStep, manifest: Manifest, coverage: Coverage) -> Iterator[Record]:
+    def _records(self, step: MoveStep, manifest: Manifest, coverage: Coverage) -> Iterator[HistoryRecord]:
         def note_damage(row: RowHead) -> None:
             self.damaged.append((row.utc_ms - UNWRITTEN_MS, row.utc_ms) if row.utc_ms else step.period)
             births.holes.append(self.damaged[-1])
@@ -66,4 +66,4 @@ class Mover:
             births.note(message, stored.arrived)
             if message.offset < manifest.legacy_end or any(matches(kept, topic) for kept in step.filters):
                 queue_ids = pack_sids(stored.queued[:QUEUES_MAX])
-                yield Record(message, queue_ids, queue_ids, birth_records(stored.births))
+                yield HistoryRecord(message, queue_ids, queue_ids, birth_records(stored.births))

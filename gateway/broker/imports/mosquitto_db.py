@@ -31,7 +31,7 @@ _SEND_NO_RETAINED: Final = 2  # a value of Retain Handling
 _MESSAGE_BYTES, _RECORD_BYTES = 450, 150  # in memory beside the file: for a message, and for any other record
 
 
-class Stored(NamedTuple):
+class MosquittoMessage(NamedTuple):
     """A message. ``expires`` is in UTC seconds, 0 = never."""
 
     topic: bytes
@@ -42,7 +42,7 @@ class Stored(NamedTuple):
     expires: int
 
 
-class Queued(NamedTuple):
+class QueuedDelivery(NamedTuple):
     """A delivery. ``packet_id`` is set for QoS 2 that the client may already have received."""
 
     message: int
@@ -66,7 +66,7 @@ class Session:
     expires: int = 0  # UTC seconds
     last_packet_id: int = 0
     subscriptions: list[tuple[Filter, int]] = dataclasses.field(default_factory=list)  # with their identifiers
-    queue: list[Queued] = dataclasses.field(default_factory=list)
+    queue: list[QueuedDelivery] = dataclasses.field(default_factory=list)
     released: list[int] = dataclasses.field(default_factory=list)  # packet ids that wait for PUBCOMP
     received: dict[int, int] = dataclasses.field(default_factory=dict)  # by packet id: messages that wait for PUBREL
 
@@ -79,7 +79,7 @@ class Database:
     """
 
     is_final: bool = False
-    messages: dict[int, Stored] = dataclasses.field(default_factory=dict)
+    messages: dict[int, MosquittoMessage] = dataclasses.field(default_factory=dict)
     sessions: dict[str, Session] = dataclasses.field(default_factory=dict)
     retained: list[int] = dataclasses.field(default_factory=list)
     missing: int = 0  # references to messages that are not in the file; mosquitto skips them too
@@ -252,7 +252,7 @@ class _Parser:
         _require(number not in self.database.messages, "two messages have the same id")
         if topic:  # none for a QoS 2 message that the ACL denied
             check_topic_name(topic)
-            self.database.messages[number] = Stored(topic, payload, qos, bool(retain), props, expires)
+            self.database.messages[number] = MosquittoMessage(topic, payload, qos, bool(retain), props, expires)
 
     def _delivery(self, fields: _Fields) -> None:
         identifiers = None
@@ -272,7 +272,7 @@ class _Parser:
             return
         elif direction == _OUTGOING:
             sent = packet_id if qos == 2 and state in _MAYBE_SENT else 0
-            session.queue.append(Queued(message, qos, bool(retain), identifiers, sent))
+            session.queue.append(QueuedDelivery(message, qos, bool(retain), identifiers, sent))
         elif qos == 2:
             session.received[packet_id] = message
 

@@ -23,7 +23,7 @@ from gateway.common.util.filter_index import FilterIndex
 
 @final
 @dataclass(slots=True, eq=False)
-class Record:
+class MachineRecord:
     name: str  # the common one, under which it is listed
     login: str = ""  # of an added device or an input
     input: str = ""
@@ -65,7 +65,7 @@ class Sent(NamedTuple):
 
     topic: str  # or a node's filter
     times: KnownTopic
-    sender: Record
+    sender: MachineRecord
     login: str  # with which it was sent, if that is an added device's or an input's
 
     def has_given_way_to(self, other: "Sent") -> bool:
@@ -74,7 +74,7 @@ class Sent(NamedTuple):
 
 class Owned(NamedTuple):
     part: Part
-    owner: Record
+    owner: MachineRecord
 
 
 @final
@@ -92,11 +92,11 @@ class Records:
         names: Machines | None = None,
     ) -> None:
         self.names = names or Machines(declared.expected(), known)
-        self.all: list[Record] = []
+        self.all: list[MachineRecord] = []
         self._known = {key: source for key, source in known.items() if not source.retired}
-        self._by_login: dict[str, Record] = {}
-        self._by_declaration: dict[str, Record] = {}
-        self._of_logins = FilterIndex[Record]()  # by their learnt topics
+        self._by_login: dict[str, MachineRecord] = {}
+        self._by_declaration: dict[str, MachineRecord] = {}
+        self._of_logins = FilterIndex[MachineRecord]()  # by their learnt topics
         self._owned = FilterIndex[Owned]()
         self._sent = FilterIndex[Sent]()
         logins = dict.fromkeys(_devices_in(self._known) if devices is None else devices)
@@ -126,11 +126,11 @@ class Records:
             if former in logins and login in logins and login not in pairs and name_of(former) == name_of(login)
         }
 
-    def _new(self, name: str) -> Record:
-        self.all.append(Record(name))
+    def _new(self, name: str) -> MachineRecord:
+        self.all.append(MachineRecord(name))
         return self.all[-1]
 
-    def _add_login(self, login: str, name: str) -> Record:
+    def _add_login(self, login: str, name: str) -> MachineRecord:
         known = self._known.get(login) or KnownSource()
         record = self._by_login[login] = self._new(known.name or name)
         record.login = login
@@ -141,7 +141,7 @@ class Records:
     def _add_declarations(self, declared: DeclaredMachines) -> None:
         by_name = self._by_login | {record.name: record for record in self.all}
 
-        def named_by(machine: DeclaredMachine) -> Record | None:
+        def named_by(machine: DeclaredMachine) -> MachineRecord | None:
             if machine.input is not None or machine.source.has_link:
                 return self._by_login.get(machine.login)
             return by_name.get(machine.source.name)
@@ -157,7 +157,7 @@ class Records:
             for part in rule.parts:
                 self._owned.add(part.filter, Owned(part, record))
 
-    def _only_sender(self, rule: SourceRule) -> Record | None:
+    def _only_sender(self, rule: SourceRule) -> MachineRecord | None:
         senders = {record for filter in rule.filters for record in self._of_logins.overlapping(filter)}
         senders = senders or {record for part in rule.also for record in self._of_logins.overlapping(part.filter)}
         if len(senders) != 1:
@@ -184,17 +184,17 @@ class Records:
 
     # Machines
 
-    def of_login(self, login: str) -> Record | None:
+    def of_login(self, login: str) -> MachineRecord | None:
         return self._by_login.get(login)
 
-    def of_declaration(self, name: str) -> Record:
+    def of_declaration(self, name: str) -> MachineRecord:
         return self._by_declaration[name]
 
-    def named(self, name: str) -> Record | None:
+    def named(self, name: str) -> MachineRecord | None:
         """Find a machine by any of its names."""
         return self._by_name.get(name)
 
-    def declared_as(self, client: Machine) -> Record | None:
+    def declared_as(self, client: Machine) -> MachineRecord | None:
         """Return the declared source that a client without a login of its own is."""
         names = {name for topic in client.topics for name in self.names.names_of(topic)}
         record = self._by_declaration.get(names.pop()) if len(names) == 1 else None
@@ -204,7 +204,7 @@ class Records:
         has_its_topic = any(covers(part.filter, topic) for part in record.rule.parts for topic in client.topics)
         return record if has_its_topic else None
 
-    def is_group(self, record: Record) -> bool:
+    def is_group(self, record: MachineRecord) -> bool:
         """Tell whether a declared source stands for several machines, so that its table is meant for all of them."""
         rule = record.rule
         if rule is None or record.login or rule.has_link:
@@ -230,14 +230,14 @@ class Records:
         for own in by_topic.values():
             yield from (sent for sent in own if not any(map(sent.has_given_way_to, own)))
 
-    def owner_of(self, sent: Sent) -> Record:
+    def owner_of(self, sent: Sent) -> MachineRecord:
         """Return the machine with the narrowest filter. An added device owns its topics within a wider filter."""
         for part, owner in self.owned_around(sent.topic):
             if covers(part.filter, sent.topic) and not self.is_group(owner):
                 return sent.sender if self.is_foreign(sent, owner, part) else owner
         return sent.sender
 
-    def is_foreign(self, sent: Sent, owner: Record, part: Part) -> bool:
+    def is_foreign(self, sent: Sent, owner: MachineRecord, part: Part) -> bool:
         """Tell whether a topic within a machine's filter is that of another login, or of another client."""
         if sent.login:
             former_logins = owner.rule.former_logins if owner.rule else ()

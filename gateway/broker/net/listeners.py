@@ -15,7 +15,7 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.binding import ACCEPT_PAUSE_S, ListenError, address_text, is_loopback
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control_path import ShortPath
-from gateway.broker.net.pending import Pending
+from gateway.broker.net.pending import PendingConnections
 from gateway.broker.net.tls_accept import accept_tls
 from gateway.common.base.acl import DEFAULT_REALM, NETWORK_REALM
 from gateway.common.base.token_bucket import Bucket
@@ -107,7 +107,7 @@ class Listener:
         self.handshake_s = 10.0
         self.origins: Sequence[str] = ()
         self.bucket: Bucket | None = None
-        self.pending = Pending()
+        self.pending = PendingConnections()
         self.refuses: Callable[[str], str] = _welcome
         self.host: str = "unix" if kind == UNIX else sock.getsockname()[0]
         self.port: int = 0 if kind == UNIX else sock.getsockname()[1]

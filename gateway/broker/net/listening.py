@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, final
 from gateway.broker.net.binding import address_text, bind
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, bind_unix
-from gateway.broker.net.pending import Pending
+from gateway.broker.net.pending import PendingConnections
 from gateway.broker.net.throttle import Throttle, network_of
 from gateway.broker.net.tls import Files, Stamp, TlsError
 from gateway.common.base.acl import DEFAULT_REALM
@@ -50,7 +50,7 @@ class Listeners:
         self._seen: Stamp = ()  # as they were at the last poll
         self._look_at = 0
         self._arrivals = Throttle(0, 1)
-        self._pending = Pending()
+        self._pending = PendingConnections()
         self._banned: Callable[[str], bool]
         self._turn: Turn
 

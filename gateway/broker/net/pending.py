@@ -8,7 +8,7 @@ from gateway.broker.net.throttle import network_of
 
 
 @final
-class Pending:
+class PendingConnections:
     """Counts connections that await CONNECT. ``limit`` is per address; 0 = unlimited. Call ``sweep`` periodically to
     drop stale entries.
     """

@@ -14,7 +14,7 @@ import itertools
 from collections import deque
 from typing import Final, Protocol, final
 
-from gateway.broker.net.spool import BLOCK_BYTES, Job, Result, Spool
+from gateway.broker.net.spool import BLOCK_BYTES, Result, Spool, SpoolJob
 
 KEPT_BYTES: Final = 8 << 20
 MEMORY_BYTES_MAX: Final = 32 << 20
@@ -25,7 +25,7 @@ EARLY_BLOCKS_MAX: Final = 16  # of one connection that return from the spool bef
 _NO_SLOT: Final = -1
 
 
-class Reader(Protocol):
+class AheadReader(Protocol):
     """The connection that a ``ReadAhead`` belongs to."""
 
     def on_room(self) -> None:
@@ -57,7 +57,7 @@ class Space:
         self.kept_bytes = KEPT_BYTES
         self.memory_bytes_max = MEMORY_BYTES_MAX
         self.memory_bytes = 0
-        self.held: dict[Reader, None] = {}  # not read for lack of room; the first has waited for longest
+        self.held: dict[AheadReader, None] = {}  # not read for lack of room; the first has waited for longest
         self._to_write: dict[_Block, None] = {}
         self._to_read: dict[_Block, None] = {}
         self._in_job: set[_Block] | None = None  # None while the spool is idle
@@ -123,7 +123,7 @@ class Space:
             del self._to_write[block]
             block.slot = spool.take_slot()
         self._in_job = {*writes, *reads}
-        job = Job([(block.slot, block.data or b"") for block in writes], [block.slot for block in reads])
+        job = SpoolJob([(block.slot, block.data or b"") for block in writes], [block.slot for block in reads])
         spool.start(job, lambda result: self._on_done(writes, reads, result))
 
     def _on_done(self, writes: list[_Block], reads: list[_Block], result: Result) -> None:
@@ -169,7 +169,7 @@ class Space:
 class ReadAhead:
     """One connection's input that its decoder has not got yet. ``size`` counts the bytes."""
 
-    def __init__(self, space: Space, reader: Reader) -> None:
+    def __init__(self, space: Space, reader: AheadReader) -> None:
         self.reader = reader
         self.size = 0
         self._space = space

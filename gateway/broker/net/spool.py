@@ -20,7 +20,7 @@ SPOOL_BYTES_MAX: Final = 512 << 20  # three buffered hours of 300 devices
 FREE_SPACE_PARTS: Final = 4  # the spool leaves the other parts of the free space to the store
 
 
-class Job(NamedTuple):
+class SpoolJob(NamedTuple):
     writes: list[tuple[int, bytes]]  # by ascending slot
     reads: list[int]
 
@@ -59,7 +59,7 @@ class Spool:
         """Tell whether the file takes space, but holds nothing."""
         return 0 < self._slots == len(self._free)
 
-    def start(self, job: Job, on_done: Callable[[Result], None]) -> None:
+    def start(self, job: SpoolJob, on_done: Callable[[Result], None]) -> None:
         """Run a job on the thread."""
 
         def finished(task: asyncio.Task[Result]) -> None:
@@ -72,14 +72,14 @@ class Spool:
         self._task = asyncio.get_running_loop().create_task(in_thread(self.prepare(job)))
         self._task.add_done_callback(finished)
 
-    def prepare(self, job: Job) -> Callable[[], Result]:
+    def prepare(self, job: SpoolJob) -> Callable[[], Result]:
         """Return the blocking part of a job. If no slot is in use, the job gives the file's space back."""
         is_empty = self.needs_clearing()
         if is_empty:
             self._slots, self._free = 0, []
         return functools.partial(self._run, job, is_empty)
 
-    def _run(self, job: Job, is_empty: bool) -> Result:
+    def _run(self, job: SpoolJob, is_empty: bool) -> Result:
         if is_empty and self._file is not None:
             file, self._file = self._file, None
             file.close()

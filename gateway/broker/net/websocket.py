@@ -37,7 +37,7 @@ class WebSocketError(ConnectionError):
 
 
 @final
-class Stream(asyncio.Transport):
+class WebSocketStream(asyncio.Transport):
     """A WebSocket connection as a byte stream. Each ``write`` is one binary frame [MQTT-6.0.0-1]."""
 
     def __init__(self, socket: asyncio.Transport, session: WSConnection) -> None:
@@ -115,7 +115,7 @@ class WebSocket(asyncio.Protocol, ABC):
         self._session = WSConnection(role)
         self._socket: asyncio.Transport | None = None
         self._descriptor = -1  # of a socket without TLS
-        self._stream: Stream | None = None  # once it is open
+        self._stream: WebSocketStream | None = None  # once it is open
         self._timer: asyncio.TimerHandle | None = None
         self._over = False  # discard further input
 
@@ -190,7 +190,7 @@ class WebSocket(asyncio.Protocol, ABC):
         elif isinstance(event, TextMessage):
             self._end(stream, CloseReason.UNSUPPORTED_DATA)
 
-    def _end(self, stream: Stream, code: int) -> None:
+    def _end(self, stream: WebSocketStream, code: int) -> None:
         self._over = True
         stream.send_close(code)
         if self._socket is not None:
@@ -199,7 +199,7 @@ class WebSocket(asyncio.Protocol, ABC):
     def _open(self) -> None:
         assert self._socket is not None
         self._stop_timer()
-        self._stream = Stream(self._socket, self._session)
+        self._stream = WebSocketStream(self._socket, self._session)
         self._inner.connection_made(self._stream)
 
     def _fail(self, why: str, answer: Event | None) -> None:
@@ -286,7 +286,7 @@ class ClientWebSocket(WebSocket):
 
     def __init__(self, inner: asyncio.Protocol, host: str, path: str) -> None:
         super().__init__(inner, ConnectionType.CLIENT, HANDSHAKE_TIMEOUT_S)
-        self.opened: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
+        self.opened: asyncio.Future[WebSocketStream] = asyncio.get_running_loop().create_future()
         self.refused_with = 0  # the HTTP status, if the server refuses the handshake
         self._request = Request(host=host, target=path, subprotocols=[SUBPROTOCOL])
 

@@ -8,7 +8,7 @@ import struct
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.broker.report.records import BY_DAY, BY_MONTH, DETAILS, WITHOUT_DESTINATIONS, Records, Step
+from gateway.broker.report.records import BY_DAY, BY_MONTH, DETAILS, WITHOUT_DESTINATIONS, RecordedStep, Records
 
 PREFIX: Final = "report "  # of all keys in the store's state table
 ROW_PREFIX: Final = PREFIX + "records "
@@ -19,7 +19,7 @@ _SMALL_STEP_MS: Final = 60_000  # a step of the clock up to this size does not r
 _ROW_BYTES: Final = 64  # that the store adds
 
 
-class Row(NamedTuple):
+class ArchiveRow(NamedTuple):
     number: int
     first: int  # UTC ms
     last: int
@@ -44,15 +44,17 @@ class Row(NamedTuple):
         return Records.decode(self.data)
 
 
-def row_of(number: int, records: Records, written: int, detail: int = 0) -> Row:
+def row_of(number: int, records: Records, written: int, detail: int = 0) -> ArchiveRow:
     first, last = records.span()
-    return Row(number, first, last, written, len(records.totals), records.interval_count(), detail, records.encode())
+    return ArchiveRow(
+        number, first, last, written, len(records.totals), records.interval_count(), detail, records.encode()
+    )
 
 
-def stored_rows(rows: Mapping[str, bytes]) -> list[Row]:
+def stored_rows(rows: Mapping[str, bytes]) -> list[ArchiveRow]:
     """Return the rows of records in the order in which they were written. No checksum covers their keys."""
     return sorted(
-        Row(int(key.removeprefix(ROW_PREFIX)), *_HEAD.unpack_from(data), data[_HEAD.size :])  # type: ignore[call-arg]
+        ArchiveRow(int(key.removeprefix(ROW_PREFIX)), *_HEAD.unpack_from(data), data[_HEAD.size :])  # type: ignore[call-arg]
         for key, data in rows.items()
         if key.startswith(ROW_PREFIX) and key.removeprefix(ROW_PREFIX).isdecimal() and len(data) > _HEAD.size
     )
@@ -62,7 +64,7 @@ def stored_rows(rows: Mapping[str, bytes]) -> list[Row]:
 class Archive:
     """``changes`` collects the rows that the owner must write; None deletes one."""
 
-    def __init__(self, rows: list[Row], next_number: int) -> None:
+    def __init__(self, rows: list[ArchiveRow], next_number: int) -> None:
         self.rows = rows
         self.next_number = max([next_number, *(row.number + 1 for row in rows)])  # numbers are not used again
         self.changes: dict[str, bytes | None] = {}
@@ -168,16 +170,16 @@ class Archive:
         self.changes.update(dict.fromkeys([row.key for row in gone]))
         return max((row.last for row in gone), default=0)
 
-    def step(self, step: Step) -> None:
+    def step(self, step: RecordedStep) -> None:
         """Apply a step of the clock. Call after ``fold``."""
         for at, row in enumerate(self.rows):
             if row.first <= step.last and row.last >= step.first and (row.intervals or abs(step.ms) > _SMALL_STEP_MS):
                 self._replace(at, row_of(row.number, row.records().stepped(step), row.written, row.detail))
 
-    def _new(self, records: Records, now: int) -> Row:
+    def _new(self, records: Records, now: int) -> ArchiveRow:
         self.next_number += 1
         return row_of(self.next_number - 1, records, now)
 
-    def _replace(self, at: int, row: Row) -> None:
+    def _replace(self, at: int, row: ArchiveRow) -> None:
         self.rows[at] = row
         self.changes[row.key] = row.pack()

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from gateway.broker.core.model.message import PROVISIONAL
 from gateway.broker.report.ledger import Ledger
-from gateway.broker.report.records import Records, Step
+from gateway.broker.report.records import RecordedStep, Records
 from gateway.broker.report.state import SAVE_MS
 
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
@@ -25,12 +25,12 @@ class ClockSteps:
     """
 
     def __init__(self, ledger: Ledger) -> None:
-        self.missed = Step(ms=0, first=0, last=0, earlier_first=0, earlier_last=0)
+        self.missed = RecordedStep(ms=0, first=0, last=0, earlier_first=0, earlier_last=0)
         self._ledger = ledger
         self._port = ledger.port
         self._state = ledger.state
 
-    def detect(self) -> Step | None:
+    def detect(self) -> RecordedStep | None:
         """Return the step that the records have yet to follow."""
         state = self._state
         step_ms = self._port.offset_ms() - state.offset_ms  # the records are dated by ``state.offset_ms``
@@ -40,9 +40,9 @@ class ClockSteps:
         last = self._ledger.now() + state.offset_ms + _MARGIN_MS
         # Earlier boots have recorded from ``began`` to their last clock stamp, ``earlier``, and perhaps until the next
         # stamp was due.
-        return Step(step_ms, state.unsynchronised, last, state.began, state.earlier + SAVE_MS)
+        return RecordedStep(step_ms, state.unsynchronised, last, state.began, state.earlier + SAVE_MS)
 
-    def apply(self, step: Step) -> None:
+    def apply(self, step: RecordedStep) -> None:
         """Move all stored and pending times that the stepped clock has given."""
         ledger, state, outcomes = self._ledger, self._state, self._port.state
         ledger.archive.fold(ledger.pending, ledger.now())  # only folded records are moved

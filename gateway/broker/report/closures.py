@@ -24,7 +24,7 @@ IGNORED_MAX: Final = 1000
 UNFINISHED: Final = 2**62  # as ``copies_end``: the gateway is still repairing an output's database
 
 
-class Entry(NamedTuple):
+class ClosedGap(NamedTuple):
     """A gap as it was when it was closed. ``messages`` is how many of its messages the closure covers."""
 
     id: int  # of the destination
@@ -36,7 +36,7 @@ class Entry(NamedTuple):
 
 
 class Closure(NamedTuple):
-    gaps: list[Entry]
+    gaps: list[ClosedGap]
     by: str
     at: int  # UTC ms
     note: str = ""
@@ -47,14 +47,14 @@ class Closure(NamedTuple):
         return zlib.compress(json.dumps(self, separators=(",", ":")).encode())
 
 
-def entry_of(gap: Gap, messages: int) -> Entry:
-    return Entry(gap.id, gap.source, gap.cause, gap.first, gap.last, messages)
+def entry_of(gap: Gap, messages: int) -> ClosedGap:
+    return ClosedGap(gap.id, gap.source, gap.cause, gap.first, gap.last, messages)
 
 
 def _unpack(data: bytes) -> Closure | None:
     try:
         closure = Closure(*json.loads(zlib.decompress(data))[: len(Closure._fields)])  # a later release may add fields
-        return closure._replace(gaps=[Entry(*gap) for gap in closure.gaps])
+        return closure._replace(gaps=[ClosedGap(*gap) for gap in closure.gaps])
     except (ValueError, TypeError, zlib.error):
         return None
 
@@ -108,7 +108,7 @@ class Closures:
         self._put(CLOSED_PREFIX, closure.pack())
         self._trim()
 
-    def take_unfinished(self, id: int) -> list[Entry]:
+    def take_unfinished(self, id: int) -> list[ClosedGap]:
         """Remove and return the gaps of a destination that are being repaired."""
         keys = [key for key, awaited in self._filling.items() if awaited == (id, UNFINISHED)]
         return [gap for key in keys if (closure := _unpack(self._take(key))) for gap in closure.gaps]
@@ -141,7 +141,7 @@ class Closures:
         return self._rows.pop(key)
 
 
-_Index = dict[tuple[int, str, str], Spans[tuple[Entry, Closure]]]  # by destination id, source and cause
+_Index = dict[tuple[int, str, str], Spans[tuple[ClosedGap, Closure]]]  # by destination id, source and cause
 
 
 @final
@@ -159,7 +159,7 @@ class Closed:
         return self._index(lambda source: {source, *(sources.prefix(source, levels) for levels in range(3))})
 
     def _index(self, names: Callable[[str], Iterable[str]]) -> _Index:
-        found: dict[tuple[int, str, str], list[Timed[tuple[Entry, Closure]]]] = {}
+        found: dict[tuple[int, str, str], list[Timed[tuple[ClosedGap, Closure]]]] = {}
         for closure in self._closures:
             for entry in closure.gaps:
                 for name in names(entry.source):
@@ -167,11 +167,11 @@ class Closed:
                     found.setdefault((entry.id, name, entry.cause), []).append(timed)
         return {key: Spans(items) for key, items in found.items()}
 
-    def _of(self, gap: Gap) -> list[tuple[Entry, Closure]]:
+    def _of(self, gap: Gap) -> list[tuple[ClosedGap, Closure]]:
         spans = (self._merged if gap.merged else self._exact).get((gap.id, gap.source, gap.cause))
         return [] if spans is None else list(spans.touching(gap.first, gap.last))
 
-    def of_cause(self, cause: str, closed_since: int = 0) -> list[Entry]:
+    def of_cause(self, cause: str, closed_since: int = 0) -> list[ClosedGap]:
         closures = [closure for closure in self._closures if closure.at >= closed_since]
         return [entry for closure in closures for entry in closure.gaps if entry.cause == cause]
 

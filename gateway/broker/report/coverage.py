@@ -18,7 +18,7 @@ from gateway.common.settings.groups.mapping import LEVEL
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
 
-Span = tuple[int, int]  # first and last UTC ms
+CoveredSpan = tuple[int, int]  # first and last UTC ms
 ALWAYS: Final = (0, NEVER)
 
 
@@ -33,7 +33,7 @@ class _Subscriptions:
         """``in_part`` has the filters of whose messages it may get only some metrics."""
         self._index.add(own.filter, (own, in_part))
 
-    def spans(self, filter: str, whole: bool) -> Iterator[Span]:
+    def spans(self, filter: str, whole: bool) -> Iterator[CoveredSpan]:
         """Yield the times in which a subscription has taken some of a filter's data, or the ``whole`` of it."""
         for own, in_part in self._index.overlapping(filter):
             if whole:
@@ -79,7 +79,7 @@ class Coverage:
         for plc in settings.input:  # it counts as taken while one of its tags' own topics is
             for first, last in set(self._direct.spans(f"{plc.tag_topics}/+/#", False)) if plc.tag_topics else ():
                 self._direct.add(Taken(plc.topic, (), first, last))
-        mapped: dict[str, list[Span]] = {}  # by plain filter: when the mappings have read it
+        mapped: dict[str, list[CoveredSpan]] = {}  # by plain filter: when the mappings have read it
         for own in read.get(MAPPING_ID, ()):
             mapped.setdefault(own.filter, []).append((own.first, own.last or NEVER))
         for row in settings.mapping:
@@ -94,7 +94,7 @@ class Coverage:
         """Tell whether a destination takes any of a source's data."""
         return any(True for filter in _filters_of(source) for _ in self._spans(filter, False))
 
-    def untaken(self, source: str, first: int, last: int) -> Iterator[Span]:
+    def untaken(self, source: str, first: int, last: int) -> Iterator[CoveredSpan]:
         """Yield the parts of a period in which no destination has taken all of a source's data.
 
         The counts do not tell on which of its topics a node has sent, so only all of them are proof.
@@ -102,7 +102,7 @@ class Coverage:
         lacking = (span for filter in _filters_of(source) for span in _outside(self._spans(filter, True), first, last))
         return _outside(_outside(lacking, first, last), first, last)  # twice the complement: sorted and merged
 
-    def _spans(self, filter: str, whole: bool) -> Iterator[Span]:
+    def _spans(self, filter: str, whole: bool) -> Iterator[CoveredSpan]:
         yield from self._direct.spans(filter, whole)
         yield from _common(self._decoded.spans(filter, whole), list(self._decoder.spans(filter, whole)))
 
@@ -138,7 +138,7 @@ def _configured(settings: Settings) -> dict[str, list[Taken]]:
     return {DECODED_ID: [Taken(sources.of_node(node)) for node in nodes if decodes]}
 
 
-def _common(some: Iterable[Span], others: Sequence[Span]) -> Iterator[Span]:
+def _common(some: Iterable[CoveredSpan], others: Sequence[CoveredSpan]) -> Iterator[CoveredSpan]:
     """Yield the intersections of two sets of spans."""
     both = ((max(first, start), min(last, end)) for first, last in some for start, end in others)
     return ((first, last) for first, last in both if first <= last)
@@ -153,7 +153,7 @@ def _filters_of(source: str) -> tuple[str, ...]:
     return _data_filters(*node.split("/")) if node else (source,)
 
 
-def _outside(spans: Iterable[Span], first: int, last: int) -> Iterator[Span]:
+def _outside(spans: Iterable[CoveredSpan], first: int, last: int) -> Iterator[CoveredSpan]:
     """Yield the parts of a period that no span covers."""
     for start, end in sorted(spans):
         if first < start and first <= last:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, final
 from gateway.broker.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ended
 from gateway.broker.features.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
 from gateway.broker.machines import sources
-from gateway.broker.report.records import Key, Step
+from gateway.broker.report.records import Key, RecordedStep
 from gateway.broker.report.state import RESUBSCRIBE_MS, Destination, OpenGap, Taken, pack
 from gateway.common.auth.policy import HEALTH_ID
 from gateway.common.base.acl import covers
@@ -343,7 +343,7 @@ class Destinations:
                     destination.missing[source] = OpenGap(cause, now)
             self._save(destination)
 
-    def step(self, step: Step) -> None:
+    def step(self, step: RecordedStep) -> None:
         """Move the times. What was open before this clock was in use must also cover all its times after the step."""
 
         def moved(since: int) -> int:

@@ -17,7 +17,7 @@ from gateway.broker.report.queues import QueueReader
 from gateway.broker.report.records import ALL, BY_DAY, DETAILS, Records
 from gateway.broker.report.state import (
     CHECKED_REASONS,
-    Queued,
+    QueuedRanges,
     state_rows,
 )
 from gateway.common.control.results import LiveRecords
@@ -89,7 +89,7 @@ class LedgerWriter:
             recent.update(records)
         rows = [*archive.rows, row_of(archive.next_number, recent, ledger.now())]
         ledger.state.cut_off = self._outcomes.cut_off
-        paused = Queued(ALL, False, True, self._port.queues.paused(ledger.now()), [])
+        paused = QueuedRanges(ALL, False, True, self._port.queues.paused(ledger.now()), [])
         stored = {row.key: row.pack() for row in rows} | ledger.destinations.rows() | state_rows(ledger.state)
         ledger.closures.settle(self._queues.has_delivered)
         stored |= ledger.closures.rows() | ledger.marks.row()
@@ -126,7 +126,7 @@ class LedgerWriter:
         sids += sorted(delayed.keys() - sids)[:QUEUES_MAX]
         state.queues = [queue for queue in self._queues.describe(sids, True, delayed) if queue.waiting or queue.handled]
         if others:
-            state.queues.append(Queued(ALL, False, True, others, []))
+            state.queues.append(QueuedRanges(ALL, False, True, others, []))
         state.exposed, state.backdated, state.cut_off = self._exposed(), self._backdated(), self._outcomes.cut_off
         self._put_state()
 

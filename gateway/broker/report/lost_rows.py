@@ -10,7 +10,7 @@ from typing import Final, final
 from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
 from gateway.broker.machines import sources
 from gateway.broker.report import misdated
-from gateway.broker.report.closures import UNFINISHED, Closure, Entry
+from gateway.broker.report.closures import UNFINISHED, ClosedGap, Closure
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.queues import QueueReader
 from gateway.broker.report.state import Destination, has_undeclared
@@ -59,7 +59,7 @@ class LostRows:
         """It replaces an earlier gap that is still being repaired."""
         for destination in self._named(client_id):
             self._ledger.closures.take_unfinished(destination.id)
-            gap = Entry(destination.id, sources.common(destination.topics), TABLE_LOST, first, last, 0)
+            gap = ClosedGap(destination.id, sources.common(destination.topics), TABLE_LOST, first, last, 0)
             self._ledger.closures.add(Closure([gap], BY, last, copies_end=UNFINISHED))
             self._ledger.store_soon()
 
@@ -88,6 +88,8 @@ class LostRows:
         ledger = self._ledger
         for destination in self._named(client_id):
             filters = {sources.common(destination.topics[: count + 1]) for count in range(len(destination.topics))}
-            gaps = [Entry(destination.id, filter, REMOVED, first - JOIN_MS, last, copies) for filter in sorted(filters)]
+            gaps = [
+                ClosedGap(destination.id, filter, REMOVED, first - JOIN_MS, last, copies) for filter in sorted(filters)
+            ]
             ledger.closures.add_finished(Closure(gaps, BY, ledger.utc(), copies_end=ledger.port.next_offset()))
             ledger.store_soon()

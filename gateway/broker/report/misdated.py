@@ -3,9 +3,9 @@
 from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
 from gateway.broker.core.model.unset_clock import ERROR_MIN_MS
 from gateway.broker.machines import sources
-from gateway.broker.report.closures import Closed, Entry
+from gateway.broker.report.closures import Closed, ClosedGap
 from gateway.broker.report.ledger import Ledger
-from gateway.broker.report.records import ALL, Step
+from gateway.broker.report.records import ALL, RecordedStep
 from gateway.broker.report.state import ClockError, Destination
 from gateway.common.status.report import MISDATED
 
@@ -17,7 +17,7 @@ def record_deliveries(ledger: Ledger) -> None:
             _record(ledger, destination.id, sources.common(destination.topics), ClockError(first, last, -step_ms))
 
 
-def record_polls(ledger: Ledger, topics: list[str], undated_topics: list[str], step: Step) -> None:
+def record_polls(ledger: Ledger, topics: list[str], undated_topics: list[str], step: RecordedStep) -> None:
     """Add the gaps of polled inputs. They write the gateway's time into their payloads, where nothing corrects it.
 
     On the ``undated_topics``, a receiver of values ignores that time.
@@ -34,7 +34,7 @@ def record_restored(ledger: Ledger, destination: Destination, backup_at: int) ->
     The health counts only recent gaps, so each is recorded at a recent moment of its own, whatever its age and length.
     """
     state = ledger.state
-    undone: dict[ClockError, list[Entry]] = {}
+    undone: dict[ClockError, list[ClosedGap]] = {}
     for gap in Closed(ledger.closures.rows(), fills=False).of_cause(MISDATED, closed_since=backup_at):
         if gap.id in (destination.id, ALL) and gap.first <= backup_at:
             for error in state.clock_errors:
@@ -50,7 +50,7 @@ def record_restored(ledger: Ledger, destination: Destination, backup_at: int) ->
             ledger.pending.add((gap.id, gap.source, MISDATED, UNCERTAIN), at, at)
 
 
-def _at_arrival(error: ClockError, gap: Entry) -> ClockError:
+def _at_arrival(error: ClockError, gap: ClosedGap) -> ClockError:
     """Return the part of an error that lies in a gap, with the period in which its values arrived."""
     first = max(gap.first, error.first) - error.restored_span_ms
     last = min(gap.last, error.last)

@@ -20,10 +20,10 @@ from gateway.broker.core.model.outcomes import (
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.machines import sources
 from gateway.broker.report import stops
-from gateway.broker.report.archive import Row, stored_rows
+from gateway.broker.report.archive import ArchiveRow, stored_rows
 from gateway.broker.report.attribution import Attribution
 from gateway.broker.report.closures import FILLING_PREFIX, Closed, stored_ignored
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.records import (
     ALL,
     INTERRUPTIONS,
@@ -77,7 +77,7 @@ class _Cancellation:
 class PeriodRecords:
     """The totals and intervals of the stored rows, of the end of a stopped broker's last run, and of the open gaps."""
 
-    def __init__(self, stored: Stored, query: Query) -> None:
+    def __init__(self, stored: StoredReport, query: Query) -> None:
         self._query, self._now = query, stored.now
         found = stored_state(stored.rows)
         self.state = found or State()
@@ -122,7 +122,7 @@ class PeriodRecords:
     def touches(self, first: int, last: int) -> bool:
         return first - PADDING_MS <= self._query.last and last + PADDING_MS >= self._query.first
 
-    def _read(self, rows: list[Row]) -> None:
+    def _read(self, rows: list[ArchiveRow]) -> None:
         """Read the rows of the period, and those that can continue or close its gaps."""
         first, last = self._query.first, self._query.last
         while near := [row for row in rows if row.first - JOIN_MS <= last and row.last + JOIN_MS >= first]:

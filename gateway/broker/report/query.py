@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from gateway.broker.core.model.traffic import at_most
 from gateway.broker.machines import sources
-from gateway.broker.report.state import NEVER, Previous, Queued
+from gateway.broker.report.state import NEVER, Previous, QueuedRanges
 from gateway.common.util.working_hours import WorkingHours
 
 NO_END: Final = NEVER
@@ -52,10 +52,10 @@ class Query:
         return [sources.node_of(topic) or topic for topic in topics if topic]
 
 
-class Stored(NamedTuple):
+class StoredReport(NamedTuple):
     """The rows of the report. A running broker adds its ``queues``; of a stopped one, ``previous`` is known."""
 
     rows: Mapping[str, bytes]
     now: int
-    queues: list[Queued] | None = None
+    queues: list[QueuedRanges] | None = None
     previous: Previous | None = None

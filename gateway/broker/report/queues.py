@@ -8,7 +8,7 @@ from gateway.broker.machines import sources
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.replays import ReplayProgress
 from gateway.broker.report.state import (
-    Queued,
+    QueuedRanges,
 )
 from gateway.common.base.destinations import ENGINE, MAPPING_ID, SERVICE, SPARKPLUG_HOST
 
@@ -25,7 +25,9 @@ class QueueReader:
         self._destinations = ledger.destinations
         self._replay_of = replay_of
 
-    def describe(self, sids: list[int], ends_only: bool, delayed: dict[int, Ranges] | None = None) -> Iterator[Queued]:
+    def describe(
+        self, sids: list[int], ends_only: bool, delayed: dict[int, Ranges] | None = None
+    ) -> Iterator[QueuedRanges]:
         """Yield the queues of these sessions. With ``ends_only``, their ranges are merged into one.
 
         ``delayed`` has the ranges of the delayed messages that each sid is yet to get.
@@ -62,7 +64,7 @@ class QueueReader:
                 waiting, handled = _merged(waiting), _merged(handled)
             if waiting and sid in outcomes.backdated:
                 waiting.append((*outcomes.backdated[sid], 0))
-            yield Queued(destination.id, connected, backlog, waiting, handled)
+            yield QueuedRanges(destination.id, connected, backlog, waiting, handled)
 
     def oldest_unpublished(self, filter: str, utc: int) -> int:
         """Return the arrival time of the oldest message that a service may yet publish to a filter, or else ``utc``."""

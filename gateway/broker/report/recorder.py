@@ -20,13 +20,13 @@ from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.machines import sources
 from gateway.broker.report import awaited, misdated, stops
 from gateway.broker.report.clock_steps import ClockSteps
-from gateway.broker.report.closures import IGNORED_MAX, Closure, Entry
+from gateway.broker.report.closures import IGNORED_MAX, ClosedGap, Closure
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.ledger_writer import LedgerWriter
 from gateway.broker.report.lost_rows import LostRows
 from gateway.broker.report.outcome_reader import OutcomeReader
 from gateway.broker.report.queues import QueueReader
-from gateway.broker.report.records import ALL, INTERRUPTIONS, Records, Step
+from gateway.broker.report.records import ALL, INTERRUPTIONS, RecordedStep, Records
 from gateway.broker.report.recovery import recover
 from gateway.broker.report.replays import ReplayProgress
 from gateway.broker.report.state import (
@@ -107,7 +107,9 @@ class Recorder:
     ) -> None:
         self.replays: dict[str, ReplayProgress] = {}
         self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
-        self.on_step: Callable[[Step], None] = lambda step: None  # the clock was stepped, and the records have followed
+        self.on_step: Callable[[RecordedStep], None] = lambda step: (
+            None
+        )  # the clock was stepped, and the records have followed
         self.on_subscribed: Callable[[str], None] = lambda filter: None  # a destination has begun to take a filter
         self.on_operator_change: Callable[[], None] = lambda: None  # such as closed gaps, or an ignored session
         self.polled_topics: list[str] = []  # of the inputs that have dated values by the gateway's clock
@@ -386,7 +388,7 @@ class Recorder:
             self._destinations.check(destination.sid, self._reader.collected_at)
         return ""
 
-    def close_gaps(self, gaps: list[Entry], by: str, note: str, filled: bool) -> None:
+    def close_gaps(self, gaps: list[ClosedGap], by: str, note: str, filled: bool) -> None:
         """Acknowledge gaps, or note that the copies that fill one destination's gaps are in its queue."""
         self._ledger.closures.add(
             Closure(gaps, by, self._ledger.utc(), note, self._port.next_offset() if filled else 0)

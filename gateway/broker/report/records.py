@@ -151,7 +151,7 @@ class Records:
         made.intervals |= selected.coarser(Detail(HOUR_MS, levels, 1)).intervals
         return made
 
-    def stepped(self, step: "Step") -> "Records":
+    def stepped(self, step: "RecordedStep") -> "Records":
         """Return these records with their times corrected for a step of the clock."""
         made = Records()
         made.drops = self.drops
@@ -187,7 +187,7 @@ class Records:
         return made
 
 
-class Step(NamedTuple):
+class RecordedStep(NamedTuple):
     """A step by ``ms`` of the unsynchronised clock, which had shown the times from ``first`` to ``last``.
 
     The times from ``earlier_first`` to ``earlier_last`` were recorded before that clock was in use. If it was behind,

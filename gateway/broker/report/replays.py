@@ -12,7 +12,7 @@ from typing import Final, Protocol, final
 
 from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS
 from gateway.broker.machines import sources
-from gateway.broker.report.records import Records, Step
+from gateway.broker.report.records import RecordedStep, Records
 
 MARGIN_MS: Final = 1000  # added to the replay window
 
@@ -97,7 +97,7 @@ class Unconfirmed:
             self._all, self._latest = waiting, {(sent.id, sent.node, sent.cause): sent for sent in waiting}
         return lost
 
-    def step(self, step: Step) -> None:
+    def step(self, step: RecordedStep) -> None:
         """Follow a step of the clock."""
         for sent in self._all:
             sent.first, sent.last = step.time(sent.first), step.time(sent.last)

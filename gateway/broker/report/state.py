@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from gateway.broker.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN, ArrivalRange
 from gateway.broker.machines.sources import ANY
-from gateway.broker.report.archive import PREFIX, Row, stored_rows
-from gateway.broker.report.records import ALL, INTERRUPTIONS, Records, Step
+from gateway.broker.report.archive import PREFIX, ArchiveRow, stored_rows
+from gateway.broker.report.records import ALL, INTERRUPTIONS, RecordedStep, Records
 from gateway.broker.report.witness import MARK_MS, Mark, Witness
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.common.base.counters import total_drops
@@ -127,7 +127,7 @@ def has_undeclared(destinations: Iterable[Destination], since: int) -> bool:
     return any(not one.end or one.end >= since for one in undeclared)
 
 
-class Queued(NamedTuple):
+class QueuedRanges(NamedTuple):
     """A destination's queue, as ranges of arrival times: (first, last, count)."""
 
     id: int
@@ -184,7 +184,7 @@ class State:
     expired: int = 0  # records up to this time were deleted
     forgotten: int = 0  # the highest id of a deleted destination that was not ignored
     drops: dict[str, int] = field(default_factory=dict)  # the broker's counters of the CHECKED_REASONS
-    queues: list[Queued] = field(default_factory=list)
+    queues: list[QueuedRanges] = field(default_factory=list)
     exposed: list[int] = field(default_factory=list)  # a crash can lose their messages without a trace, as at QoS 0
     # Queued messages that arrived long before their commit: the destination, and the first and last arrival time.
     backdated: list[tuple[int, int, int]] = field(default_factory=list)
@@ -321,7 +321,7 @@ class State:
     def note_unsynchronised(self, since: int, offset_ms: int) -> None:
         self.unsynchronised, self.offset_ms = since, offset_ms
 
-    def step(self, step: Step, offset_ms: int) -> None:
+    def step(self, step: RecordedStep, offset_ms: int) -> None:
         """Move the times that the stepped clock has given. ``offset_ms`` is the clock's new offset."""
         self.lapses = [(source, cause, step.time(at)) for source, cause, at in self.lapses]
         # A downtime has ended by this clock, but may have begun by that of an earlier boot.
@@ -400,7 +400,7 @@ def stored_state(rows: Mapping[str, bytes]) -> State | None:
         state = State(**_known(State, zlib.decompress(rows[STATE_KEY])) | interruptions)
     except (KeyError, ValueError, zlib.error):
         return None
-    state.queues = [Queued(*queue) for queue in state.queues]
+    state.queues = [QueuedRanges(*queue) for queue in state.queues]
     state.clock_errors = [ClockError(*error) for error in state.clock_errors]
     state.rejections = [Rejection(*rejection) for rejection in state.rejections]
     state.stops = [Stop(*stop) for stop in state.stops]
@@ -510,7 +510,7 @@ def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Rec
 
 
 def since_last_run(
-    state: State | None, mark: Mark, rows: list[Row], previous: Previous, alive: int, now: int
+    state: State | None, mark: Mark, rows: list[ArchiveRow], previous: Previous, alive: int, now: int
 ) -> Records:
     """Return the gaps and the interruption between the last saved records and now.
 

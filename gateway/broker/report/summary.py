@@ -13,10 +13,10 @@ from gateway.broker.core.model.outcomes import ACKNOWLEDGED, DEAD, HOUR_MS, UNCE
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.machines import sources
 from gateway.broker.report.attribution import Attribution, reads_any
-from gateway.broker.report.closures import FILLING_PREFIX, Closed, Entry, entry_of
+from gateway.broker.report.closures import FILLING_PREFIX, Closed, ClosedGap, entry_of
 from gateway.broker.report.period_records import PADDING_MS, PeriodRecords, shown_source
 from gateway.broker.report.planned import divide
-from gateway.broker.report.query import NO_END, Query, Stored, UnknownDestinationError
+from gateway.broker.report.query import NO_END, Query, StoredReport, UnknownDestinationError
 from gateway.broker.report.records import ALL, INTERRUPTIONS, Gap
 from gateway.broker.report.spans import Lifetime, Reach
 from gateway.broker.report.state import Destination
@@ -71,7 +71,7 @@ _NOTHING_TO_DO: Final = (GATEWAY_DOWN, SERVER_RESTART, INPUT_OFFLINE, INPUT_SHOR
 _QUEUED: Final = 4
 
 
-def summarize(stored: Stored, query: Query) -> Report:
+def summarize(stored: StoredReport, query: Query) -> Report:
     """Return the report. Raises UnknownDestinationError."""
     collects = gc.isenabled()
     gc.disable()  # the many small objects have no cycles, and looking for some would take most of the time
@@ -82,7 +82,9 @@ def summarize(stored: Stored, query: Query) -> Report:
             gc.enable()
 
 
-def to_acknowledge(stored: Stored, query: Query, is_seen: Callable[[GapRow], bool] = lambda row: True) -> list[Entry]:
+def to_acknowledge(
+    stored: StoredReport, query: Query, is_seen: Callable[[GapRow], bool] = lambda row: True
+) -> list[ClosedGap]:
     """Return the open gaps, each with the messages that no acknowledgement has yet. Raises UnknownDestinationError."""
     summary = _Summary(stored, query)
     rows = [row for row in summary.report()["gaps"] if row["open"]]
@@ -90,7 +92,7 @@ def to_acknowledge(stored: Stored, query: Query, is_seen: Callable[[GapRow], boo
     return [entry_of(gap, max(gap.messages - summary.records.acknowledged.messages(gap), 0)) for gap in seen]
 
 
-def to_fill(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
+def to_fill(stored: StoredReport, query: Query) -> list[tuple[str, Gap]]:
     """Return the counted gaps of single destinations, with their names, less what a resend is filling already."""
     records, filling = PeriodRecords(stored, query), Closed(stored.rows, True, FILLING_PREFIX)
     return [
@@ -101,14 +103,14 @@ def to_fill(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
     ]
 
 
-def removal_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
+def removal_gaps(stored: StoredReport, query: Query) -> list[tuple[str, Gap]]:
     """Return the periods between the removal of a destination and its return, with its name."""
     records = PeriodRecords(stored, query)
     gaps = [gap for gap in records.gaps() if gap.cause == REMOVED and gap.id in records.destinations]
     return [(records.destinations[gap.id].name, gap) for gap in gaps]
 
 
-def restore_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
+def restore_gaps(stored: StoredReport, query: Query) -> list[tuple[str, Gap]]:
     """Return the gaps that restores have left, once for each destination and with its name."""
     records = PeriodRecords(stored, query)
     return [
@@ -120,7 +122,7 @@ def restore_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
     ]
 
 
-def recorded_gaps(stored: Stored, query: Query, with_filled: bool = False) -> list[Gap]:
+def recorded_gaps(stored: StoredReport, query: Query, with_filled: bool = False) -> list[Gap]:
     """Return the gaps and interruptions, without judging whom they concern."""
     records = PeriodRecords(stored, query)
     gaps = list(records.gaps())
@@ -190,7 +192,7 @@ class _GapIndex:
 class _Summary:
     """One report in the making."""
 
-    def __init__(self, stored: Stored, query: Query) -> None:
+    def __init__(self, stored: StoredReport, query: Query) -> None:
         self._query, self._now, self._running = query, stored.now, stored.queues is not None
         self.records = PeriodRecords(stored, query)
         self._attribution = self.records.attribution

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, cast, final
 from gateway.broker.core.model.outcomes import HOUR_MS
 from gateway.broker.core.model.traffic import NAMES_MAX, PREFIXES_MAX, RunRow, Traffic, wider
 from gateway.broker.report.archive import PREFIX
-from gateway.broker.report.records import Step
+from gateway.broker.report.records import RecordedStep
 
 ROW_PREFIX: Final = PREFIX + "traffic "
 QUOTA_SHARE: Final = 256  # the rows take one part in so many of the quota,
@@ -44,7 +44,7 @@ class Run(NamedTuple):
 Runs = dict[str, list[Run]]  # by source
 
 
-class Row(NamedTuple):
+class TrafficRow(NamedTuple):
     """The runs from ``first`` to ``last``. ``data`` is a compressed JSON list of columns.
 
     Two columns have an entry for each source: its name, and how many runs it has. Four have an entry for each run: its
@@ -87,16 +87,16 @@ class Row(NamedTuple):
         return names, list(map(sub, totals, [0, *totals])), lasts
 
 
-def row_of(number: int, runs: Runs) -> Row:
+def row_of(number: int, runs: Runs) -> TrafficRow:
     encoding = _encode(number, runs)
     while True:
         try:
             next(encoding)
         except StopIteration as end:
-            return cast(Row, end.value)
+            return cast(TrafficRow, end.value)
 
 
-def _encode(number: int, runs: Runs) -> Generator[None, None, Row]:
+def _encode(number: int, runs: Runs) -> Generator[None, None, TrafficRow]:
     """Return the row. With many sources, yield to the event loop before each column."""
     names = sorted(runs)
     firsts, lasts, counts, pauses = zip(*(run for name in names for run in runs[name]), strict=True)
@@ -114,12 +114,12 @@ def _encode(number: int, runs: Runs) -> Generator[None, None, Row]:
         if len(names) > STEP_SOURCES:
             yield
         data += compressor.compress((separator + json.dumps(list(column), separators=(",", ":"))).encode())
-    return Row(number, first, last, data + compressor.compress(b"]") + compressor.flush())
+    return TrafficRow(number, first, last, data + compressor.compress(b"]") + compressor.flush())
 
 
-def stored_rows(rows: Mapping[str, bytes]) -> list[Row]:
+def stored_rows(rows: Mapping[str, bytes]) -> list[TrafficRow]:
     return sorted(
-        Row(int(key.removeprefix(ROW_PREFIX)), *_HEAD.unpack_from(data), data[_HEAD.size :])  # type: ignore[call-arg]
+        TrafficRow(int(key.removeprefix(ROW_PREFIX)), *_HEAD.unpack_from(data), data[_HEAD.size :])  # type: ignore[call-arg]
         for key, data in rows.items()
         if key.startswith(ROW_PREFIX) and key.removeprefix(ROW_PREFIX).isdecimal() and len(data) > _HEAD.size
     )
@@ -271,11 +271,11 @@ class TrafficRecords:
             self._replace(at + 1, (yield from _encode(newer.number, runs)))
         self._changes[rows.pop(at).key] = None
 
-    def _replace(self, at: int, row: Row) -> None:
+    def _replace(self, at: int, row: TrafficRow) -> None:
         self._rows[at] = row
         self._changes[row.key] = row.pack()
 
-    def step(self, step: Step) -> None:
+    def step(self, step: RecordedStep) -> None:
         """Move the runs with a step of the clock. One that reaches back before that clock becomes a long pause."""
 
         def moved(runs: Runs) -> Runs:
@@ -288,7 +288,7 @@ class TrafficRecords:
             if is_moved and (runs := row.runs()):
                 self._replace(at, row_of(row.number, moved(runs)))
 
-    def rows(self, offset_ms: int) -> list[Row]:
+    def rows(self, offset_ms: int) -> list[TrafficRow]:
         """Return all rows as they would be saved now."""
         self.take(offset_ms)
         return self._rows + ([row_of(self._number, self._current)] if self._current else [])
@@ -304,7 +304,7 @@ class TrafficRecords:
                 yield from zip(names, lasts, strict=True)
 
 
-def _stepped(run: Run, step: Step) -> Run:
+def _stepped(run: Run, step: RecordedStep) -> Run:
     first, last = sorted((step.time(run.first), step.time(run.last)))
     stretched_ms = abs((last - first) - (run.last - run.first))  # if the step has moved only one end
     return Run(first, last, run.messages, run.pause + stretched_ms)

@@ -11,7 +11,7 @@ from gateway.broker.core.model.traffic import wider
 from gateway.broker.machines import sources
 from gateway.broker.report.coverage import Coverage, as_declared
 from gateway.broker.report.state import NEVER, RESUBSCRIBE_MS, Destination, Taken, stored_destinations
-from gateway.broker.report.traffic import Row, Run
+from gateway.broker.report.traffic import Run, TrafficRow
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.destinations import SERVICE
@@ -48,7 +48,7 @@ class Seen:
             self.messages += max(1, round(count * (min(end, last) - max(start, first)) / (end - start)))
 
 
-def seen_in(rows: Iterable[Row], first: int, last: int, with_pauses: bool = False) -> dict[str, Seen]:
+def seen_in(rows: Iterable[TrafficRow], first: int, last: int, with_pauses: bool = False) -> dict[str, Seen]:
     """Return every recorded source. Only the rows that the period divides are read run by run."""
     found: defaultdict[str, Seen] = defaultdict(Seen)
     messages: dict[str, int] = {}
@@ -106,7 +106,7 @@ def members(rules: Iterable[SourceRule], names: Iterable[str]) -> dict[str, list
 
 def with_sources(
     report: Report,
-    rows: Sequence[Row],
+    rows: Sequence[TrafficRow],
     stored: Mapping[str, bytes],
     last: int,
     source: str,
@@ -190,7 +190,7 @@ def _taken_by(destination: Destination) -> Iterator[Taken]:
 
 
 def _uncollected(
-    senders: list[str], rows: Sequence[Row], coverage: Coverage, first: int, last: int
+    senders: list[str], rows: Sequence[TrafficRow], coverage: Coverage, first: int, last: int
 ) -> Iterator[UncollectedRow]:
     """Yield the times in which a source may have sent while no destination took its messages."""
 

@@ -15,7 +15,7 @@ from gateway.broker.report import summary
 from gateway.broker.report.archive import PREFIX
 from gateway.broker.report.closures import Closure, entry_of
 from gateway.broker.report.ledger import Ledger
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.records import ALL, INTERRUPTIONS, Gap, Records
 from gateway.broker.report.state import NEVER, Previous, state_rows, stored_destinations, stored_state
 from gateway.broker.report.witness import read_witness
@@ -27,16 +27,16 @@ from gateway.common.status.report import GATEWAY_DOWN, NO_RECORDS, RESTORE
 AUTHOR: Final = "the gateway"
 
 
-def read_twin(folder: Path) -> Stored:
+def read_twin(folder: Path) -> StoredReport:
     """Return its records as of its last clock stamp. It blocks, and raises StoreError."""
     found = read_rows(folder / DATABASE, PREFIX)
     previous = Previous(found.meta, found.counters, bool(found.damage), witness=read_witness(folder))
-    return Stored(_without_rescue(dict(found.bridge)), previous.alive or 0, None, previous)
+    return StoredReport(_without_rescue(dict(found.bridge)), previous.alive or 0, None, previous)
 
 
-def read_own(live: LiveRecords) -> Stored:
+def read_own(live: LiveRecords) -> StoredReport:
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
-    return Stored(_without_rescue(rows), live["now"])
+    return StoredReport(_without_rescue(rows), live["now"])
 
 
 def _without_rescue(rows: dict[str, bytes]) -> dict[str, bytes]:
@@ -50,7 +50,7 @@ class Findings(NamedTuple):
     explained: list[tuple[str, Gap]]  # in which this folder was stale and the twin has recorded, by queue
 
 
-def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int) -> Findings:
+def compare(own: StoredReport, twin: StoredReport, left_out: Records, first: int, last: int) -> Findings:
     """``left_out`` has further gaps, by the twin's ids. ``first`` and ``last`` enclose the twin's time. It blocks."""
     query = Query(first, clip=True)
     twin_gaps = summary.recorded_gaps(twin, query)
@@ -76,7 +76,7 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     return Findings(new, explained)
 
 
-def _restored_at(folder: Stored) -> int:
+def _restored_at(folder: StoredReport) -> int:
     """A gap with the cause RESTORE that begins after this time is that of a stale disk, which a rescue repairs.
 
     An earlier one may be a backup's, which has emptied queues that no rescue fills again.

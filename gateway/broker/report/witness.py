@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from zlib import crc32
 
 from gateway.broker.report.archive import PREFIX
-from gateway.broker.report.records import DETAILS, Records, Step
+from gateway.broker.report.records import DETAILS, RecordedStep, Records
 from gateway.broker.store.admin import stale
 from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.common.util.files import copy_owner, sync_folder
@@ -140,7 +140,7 @@ class Marks:
         """Add a mark to the next save."""
         self._forced = True
 
-    def step(self, step: Step) -> None:
+    def step(self, step: RecordedStep) -> None:
         self.mark, self._forced = self.mark._replace(first=step.time(self.mark.first)), True
 
     def saving(self, changed: bool, now: int, utc: int) -> dict[str, bytes]:

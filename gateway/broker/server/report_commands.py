@@ -5,7 +5,7 @@ Each change returns the number of its commit, about which the caller asks ``is_s
 
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.net.control import CommandError
-from gateway.broker.report.closures import Entry
+from gateway.broker.report.closures import ClosedGap
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.server.session_commands import client_id_of
 from gateway.broker.services.base import Context, Request
@@ -24,7 +24,7 @@ def close_gaps(context: Context, request: Request) -> int:
     recorder, gaps = _writable(context), request.get("gaps")
     if not gaps or not isinstance(gaps, list) or not all(map(_is_entry, gaps)):
         raise CommandError("close_gaps needs gaps")
-    entries = [Entry(*gap) for gap in gaps]
+    entries = [ClosedGap(*gap) for gap in gaps]
     recorder.close_gaps(
         entries, str(request.get("user", "")), str(request.get("note", "")), bool(request.get("filled"))
     )

@@ -54,7 +54,7 @@ class Gateway:
     collectors: tuple[CollectorRule, ...] = ()
 
 
-class Node(TypedDict):
+class NodeSnapshot(TypedDict):
     """A Sparkplug edge node and its delivery guarantee."""
 
     node: str
@@ -78,7 +78,7 @@ class Snapshot:
     unreadable: Mapping[str, Sequence[str]] = field(default_factory=dict)  # client id -> filters of its deny rules
     refused_logins: tuple[RefusedLogin, ...] = ()
     ignored: frozenset[str] = frozenset()  # the client ids that the report leaves out of its verdict
-    nodes: tuple[Node, ...] = ()
+    nodes: tuple[NodeSnapshot, ...] = ()
     duplicate_nodes: dict[str, list[str]] = field(default_factory=dict)  # the two client ids of each such node
     certificates: tuple[CertificateRow, ...] = ()
     settings_faults: tuple[SettingsFault, ...] = ()

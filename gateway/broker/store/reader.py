@@ -15,8 +15,8 @@ from gateway.broker.store.db.connection import Connect, is_corrupt, one_line
 from gateway.broker.store.db.damage.quarantine import quarantine
 from gateway.broker.store.db.damage.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.broker.store.db.dictionaries import DictionaryReader, LiveDictionaries
-from gateway.broker.store.db.pending import Pending
-from gateway.broker.store.db.records import Stored, intact, read_records
+from gateway.broker.store.db.pending import PendingCommits
+from gateway.broker.store.db.records import StoredSegment, intact, read_records
 from gateway.common.base.store_batch import PARTIAL, ReadRow
 from gateway.common.system.process import use_batch_scheduling
 
@@ -63,7 +63,7 @@ class SegmentReader:
     """Reads log segments, and returns one ReadRow for each in the order requested."""
 
     def __init__(
-        self, connect: Connect, on_read: OnRead, pending: Callable[[], Pending], writer: WriterLink | None
+        self, connect: Connect, on_read: OnRead, pending: Callable[[], PendingCommits], writer: WriterLink | None
     ) -> None:
         """Create a reader. ``writer`` is None if the store is read-only."""
         self.damaged = 0
@@ -148,7 +148,7 @@ class SegmentReader:
             self._report(id, stored)
         return stored.records
 
-    def _report(self, id: int, stored: Stored) -> None:
+    def _report(self, id: int, stored: StoredSegment) -> None:
         if len(self._reported) >= _REPORTED_MAX:
             self._reported.clear()
         self._reported.add(id)

@@ -16,7 +16,7 @@ from gateway.cli.common.terminal import YesOption, bar, confirm, json_text, prin
 from gateway.cli.monitor.report import period_arguments
 from gateway.common.base.destinations import describe
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
-from gateway.common.status.history import Hole
+from gateway.common.status.history import HoleRow
 from gateway.common.status.report import RESTORE, GapRow
 from gateway.common.status.resend import Difference, Resend, names_sources
 from gateway.manage.operations import history
@@ -169,7 +169,7 @@ def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:
             finished.set()
 
 
-def _holes(cli: Invocation, found: Resend) -> list[Hole]:
+def _holes(cli: Invocation, found: Resend) -> list[HoleRow]:
     try:
         return cli.call(history.show)["holes"] if found["not_stored"] else []
     except (RefusedError, UsageError, NoBrokerError):  # the result stands without the causes of its holes
@@ -181,7 +181,7 @@ def _is_certain(gap: GapRow) -> bool:
     return gap["messages"] is not None or gap["cause"] == RESTORE
 
 
-def _lines(found: Resend, holes: list[Hole], flags: list[str]) -> list[str]:
+def _lines(found: Resend, holes: list[HoleRow], flags: list[str]) -> list[str]:
     queues = shown(" and ".join(describe(queue).label for queue in found["queues"]))
     messages = f"messages of {shown(', '.join(found['reread']))}" if "only_topics" in found else "messages"
     beginning = time_of(found["from"]) if found["from"] else "the beginning"

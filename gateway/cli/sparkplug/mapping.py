@@ -178,7 +178,7 @@ def try_sample(
         raise typer.Exit(1)
 
 
-def _show(result: mappings.Sample) -> None:
+def _show(result: mappings.MappingSample) -> None:
     if result["metrics"]:
         ids = ", ".join(f"{key} {id}" for key in ("mapping", "group", "node", "device") if (id := result.get(key)))
         typer.echo(shown(ids))

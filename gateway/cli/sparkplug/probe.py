@@ -14,7 +14,7 @@ from gateway.cli.common.terminal import json_text, print_note, shown
 from gateway.common.errors import RefusedError
 from gateway.common.util.json_schema import check
 from gateway.manage.commission.probe import Question
-from gateway.manage.commission.probe_plan import STEPS, Plan
+from gateway.manage.commission.probe_plan import STEPS, ProbePlan
 from gateway.manage.commission.probe_verdict import name_of
 from gateway.manage.commission.profiles import as_toml, schema
 from gateway.manage.operations import nodes, probe_runs
@@ -100,14 +100,14 @@ def _tell(line: str) -> None:
 
 def _plan(
     steps: list[str] | None, counter: str, overflow: float, reconnect: float, settle: float, outage: float
-) -> Plan:
+) -> ProbePlan:
     for name in steps or ():
         if name not in STEPS:
             raise UsageError(f"--step {name}: expected one of {', '.join(STEPS)}")
     chosen = tuple(steps) if steps else STEPS[:-1]
     if overflow and "overflow" not in chosen:
         chosen += ("overflow",)
-    probe_plan = dataclasses.replace(Plan(), overflow_ms=round(overflow * 1000)) if overflow else Plan()
+    probe_plan = dataclasses.replace(ProbePlan(), overflow_ms=round(overflow * 1000)) if overflow else ProbePlan()
     return dataclasses.replace(
         probe_plan,
         steps=chosen,
@@ -115,7 +115,7 @@ def _plan(
         reconnect_ms=round(reconnect * 1000),
         settle_ms=round(settle * 1000),
         outage_ms=round(outage * 1000),
-        margin_ms=min(Plan().margin_ms, round(settle * 1000)),
+        margin_ms=min(ProbePlan().margin_ms, round(settle * 1000)),
     )
 
 

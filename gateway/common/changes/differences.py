@@ -18,7 +18,7 @@ from typing import Any, Final, NotRequired, TypedDict
 from gateway.common.changes.snapshot import Values, is_stand_in
 from gateway.common.settings.earlier_settings import SHAPE_KEYS
 from gateway.common.settings.effects import Edited, Effect, TagTable
-from gateway.common.settings.kinds import Expiries, Kind
+from gateway.common.settings.kinds import Expiries, ValueKind
 from gateway.common.settings.row_kinds import Key, Rows, Unset
 from gateway.common.settings.table import TABLE
 
@@ -206,7 +206,7 @@ def _declared_effect(path: Path, before: Any, after: Any, row: dict[str, Any]) -
     return (None if old == new else declared.effect), Edited(old, new, row)
 
 
-def _parsed(kind: Kind, default: object, value: object) -> object:
+def _parsed(kind: ValueKind, default: object, value: object) -> object:
     value = default if value is None else value
     return value.value if isinstance(value, Unset) else kind.parse(value)
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from gateway.common.settings import sources
 from gateway.common.settings.earlier_settings import RETIRED_SETTINGS, is_retired
 from gateway.common.settings.effects import TagTable
-from gateway.common.settings.kinds import Kind
+from gateway.common.settings.kinds import ValueKind
 from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
 from gateway.common.util.masking import MASK
@@ -57,7 +57,7 @@ def _masked_setting(name: str, value: Any, secrets: dict[str, Any]) -> Any:
     return _masked(TABLE[name].kind if name in TABLE else None, value, secrets, table=name)
 
 
-def _masked(kind: Kind | None, value: Any, secrets: dict[str, Any], table: str = "") -> Any:
+def _masked(kind: ValueKind | None, value: Any, secrets: dict[str, Any], table: str = "") -> Any:
     if isinstance(kind, Rows) and isinstance(value, list) and all(isinstance(row, dict) for row in value):
         kinds = {name: key.kind for name, key in kind.keys.items()}
 

@@ -5,7 +5,7 @@ from typing import Final, final
 
 from gateway.common.base.limits import UNSET, ClientRule
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Duration, Integer, Kind, Size, String, one_of, quoted
+from gateway.common.settings.kinds import Duration, Integer, Size, String, ValueKind, one_of, quoted
 from gateway.common.settings.row_kinds import Key, Rows, Unset, parse_table
 
 _PATTERN: Final = String("a pattern with * and ?")
@@ -13,7 +13,7 @@ _USER: Final = "username:"
 
 
 @final
-class _Words(Kind):
+class _Words(ValueKind):
     """One of several keywords, each of which stands for a value."""
 
     def __init__(self, any_case: bool, **values: object) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar, dataclass_transform, final
 from gateway.common.base.limits import Limits
 from gateway.common.messages import Message, message
 from gateway.common.settings.effects import Effect
-from gateway.common.settings.kinds import Kind
+from gateway.common.settings.kinds import ValueKind
 from gateway.common.util.masking import MASK, mask_address, mask_path, mask_urls
 
 PREFIX: Final = "FOREBAY_"
@@ -92,7 +92,7 @@ class Entry:
     """
 
     name: str
-    kind: Kind
+    kind: ValueKind
     help: str
     limit: str
     default: object
@@ -112,7 +112,7 @@ class Entry:
 
 def setting(
     name: str,
-    kind: Kind,
+    kind: ValueKind,
     default: object,
     help: str,
     *,
@@ -126,7 +126,7 @@ def setting(
 
 def core_setting(
     name: str,
-    kind: Kind,
+    kind: ValueKind,
     limit: str,
     help: str,
     foreign_env: str = "",

@@ -57,7 +57,7 @@ def one_of(words: Iterable[str]) -> str:
     return "one of " + ", ".join(f'"{word}"' for word in words)
 
 
-class Kind(Protocol):
+class ValueKind(Protocol):
     """A value type: how it is parsed and formatted. A subclass inherits ``from_text`` for values that are text."""
 
     allowed: str  # describes the allowed values, for errors and the reference: "an integer from 1 to 65535"
@@ -105,7 +105,7 @@ def _quantity(text: str, units: dict[str, int]) -> float:
     return round(float(match[1]) * units[match[2].lower()], 3)  # as floats, 4.1 * 10**6 is just below 4,100,000
 
 
-class String(Kind):
+class String(ValueKind):
     """Text that satisfies ``rule``."""
 
     def __init__(self, allowed: str, rule: Callable[[str], object] = lambda text: True) -> None:
@@ -215,7 +215,7 @@ class Size(Integer):
 
 
 @final
-class Duration(Kind):
+class Duration(ValueKind):
     """A time span: 30 (seconds), "30s", "5m", "2h", "7d"; kept in seconds, or in milliseconds with ``ms``.
 
     ``low`` and ``high`` are seconds.
@@ -279,7 +279,7 @@ class Boolean:
 
 
 @final
-class Choice(Kind):
+class Choice(ValueKind):
     """One of several keywords. A TOML boolean is accepted if "true" or "false" is among them."""
 
     def __init__(self, *words: str) -> None:
@@ -299,7 +299,7 @@ class Choice(Kind):
 
 
 @final
-class FilePath(Kind):
+class FilePath(ValueKind):
     """A file path; a relative path starts at the working directory. Empty = none, unless the setting is required."""
 
     def __init__(self, required: bool = False) -> None:

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from gateway.common.base.acl import UNKNOWN_REALM, Rule
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Address, Addresses, Boolean, Choice, FilePath, Kind, quoted
+from gateway.common.settings.kinds import Address, Addresses, Boolean, Choice, FilePath, ValueKind, quoted
 from gateway.common.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key
 from gateway.common.settings.rule_kinds import AclRules
 from gateway.common.settings.uplink_kinds import Text
@@ -20,7 +20,7 @@ CERTIFICATE_USER: Final = Choice("cn", "san", "off")
 
 
 @final
-class _Listeners(Kind):
+class _Listeners(ValueKind):
     allowed = 'a list of listeners, each "HOST:PORT" or "unix"'
 
     def parse(self, value: object) -> list[Address]:

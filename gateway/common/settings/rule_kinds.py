@@ -5,7 +5,7 @@ from typing import Final, final
 
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.base.topics import check_filter
-from gateway.common.settings.kinds import Kind, Strings, quoted
+from gateway.common.settings.kinds import Strings, ValueKind, quoted
 
 ACCESS: Final = {"read": READ, "write": WRITE, "readwrite": READ | WRITE}
 _NAMES: Final = {access: word for word, access in ACCESS.items()}
@@ -81,7 +81,7 @@ ORIGINS: Final = Strings(
 
 
 @final
-class Rates(Kind):
+class Rates(ValueKind):
     """Rate limits as MESSAGES:SECONDS, separated by commas, all of which apply: 100:1,1000:60. Empty = none."""
 
     allowed = 'limits MESSAGES:SECONDS such as "100:1,1000:60"'

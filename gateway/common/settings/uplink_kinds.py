@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from gateway.common.base.topics import check_filter
 from gateway.common.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Boolean, Choice, Integer, Kind, String, Strings, quoted
+from gateway.common.settings.kinds import Boolean, Choice, Integer, String, Strings, ValueKind, quoted
 from gateway.common.settings.row_kinds import Key, Rows, parse_table
 from gateway.common.util.hostname import is_host
 from gateway.common.util.masking import MASK, mask_urls
@@ -39,7 +39,7 @@ class Remote(NamedTuple):
         return f"{self.scheme}://{host}:{self.port}{self.path}"
 
 
-class Text(Kind):
+class Text(ValueKind):
     """Printable text; empty = none unless it is required. ``rule`` is a pattern or a predicate that it must satisfy."""
 
     def __init__(self, allowed: str, rule: re.Pattern[str] | Callable[[str], bool] | None = None) -> None:
@@ -64,7 +64,7 @@ class Password(Text):
 
 
 @final
-class DeadLetters(Kind):
+class DeadLetters(ValueKind):
     """The dead-letter setting: true for the uplink's private queue, or a topic prefix.
 
     False equals the empty prefix.
@@ -82,7 +82,7 @@ class DeadLetters(Kind):
 
 
 @final
-class Version(Kind):
+class Version(ValueKind):
     """A version of MQTT, kept as its protocol level."""
 
     allowed = '"3.1.1" or "5"'

@@ -43,7 +43,7 @@ CAUSES: Final = {
     UNREADABLE: "the stored messages could not be read",
 }
 
-Hole = TypedDict("Hole", {"from": int, "to": int, "cause": str})  # UTC ms
+HoleRow = TypedDict("HoleRow", {"from": int, "to": int, "cause": str})  # UTC ms
 
 
 class HistoryStatus(TypedDict):
@@ -53,7 +53,7 @@ class HistoryStatus(TypedDict):
     reach_s: int | None
     limited_by: str  # why it does not reach further back
     stopped_by: str | None
-    holes: list[Hole]  # periods of which it may lack messages
+    holes: list[HoleRow]  # periods of which it may lack messages
     erasing: bool
     moving: bool  # some of it is still in the queue's log
     cut_short: bool  # it is full, and has deleted messages within ``wanted_s``

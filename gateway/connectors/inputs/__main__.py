@@ -1,6 +1,6 @@
 """The process of one input, or of all that share a protocol.
 
-Its parent writes a pickled ``Job`` or ``SharedJob`` to its standard input, and keeps that open.
+Its parent writes a pickled ``InputJob`` or ``SharedJob`` to its standard input, and keeps that open.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ import signal
 import sys
 from collections.abc import Coroutine
 
-from gateway.broker.services.inputs.job import Job, SharedJob
+from gateway.broker.services.inputs.job import InputJob, SharedJob
 from gateway.broker_access.control_stream import BrokerLostError
 from gateway.common.system.child_process import yield_to_broker
 from gateway.common.system.process import collect_rarely, leave
@@ -21,7 +21,7 @@ from gateway.connectors.inputs.runner import Runner, import_reader, probe
 from gateway.connectors.inputs.shared import run_shared
 
 
-async def _run(job: Job) -> None:
+async def _run(job: InputJob) -> None:
     loop, runner = asyncio.get_running_loop(), Runner(job.row, job.data_dir, job.since, job.clock_unset_until)
     assert job.control_socket is not None
     # Otherwise the values of each large notification start collections that walk the whole protocol library.
@@ -54,7 +54,7 @@ def _measured(work: Coroutine[None, None, None]) -> None:
 
 
 def main() -> None:
-    job: Job | SharedJob = pickle.load(sys.stdin.buffer)
+    job: InputJob | SharedJob = pickle.load(sys.stdin.buffer)
     logging.disable()  # the libraries log every failed attempt, and asyncua logs whole requests
     if isinstance(job, SharedJob):
         yield_to_broker()

@@ -1,4 +1,4 @@
-"""The process of one output. Its parent writes a pickled ``Job`` to its standard input, and keeps that open.
+"""The process of one output. Its parent writes a pickled ``OutputJob`` to its standard input, and keeps that open.
 
 It may end at any moment: what it has not acknowledged stays queued, and writing that again changes nothing.
 """
@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 from gateway.broker.net.small_client import ClientError
-from gateway.broker.services.outputs.job import Job
+from gateway.broker.services.outputs.job import OutputJob
 from gateway.broker_access.control_stream import BrokerLostError
 from gateway.common.system.child_process import yield_to_broker
 from gateway.common.system.process import collect_rarely, loop_factory, reuse_memory
@@ -24,7 +24,7 @@ from gateway.connectors.outputs.inbox import BATCH_BYTES
 from gateway.connectors.outputs.runner import run
 
 
-def _test(job: Job) -> dict[str, str | None]:
+def _test(job: OutputJob) -> dict[str, str | None]:
     with contextlib.closing(open_connections(job.row, job.row.gateway_name)[0]) as database:
         try:
             database.check()
@@ -39,7 +39,7 @@ def _test(job: Job) -> dict[str, str | None]:
     return {"error": None}
 
 
-async def _run(job: Job, control_socket: Path) -> None:
+async def _run(job: OutputJob, control_socket: Path) -> None:
     """Exit without waiting for the threads, which a hung database may hold."""
     asyncio.get_running_loop().add_reader(sys.stdin, os._exit, 0)  # the broker was killed
     try:
@@ -52,7 +52,7 @@ async def _run(job: Job, control_socket: Path) -> None:
 
 
 def main() -> None:
-    job: Job = pickle.load(sys.stdin.buffer)
+    job: OutputJob = pickle.load(sys.stdin.buffer)
     logging.disable()  # the libraries log every failed attempt
     if job.control_socket is None:
         print(json.dumps(_test(job)))

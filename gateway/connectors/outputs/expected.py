@@ -12,7 +12,7 @@ PREDECESSORS_MAX: Final = 16
 BEGINNING: Final = Mark(0, 0, 0)
 
 
-class Sample(NamedTuple):
+class ExpectedRow(NamedTuple):
     """A stored row. A copy of the table that has it, has all rows before ``mark``."""
 
     point: str
@@ -33,8 +33,8 @@ class Expected:
     needed: int = 0  # the number of the first stored mark after the last write; an older one means lost rows
     receipts: list[int] = field(default_factory=list)  # of the confirmed writes that no check has seen yet
     table: str = ""  # see ``Found.table``
-    samples: list[Sample] = field(default_factory=list)  # the oldest first
-    deleted: list[Sample] = field(default_factory=list)  # the samples of a table that was emptied a short time ago
+    samples: list[ExpectedRow] = field(default_factory=list)  # the oldest first
+    deleted: list[ExpectedRow] = field(default_factory=list)  # the samples of a table that was emptied a short time ago
     deleted_at: int = 0  # UTC ms
     deleted_looks: int = 0  # chooses the deleted sample that a check looks for
     newest_point: str = ""  # becomes a sample at the next check
@@ -46,8 +46,8 @@ class Expected:
     def from_json(cls, document: dict[str, Any]) -> "Expected":
         found = cls(**{key: value for key, value in document.items() if key in cls.__dataclass_fields__})
         found.start, found.last = Mark(*found.start), Mark(*found.last)
-        found.samples = [Sample(point, Mark(*mark)) for point, mark in found.samples]
-        found.deleted = [Sample(point, Mark(*mark)) for point, mark in found.deleted]
+        found.samples = [ExpectedRow(point, Mark(*mark)) for point, mark in found.samples]
+        found.deleted = [ExpectedRow(point, Mark(*mark)) for point, mark in found.deleted]
         found.resends = [Mark(*mark) for mark in found.resends]
         return found
 
@@ -73,10 +73,10 @@ class Expected:
         elif not self.samples and (not self.newest_point or (self.is_newest_a_copy and not is_copy)):
             self.newest_point, self.is_newest_a_copy = point, is_copy
 
-    def next_sample(self) -> Sample:
+    def next_sample(self) -> ExpectedRow:
         """A copy proves nothing about the rows before it."""
         mark = self.start._replace(number=self.last.number) if self.is_newest_a_copy else self.last
-        return Sample(self.newest_point, mark)
+        return ExpectedRow(self.newest_point, mark)
 
     def is_at_start(self, mark: Mark) -> bool:
         return (mark.offset, mark.utc) == (self.start.offset, self.start.utc)
@@ -96,7 +96,7 @@ class Expected:
     def is_replaced_by(self, table: str) -> bool:
         return bool(self.table) and table != self.table
 
-    def add_sample(self, sample: Sample) -> None:
+    def add_sample(self, sample: ExpectedRow) -> None:
         """Thin the older ones out, so that the distance between two grows with their age."""
         samples = self.samples
         samples.append(sample)

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from gateway.connectors.outputs.database import Database, Found, Mark
-from gateway.connectors.outputs.expected import BEGINNING, Expected, Sample
+from gateway.connectors.outputs.expected import BEGINNING, Expected, ExpectedRow
 from gateway.connectors.outputs.points import time_of
 
 RECENT_MS: Final = 86_400_000  # a younger row is unlikely to be deleted for its age
@@ -99,7 +99,7 @@ class LossSearch:
         newest = deleted[returned[-1]]
         return None if newest == deleted[-1] else newest.mark
 
-    async def _drop_missing_samples(self) -> list[Sample]:
+    async def _drop_missing_samples(self) -> list[ExpectedRow]:
         """Drop and return the samples after the newest that the database has."""
         samples = self._expected.samples
         present = len(samples)
@@ -109,5 +109,5 @@ class LossSearch:
         return samples[present:]
 
 
-def _is_recent(sample: Sample, at: Mark) -> bool:
+def _is_recent(sample: ExpectedRow, at: Mark) -> bool:
     return at.utc - time_of(sample.point.encode()) // 1_000_000 < RECENT_MS

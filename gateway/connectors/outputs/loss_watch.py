@@ -37,7 +37,7 @@ from gateway.connectors.outputs.database import (
     UnavailableError,
     UnreachableError,
 )
-from gateway.connectors.outputs.expected import Expected, Sample
+from gateway.connectors.outputs.expected import Expected, ExpectedRow
 from gateway.connectors.outputs.loss_search import LossSearch, has_row
 from gateway.connectors.outputs.points import time_of
 
@@ -356,7 +356,7 @@ class LossWatch:
     async def _tell_broker(self, **report: Unpack[Expectation]) -> None:
         await self._control.ask(commands.output_expected.call(name=self._name, **report))
 
-    async def _take_sample(self, database: Database, found: Found, newest: Sample) -> None:
+    async def _take_sample(self, database: Database, found: Found, newest: ExpectedRow) -> None:
         """Only a row that was read once counts: a trigger may send rows elsewhere."""
         expected, point = self._expected, newest.point
         if not point or not found.can_read_rows:

@@ -3,7 +3,7 @@
 from typing import Any, final
 
 from gateway.broker.services.mapping.mapper import Mapper
-from gateway.broker.services.mapping.nodes import Message, Node
+from gateway.broker.services.mapping.nodes import MappedNode, Message
 from gateway.common.base.value_options import NO_SOURCES, SourceOptions
 from gateway.common.settings.groups.mapping import MappingRow
 from sparkplug._cache.stored_message import Record
@@ -17,7 +17,7 @@ class _Nowhere:
     def claim(self, id: NodeId) -> int:
         return -1
 
-    def publish(self, node: Node, messages: list[Message], at: int, qos: int) -> None:
+    def publish(self, node: MappedNode, messages: list[Message], at: int, qos: int) -> None:
         pass
 
     def keep(self, key: str, data: bytes | None) -> None:

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from gateway.manage.commission.outage_analysis import Outage, Window, account
 from gateway.manage.commission.probe_events import DATA, Closed, Connected, Message, Refused, Sighting
-from gateway.manage.commission.probe_plan import Plan, announcement, dead_link_ms, limit_ms
+from gateway.manage.commission.probe_plan import ProbePlan, announcement, dead_link_ms, limit_ms
 
 RISING: Final = 5  # values in a row that make a counter
 UNACKED: Final = 3  # messages that must wait for their PUBACK before the link is cut
@@ -87,7 +87,7 @@ class Probe:
     ``start`` is an index into ``_messages``, and ``link`` is the number of a connection, from 1.
     """
 
-    def __init__(self, node: str, plan: Plan, now: int) -> None:
+    def __init__(self, node: str, plan: ProbePlan, now: int) -> None:
         self.findings = Findings()
         self.done = False
         self._node = node

@@ -13,7 +13,7 @@ DEAD_LINK_MS_MAX: Final = 130_000  # enough for the usual keep alive of a minute
 
 @final
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ProbePlan:
     """The timeouts of a probe in ms, and its ``steps``, a subset of STEPS."""
 
     steps: tuple[str, ...] = ("acknowledge", "outage", "half_open", "reboot")
@@ -30,27 +30,27 @@ class Plan:
     is_attended: bool = True  # somebody can restart the device
 
 
-def dead_link_ms(plan: Plan, keep_alive_s: int) -> int:
+def dead_link_ms(plan: ProbePlan, keep_alive_s: int) -> int:
     """Return for how long a link stays dead. A client pings after one keep alive, and gives up after another."""
     return min(2000 * keep_alive_s + plan.margin_ms + plan.settle_ms, DEAD_LINK_MS_MAX)
 
 
-def offline_ms(plan: Plan, keep_alive_s: int) -> int:
+def offline_ms(plan: ProbePlan, keep_alive_s: int) -> int:
     """Return for how long the probe keeps the node away at most, without the steps that it asks about later."""
     outage_ms = plan.outage_ms if "outage" in plan.steps else 0
     return outage_ms + (dead_link_ms(plan, keep_alive_s) if "half_open" in plan.steps else 0)
 
 
-def _cuts(plan: Plan) -> int:
+def _cuts(plan: ProbePlan) -> int:
     return 1 + sum(step in plan.steps for step in ("acknowledge", "outage", "half_open"))
 
 
-def limit_ms(plan: Plan, keep_alive_s: int) -> int:
+def limit_ms(plan: ProbePlan, keep_alive_s: int) -> int:
     """Return after how long the probe ends in any case, without the steps that it asks about later."""
     return offline_ms(plan, keep_alive_s) + _cuts(plan) * 3 * plan.settle_ms + plan.samples_ms + plan.reconnect_ms
 
 
-def announcement(plan: Plan, keep_alive_s: int) -> str:
+def announcement(plan: ProbePlan, keep_alive_s: int) -> str:
     at_risk_ms = offline_ms(plan, keep_alive_s)
     usual_min = math.ceil((at_risk_ms + (_cuts(plan) + 1) * plan.settle_ms) / 60_000)
     limit_min = math.ceil(limit_ms(plan, keep_alive_s) / 60_000)

@@ -4,8 +4,8 @@ import base64
 from typing import Final
 
 from gateway.broker.report.archive import PREFIX
-from gateway.broker.report.query import NO_END, Declared, Query, Stored
-from gateway.broker.report.state import Previous, Queued
+from gateway.broker.report.query import NO_END, Declared, Query, StoredReport
+from gateway.broker.report.state import Previous, QueuedRanges
 from gateway.broker.report.summary import summarize
 from gateway.broker.report.witness import last_written, read_witness
 from gateway.broker.store.db.connection import DATABASE, StoreError
@@ -35,7 +35,7 @@ def add_events(gateway: Gateway, found: Report) -> None:
         assign_events(found, alarm_delays_ms(settings))
 
 
-def open_gaps(gateway: Gateway, stored: Stored) -> list[GapRow]:
+def open_gaps(gateway: Gateway, stored: StoredReport) -> list[GapRow]:
     """Return the gaps of the default period that count against the gateway's health."""
     found = summarize(stored, query_of(gateway, stored))
     gaps = [gap for gap in found["gaps"] if gap["open"]]
@@ -46,7 +46,7 @@ def open_gaps(gateway: Gateway, stored: Stored) -> list[GapRow]:
 
 def query_of(
     gateway: Gateway,
-    stored: Stored,
+    stored: StoredReport,
     since: str = DEFAULT_PERIOD,
     until: str = "",
     destination: str = "",
@@ -106,7 +106,7 @@ def read_while_stopped(gateway: Gateway, prefix: str) -> Snapshot:
     return read_rows(gateway.data_dir / DATABASE, prefix)
 
 
-def read_stored(gateway: Gateway) -> Stored:
+def read_stored(gateway: Gateway) -> StoredReport:
     try:
         live = gateway.ask(commands.completeness)
     except NoBrokerError as no_broker:
@@ -120,8 +120,8 @@ def read_stored(gateway: Gateway) -> Stored:
         previous = Previous(
             found.meta, found.counters, bool(found.damage), witness=read_witness(gateway.data_dir), written=written
         )
-        return Stored(dict(found.bridge), read_clocks().wall_ms, None, previous)
+        return StoredReport(dict(found.bridge), read_clocks().wall_ms, None, previous)
     if live is None:
         raise RefusedError("the report is not recorded: forebay status shows why")
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
-    return Stored(rows, live["now"], [Queued(*queue) for queue in live["queues"]])
+    return StoredReport(rows, live["now"], [QueuedRanges(*queue) for queue in live["queues"]])

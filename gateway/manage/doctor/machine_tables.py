@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.revisions.revisions import NOBODY
-from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.machines.sources import ANY, of_topic, topics_text
 from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.acl import covers
@@ -57,7 +57,7 @@ def problems(gateway: Gateway, settings: Settings) -> list[Found]:
 
 def _intrusions(
     records: Records, rules: list[SourceRule], since: int, of_logins: bool
-) -> Iterator[tuple[Record, list[Intrusion]]]:
+) -> Iterator[tuple[MachineRecord, list[Intrusion]]]:
     """A client without a login of its own may be a person's test, so only doctor names it."""
     for record in (records.of_declaration(rule.name) for rule in rules):
         recent = [one for one in intruders_of(records, record) if one.sent.times.last >= since]
@@ -69,7 +69,7 @@ def _senders(intrusions: list[Intrusion]) -> list[str]:
     return sorted({one.sent.sender.title for one in intrusions})
 
 
-def _to_change(record: Record, intrusions: list[Intrusion]) -> str:
+def _to_change(record: MachineRecord, intrusions: list[Intrusion]) -> str:
     """A former device that is now on another machine needs a claim by that machine."""
     return intrusions[0].sent.sender.name if intrusions[0].table.part.is_former else record.name
 

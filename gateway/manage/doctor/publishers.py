@@ -4,7 +4,7 @@ import dataclasses
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.broker.server.snapshot import Node
+from gateway.broker.server.snapshot import NodeSnapshot
 from gateway.broker.services.nodes.facts import DATA
 from gateway.common.base.commands import is_command
 from gateway.common.base.wording import first_few
@@ -74,7 +74,7 @@ def _is_shut_out(case: Case, name: str, denied: list[Route]) -> bool:
 
 
 def _published(
-    case: Case, client: Client, routes: list[Route], unqueued: dict[str, list[str]], nodes: dict[str, Node]
+    case: Case, client: Client, routes: list[Route], unqueued: dict[str, list[str]], nodes: dict[str, NodeSnapshot]
 ) -> Iterator[Finding]:
     """``unqueued`` has the collectors of each topic for which QoS 0 is not queued at QoS 1."""
     product, machine = case.product(client.client_id), case.machine(client.client_id)
@@ -130,7 +130,7 @@ def _published(
         )
 
 
-def _has_data_at_qos0(routes: list[Route], nodes: dict[str, Node]) -> bool:
+def _has_data_at_qos0(routes: list[Route], nodes: dict[str, NodeSnapshot]) -> bool:
     """Tell whether a node sent data at QoS 0, since its last connection or upgrade if that is known."""
     at_qos0 = (nodes.get(_node_of(route)) for route in routes if 0 in route.qos)
     return any(node is None or not node.get("data_qos") for node in at_qos0)
@@ -140,7 +140,7 @@ def _node_of(route: Route) -> str:
     return "/".join(route.topic.split("/")[1:4:2])
 
 
-def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict[str, Node]) -> Finding:
+def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict[str, NodeSnapshot]) -> Finding:
     """Report that Sparkplug requires QoS 0, so only the device can protect against link loss."""
     nodes = [known[name] for name in sorted(set(map(_node_of, routes))) if name in known]
     safe = bool(nodes) and all(node["step"] in BUFFERING for node in nodes)
@@ -159,7 +159,9 @@ def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict
     )
 
 
-def _sparkplug_unbuffered(case: Case, client: Client, routes: list[Route], known: dict[str, Node]) -> Iterator[Finding]:
+def _sparkplug_unbuffered(
+    case: Case, client: Client, routes: list[Route], known: dict[str, NodeSnapshot]
+) -> Iterator[Finding]:
     """Report the nodes at QoS 1 that were not seen to keep their data while offline."""
     for node in (known[name] for name in sorted(set(map(_node_of, routes))) if name in known):
         if node["data_qos"] and node["step"] not in BUFFERING:

@@ -4,13 +4,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from gateway.broker.server.snapshot import Node
+from gateway.broker.server.snapshot import NodeSnapshot
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.manage.commission.profiles import Profile, load
 from gateway.manage.commission.protection import protection_of
 
 
-def rated_nodes(rows: Sequence[Mapping[str, Any]], host_id: str, profile_folder: str | None) -> tuple[Node, ...]:
+def rated_nodes(
+    rows: Sequence[Mapping[str, Any]], host_id: str, profile_folder: str | None
+) -> tuple[NodeSnapshot, ...]:
     """Use the built-in profiles, and the custom ones if their folder is on this machine."""
     if not rows:
         return ()
@@ -18,7 +20,7 @@ def rated_nodes(rows: Sequence[Mapping[str, Any]], host_id: str, profile_folder:
     return tuple(_node(NodeFacts.from_dict(row), host_id, profiles) for row in rows)
 
 
-def _node(facts: NodeFacts, host_id: str, profiles: Sequence[Profile]) -> Node:
+def _node(facts: NodeFacts, host_id: str, profiles: Sequence[Profile]) -> NodeSnapshot:
     found = protection_of(profiles, facts, host_id)
     return {
         "node": facts.node,

@@ -131,7 +131,7 @@ def _exported_access(gateway: Gateway, access: Access) -> Iterator[str]:
 
 
 @final
-class Plan:
+class SettingsPlan:
     """The difference between a gateway and a file, whose tables are ``wanted`` and whose name is ``where``.
 
     Raises SettingsError and UsageError for an invalid file.

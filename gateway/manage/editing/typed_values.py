@@ -5,14 +5,14 @@ import json
 import tomllib
 from typing import Any
 
-from gateway.common.settings.kinds import Kind
+from gateway.common.settings.kinds import ValueKind
 
 
 def from_toml(value: str) -> Any:
     return tomllib.loads(f"value = {value}")["value"]
 
 
-def typed_value(kind: Kind, text: str) -> object:
+def typed_value(kind: ValueKind, text: str) -> object:
     """Read a value as ``config get`` prints it, or in the setting's short form."""
     readings = []
     for read in (from_toml, json.loads) if text.startswith(('"', "[", "{")) else ():

@@ -8,7 +8,7 @@ from typing import Any, Final, final
 
 import tomlkit
 
-from gateway.broker.machines.records import Owned, Record, Records
+from gateway.broker.machines.records import MachineRecord, Owned, Records
 from gateway.broker.machines.sources import topics_text
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import breadth_of
@@ -70,11 +70,11 @@ class Claim:
     Raises UsageError if it has not been swapped yet.
     """
 
-    def __init__(self, records: Records, record: Record | None, name: str, parts: Sequence[Part]) -> None:
+    def __init__(self, records: Records, record: MachineRecord | None, name: str, parts: Sequence[Part]) -> None:
         self._records, self._record, self._name = records, record, name
         self.notes: list[str] = []
         self._released: dict[str, tuple[SourceRule, set[str]]] = {}  # by the source's name: it, and its former filters
-        self._left: set[Record] = set()  # the machines that the device has been on
+        self._left: set[MachineRecord] = set()  # the machines that the device has been on
         self.parts = [part if part.is_former else self._free(part) for part in parts]
 
     def _free(self, part: Part) -> Part:
@@ -115,7 +115,7 @@ class Claim:
         for owner, claimed in self.other_owners(like).items():
             raise self.refusal(claimed, owner)
 
-    def other_owners(self, like: Sequence[Part] = ()) -> dict[Record, Part]:
+    def other_owners(self, like: Sequence[Part] = ()) -> dict[MachineRecord, Part]:
         """Return the other added machines that have topics of a new filter or a new series.
 
         ``like`` are the parts that are replaced or copied. Their hub and their group may have the new topics too.
@@ -127,7 +127,7 @@ class Claim:
         logins = {sent.login for own in like for sent in records.sent_within(own.filter)}
         hubs = {sender for sender in senders if sender.rule is None or sender.rule.parts[:1] != tuple(like[:1])}
         hubs |= {device for login in logins if (device := records.of_login(login)) and device.rule is None}
-        found: dict[Record, Part] = {}
+        found: dict[MachineRecord, Part] = {}
         for part in (part for part in self.parts if not part.is_former):
             for claimed in (Part(own) for own in dict.fromkeys((part.filter, part.stored_filter)) if own not in known):
                 for owner in self._owners_within(claimed, like):
@@ -135,7 +135,7 @@ class Claim:
                         found.setdefault(owner, claimed)
         return found
 
-    def _owners_within(self, part: Part, like: Sequence[Part]) -> Iterable[Record]:
+    def _owners_within(self, part: Part, like: Sequence[Part]) -> Iterable[MachineRecord]:
         records = self._records
 
         def is_around(owned: Owned) -> bool:
@@ -150,7 +150,7 @@ class Claim:
         # A further client of a login is a machine of its own, which was not added.
         yield from (sent.sender for sent in records.sent_within(part.filter) if sent.login and sent.sender.is_added)
 
-    def refusal(self, part: Part, owner: Record, why: str = "") -> UsageError:
+    def refusal(self, part: Part, owner: MachineRecord, why: str = "") -> UsageError:
         text, about = "{subject} belongs to the source {other}" + why, "node" if part.is_node else "topic"
         return UsageError(message("name_taken", text, about=about, subject=part.subject, other=owner.name))
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.broker.services.inputs.job import COMMAND, Job, missing_library, socket_of
+from gateway.broker.services.inputs.job import COMMAND, InputJob, missing_library, socket_of
 from gateway.broker_access import control_client as control
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError, RefusedError
@@ -40,7 +40,7 @@ def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool, matc
                 _await_start(gateway, own.name)
                 request = commands.probe_plc.call(node=node, recursive=recursive, match=list(match))
                 return control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
-    job = pickle.dumps(Job(row, gateway.data_dir, None, node, recursive, match=tuple(match)))
+    job = pickle.dumps(InputJob(row, gateway.data_dir, None, node, recursive, match=tuple(match)))
     try:
         done = subprocess.run(COMMAND, input=job, capture_output=True, timeout=PROBE_S, check=False)
     except subprocess.TimeoutExpired:

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 
-from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.machines.sources import node_of
 from gateway.common.base.source_tags import breadth_of, series_filter
 from gateway.common.settings.groups.input import InputRow
@@ -21,7 +21,7 @@ def machine_filters(records: Records, inputs: Iterable[InputRow]) -> list[Machin
     owners += [(part.filter, record) for part, record in declared]
     uses = Counter(record.title for record in records.all)
 
-    def name_of(filter: str, record: Record) -> str:
+    def name_of(filter: str, record: MachineRecord) -> str:
         if record.rule is None and not record.login:
             return node_of(filter) or record.name
         is_ambiguous = uses[record.title] > 1 and record.title != record.name

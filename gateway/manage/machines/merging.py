@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from gateway.broker.machines.identity import OVERLAP_MS
-from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.traffic_summary import Seen
 from gateway.common.base.topics import overlap
@@ -19,8 +19,8 @@ from gateway.manage.machines.swaps import last_of
 
 
 def newcomer_among(
-    records: Records, seen: Mapping[str, Seen], others: Iterable[Record], old: Sequence[Part]
-) -> Record | None:
+    records: Records, seen: Mapping[str, Seen], others: Iterable[MachineRecord], old: Sequence[Part]
+) -> MachineRecord | None:
     """Return the only other machine, if it has begun to send when the old device had stopped. A neighbour has not."""
     if len(candidates := set(others)) != 1:
         return None
@@ -34,7 +34,7 @@ def newcomer_among(
     return other if firsts and began < min(firsts) and stopped <= min(firsts) + OVERLAP_MS else None
 
 
-def newcomer_on(records: Records, own: Record, parts: Sequence[Part]) -> Record | None:
+def newcomer_on(records: Records, own: MachineRecord, parts: Sequence[Part]) -> MachineRecord | None:
     """Return the only other login that now sends on a machine's topics, unless it is a hub with other topics."""
     senders = {sent.sender for part in parts for sent in records.sent_within(part.filter)}
     if len(senders) != 1 or (other := senders.pop()) is own or not other.login or other.input:
@@ -43,11 +43,13 @@ def newcomer_on(records: Records, own: Record, parts: Sequence[Part]) -> Record 
     return other if all(_is_within(parts, topic) for topic in topics) else None
 
 
-def refused_newcomer(gateway: Gateway, records: Records, source: SourceSummary, parts: Sequence[Part]) -> Record | None:
+def refused_newcomer(
+    gateway: Gateway, records: Records, source: SourceSummary, parts: Sequence[Part]
+) -> MachineRecord | None:
     """Return the only login that has sent nothing but refused messages on the topics of a machine that is off."""
     if any(client["connected"] for client in source["clients"]):
         return None
-    refused: list[Record | None] = []
+    refused: list[MachineRecord | None] = []
     with contextlib.suppress(NoBrokerError):
         refused = [
             records.of_login(sender["login"])
@@ -62,7 +64,9 @@ def _is_within(parts: Sequence[Part], filter: str) -> bool:
     return any(overlap(part.filter, filter) for part in parts)
 
 
-def keys_of_new_login(records: Records, record: Record | None, parts: Sequence[Part], login: str) -> dict[str, Any]:
+def keys_of_new_login(
+    records: Records, record: MachineRecord | None, parts: Sequence[Part], login: str
+) -> dict[str, Any]:
     """Return the keys that give a machine another login. The old device may go on with its login until the swap."""
     formers = [sent.login for part in parts for sent in records.sent_within(part.filter)]
     if record is not None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.machines.sources import ANY, node_of
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import SPARKPLUG, breadth_of
@@ -22,7 +22,7 @@ from gateway.manage.machines.former_names import is_several
 _SERIAL: Final = re.compile(r"[0-9a-f]{6,}|[a-z]*[0-9]{4,}[a-z0-9]*")
 
 
-def record_of(records: Records, source: SourceSummary) -> Record | None:
+def record_of(records: Records, source: SourceSummary) -> MachineRecord | None:
     """Topics whose client is not known have none."""
     if source["declaration"]:
         return records.of_declaration(source["declaration"])
@@ -65,7 +65,7 @@ def filters_for(records: Records, source: SourceSummary, topics: Sequence[str]) 
     return list(dict.fromkeys(filters))
 
 
-def _names_of(source: SourceSummary, record: Record | None) -> list[list[str]]:
+def _names_of(source: SourceSummary, record: MachineRecord | None) -> list[list[str]]:
     """Return the words of its name, its login and its client ids."""
     names = [source["name"], source["login"] or "", *(client["client_id"] for client in source["clients"])]
     names += [own.client.client_id for own in record.clients if own.client] if record else []

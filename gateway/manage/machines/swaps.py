@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from gateway.broker.machines.identity import OVERLAP_MS
-from gateway.broker.machines.records import Record, Records, Sent
+from gateway.broker.machines.records import MachineRecord, Records, Sent
 from gateway.broker.machines.sources import ANY, node_of
 from gateway.broker.report.traffic_summary import Seen
 from gateway.common.base.acl import covers
@@ -128,7 +128,7 @@ def likely_successor(records: Records, seen: Mapping[str, Seen], source: SourceS
     return "" if best is None else node_of(best.topic) or best.topic
 
 
-def _of_present_device(records: Records, record: Record) -> Iterator[Sent]:
+def _of_present_device(records: Records, record: MachineRecord) -> Iterator[Sent]:
     if record.rule is not None and record.rule.has_topics:
         filters = record.rule.filters
     else:

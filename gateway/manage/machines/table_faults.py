@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from gateway.broker.machines.records import Owned, Record, Records, Sent
+from gateway.broker.machines.records import MachineRecord, Owned, Records, Sent
 from gateway.common.base.acl import covers
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import Part
@@ -16,7 +16,7 @@ class Intrusion(NamedTuple):
     sent: Sent
 
 
-def intruders_of(records: Records, record: Record) -> Iterator[Intrusion]:
+def intruders_of(records: Records, record: MachineRecord) -> Iterator[Intrusion]:
     rule = record.rule
     for part in rule.parts if rule is not None and not records.is_group(record) else ():
         within = list(records.sent_within(part.filter))

@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.revisions import NOBODY, Revisions
-from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
+from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Timeline, TimelineStep
 from gateway.broker_access import history_flush
 from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.carried_decisions import ends_in
@@ -52,7 +52,7 @@ def _timeline_of(revisions: Revisions, filter: str) -> Timeline:
 def _given_at(revisions: Revisions, rule: SourceRule, filter: str) -> LogPosition:
     """Return when a filter has first fed one of the machine's series."""
 
-    def first_among(steps: list[Step]) -> int:
+    def first_among(steps: list[TimelineStep]) -> int:
         return next((step.start for step in steps if _feeds(revisions, rule, filter, step.digest)), 0)
 
     timeline = _timeline_of(revisions, filter)

@@ -12,7 +12,7 @@ from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
 from gateway.manage.editing import recording
-from gateway.manage.editing.desired import Plan, exported
+from gateway.manage.editing.desired import SettingsPlan, exported
 from gateway.manage.editing.difference_lines import Difference
 from gateway.manage.editing.settings_edit import Saved, files_of, save
 from gateway.manage.gateway import Gateway
@@ -40,7 +40,7 @@ def export(gateway: Gateway, with_machine: bool = False) -> str:
 @operation("PUT", "/settings/compare", ADMIN, audited=False, upload_bytes_max=BYTES_MAX)
 def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False) -> dict[str, Difference]:
     """List the keys of a TOML file that differ from the gateway. `name` stands for the file in errors."""
-    return Plan(gateway, sources.parse(upload.read(), name), name, prune).differences
+    return SettingsPlan(gateway, sources.parse(upload.read(), name), name, prune).differences
 
 
 @operation("PUT", "/settings/apply", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)
@@ -58,7 +58,7 @@ def apply(
     With the `digest` from a dry run, the change is refused if the differences are no longer the same.
     `discard` allows a limit that deletes queued messages.
     """
-    plan, path = Plan(gateway, sources.parse(upload.read(), name), name, prune), gateway.settings_file
+    plan, path = SettingsPlan(gateway, sources.parse(upload.read(), name), name, prune), gateway.settings_file
     plan.check()
     found = hashlib.sha256(json.dumps(plan.differences).encode()).hexdigest()[:16]
     if digest not in ("", found):

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
-from gateway.broker.core.model.history_coverage import Hole
+from gateway.broker.core.model.history_coverage import HistoryHole
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.features.conversion.rules_in_force import RulesOf
@@ -199,6 +199,6 @@ def notes_in(ending: bytes) -> list[str]:
     return [note.decode(errors="replace") for note in _NOTE.findall(ending)]
 
 
-def _text_of(hole: Hole, time_text: TimeText = utc_text) -> str:
+def _text_of(hole: HistoryHole, time_text: TimeText = utc_text) -> str:
     cause = CAUSES.get(hole.cause, hole.cause)
     return f"the history has a hole from {time_text(hole.first)} to {time_text(hole.last)}: {cause}"

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypedDict, final
 
-from gateway.broker.machines.records import Record
+from gateway.broker.machines.records import MachineRecord
 from gateway.broker.machines.sources import node_of, topics_text
 from gateway.broker.report.state import NEVER
 from gateway.broker.report.traffic import Run
@@ -440,7 +440,7 @@ class _Machine:
         else:
             self._save_merged(self.merged, keys)
 
-    def _save_merged(self, merged: Record, keys: dict[str, Any]) -> None:
+    def _save_merged(self, merged: MachineRecord, keys: dict[str, Any]) -> None:
         """The machine keeps its name, its tags and its settings, and gets the login of the new device."""
         gateway, name = self._gateway, self._source["name"] if self._source["login"] else self.name
         if sharing := machines_on_login(gateway, merged.login) if merged.login else []:

@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.broker.report import summary
-from gateway.broker.report.closures import Entry
+from gateway.broker.report.closures import ClosedGap
 from gateway.broker.report.query import UnknownDestinationError
 from gateway.broker.report.summary import summarize
 from gateway.broker.report.traffic_summary import with_sources
@@ -148,7 +148,7 @@ def check_note(note: str) -> None:
         )
 
 
-def close_gaps(gateway: Gateway, gaps: list[Entry], note: str = "", filled: bool = False) -> None:
+def close_gaps(gateway: Gateway, gaps: list[ClosedGap], note: str = "", filled: bool = False) -> None:
     user, commit, at = gateway.caller.user or gateway.caller.name, 0, 0
     while at < len(gaps):
         count = _GAPS_PER_REQUEST

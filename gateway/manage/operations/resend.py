@@ -11,8 +11,8 @@ from gateway.broker.core.model.outcomes import LATE_MS, LOST
 from gateway.broker.machines.known_sources import stored_sources
 from gateway.broker.machines.sources import ANY, collects, concerns, node_of
 from gateway.broker.report import summary
-from gateway.broker.report.closures import Entry, entry_of
-from gateway.broker.report.query import Stored
+from gateway.broker.report.closures import ClosedGap, entry_of
+from gateway.broker.report.query import StoredReport
 from gateway.broker.report.records import Gap
 from gateway.broker.report.state import has_undeclared, stored_destinations
 from gateway.broker.report.traffic_summary import seen_in
@@ -286,7 +286,7 @@ def _require_clear_name(gateway: Gateway, name: str) -> None:
         gateway.warn(f"several destinations are called {name}, and only one gets this resend; to choose, {choice}")
 
 
-def _result_of_folder(gateway: Gateway, state: Resend, before: Stored) -> Resend:
+def _result_of_folder(gateway: Gateway, state: Resend, before: StoredReport) -> Resend:
     """Close the gaps of the time for which the folder is complete, such as that since a spare's backup was taken."""
     covered = state.get("covered")
     if covered is None or covered["from"] > covered["to"] or _leaves_out(state):
@@ -302,7 +302,7 @@ def _result_of_folder(gateway: Gateway, state: Resend, before: Stored) -> Resend
     return state
 
 
-def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
+def _result(gateway: Gateway, state: Resend, before: StoredReport) -> Resend:
     start = _start_of(before, state["queues"])
     query = query_of(gateway, before, f"{state['from']:011d}", f"{state['to']:011d}")
     found = summary.summarize(before, query)
@@ -342,7 +342,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     return state
 
 
-def _causes_outside_log(gateway: Gateway, state: Resend, stored: Stored) -> tuple[str, ...]:
+def _causes_outside_log(gateway: Gateway, state: Resend, stored: StoredReport) -> tuple[str, ...]:
     """The history tells what it has kept of the time for which an output or an uplink was removed.
 
     That does not hold if a destination has taken the messages without a queue.
@@ -406,7 +406,7 @@ def _replace_unnamed(
         if not any(_may_fill(run, queue, gap) for queue, gap in covered):  # a copy counts for one gap only
             unused.setdefault((run["queue"], run["source"]), []).append(run)
 
-    replaced: dict[str, list[Entry]] = {}  # by queue
+    replaced: dict[str, list[ClosedGap]] = {}  # by queue
     for queue, gap in counted:
         if gap.cause != REFUSED or gap.kind != LOST:
             continue
@@ -435,7 +435,7 @@ def _take_copies(gap: Gap, runs: list[UnnamedRun]) -> int:
     return taken
 
 
-def _has_only_added_sources(gateway: Gateway, state: Resend, stored: Stored) -> bool:
+def _has_only_added_sources(gateway: Gateway, state: Resend, stored: StoredReport) -> bool:
     """Tell whether all that was sent on a destination's later topics came from added sources, which are kept."""
     own = [known for known in stored_destinations(stored.rows).values() if known.name in state["queues"]]
     taken = [subscription for destination in own for subscription in destination.taken if not subscription.last]
@@ -460,7 +460,7 @@ def _has_only_added_sources(gateway: Gateway, state: Resend, stored: Stored) -> 
     )
 
 
-def _start_of(stored: Stored, queues: list[str]) -> int:
+def _start_of(stored: StoredReport, queues: list[str]) -> int:
     """Return when the first of these destinations began, or 0 if that is unknown. It lacks nothing from before."""
     known = [destination for destination in stored_destinations(stored.rows).values() if destination.name in queues]
     return min((destination.start for destination in known), default=0)
@@ -523,7 +523,7 @@ def _fill(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
     for queue, source, count in gateway.ask(commands.resend_copies, id=state["id"]) if gaps else ():
         copies.setdefault(queue, {})[source] = count
     for queue, left in copies.items():
-        filled: list[Entry] = []
+        filled: list[ClosedGap] = []
         for gap in sorted((gap for name, gap in gaps if name == queue), key=_narrow_first):
             own = (
                 [remaining for remaining in left if concerns(remaining, gap.source)]

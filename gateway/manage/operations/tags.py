@@ -24,10 +24,10 @@ from gateway.manage.tag_editing.edits import EditedTable, Fault, edit_of
 from gateway.manage.tag_editing.plc_table import PlcTable
 from gateway.manage.tag_editing.table import (
     Cells,
+    EditedRow,
     LastValue,
     MachineTable,
     OtherMachine,
-    Row,
     cells_of,
     positions_found,
 )
@@ -180,7 +180,7 @@ def check(
     return _faults(tables)
 
 
-def _offer_resend(gateway: Gateway, table: DeviceTable, rows: list[Row]) -> None:
+def _offer_resend(gateway: Gateway, table: DeviceTable, rows: list[EditedRow]) -> None:
     if shifted := [row.cells["address"] for row in rows if row.cells["offset"] != row.before["offset"]]:
         notes = lacking_offsets(gateway, table.name, table.parts_in_use, shifted)
         table.notes += notes

@@ -60,7 +60,7 @@ class Outgoing(TypedDict):
     payload: str  # cut at OUTGOING_BYTES; a binary one is hexadecimal
 
 
-class Sample(TypedDict):
+class TopicSample(TypedDict):
     topic: str
     payload: str
     metrics: list[dict[str, Any]]  # as on decoded topics
@@ -126,7 +126,7 @@ def sample(
     form: str = OFF,
     timestamp_field: str = NO_STAMP.field,
     timestamp_format: str = NO_STAMP.format,
-) -> Sample | None:
+) -> TopicSample | None:
     """Wait for a message that matches a filter, and return it with the values that are read from it; null if none
     arrives. With `payload`, read that instead, and take the first filter for its topic.
 

@@ -47,7 +47,7 @@ class Column(NamedTuple):
 Reading = Sequence[str]  # the cells "value", "datatype" and "quality" of the CSV export
 
 
-class Row(NamedTuple):
+class SheetRow(NamedTuple):
     time: float  # UTC seconds
     readings: dict[Column, Reading]
 
@@ -155,14 +155,14 @@ class Pivot:
             by_sheet.setdefault(column.sheet, []).append(column)
         return by_sheet
 
-    def rows(self, sheet: str) -> Iterator[Row]:
+    def rows(self, sheet: str) -> Iterator[SheetRow]:
         numbered = self._numbered
         query = "SELECT time, readings FROM rows WHERE sheet = ? ORDER BY time, number"
         for time, text in self._database.execute(query, (sheet,)):
             stored = ((int(number), cells) for number, cells in json.loads(text).items())
             readings = {numbered[number]: cells for number, cells in stored if number not in self._only_ends}
             if readings:
-                yield Row(time, readings)
+                yield SheetRow(time, readings)
 
     def sample_times(self) -> list[float]:
         """Return the first and the last time of each day, which shows each change of a time zone."""

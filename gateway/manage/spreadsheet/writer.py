@@ -29,7 +29,7 @@ from gateway.common.base.wording import natural_order
 from gateway.common.system import out_of_memory
 from gateway.common.util.safe_csv import original_text
 from gateway.common.util.times import zone_named, zone_text
-from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, Row, TooLargeError
+from gateway.manage.spreadsheet.pivot import Column, Pivot, Reading, SheetRow, TooLargeError
 from gateway.manage.spreadsheet.sheet_rows import NO_STYLE, Content, cell_xml, copy_with_rows, row_xml
 from gateway.manage.spreadsheet.sheets import NOTES_TITLE, OTHERS, MachineFilter, SheetChoice, titles_of
 from gateway.values.model import GOOD, UNCERTAIN
@@ -113,7 +113,7 @@ def _styles_of(sheet: Any) -> _Styles:
 
 
 def _rows_xml(
-    rows: Iterable[Row], places: dict[Column, int], styles: _Styles, zone: tzinfo | None, zones: list[str]
+    rows: Iterable[SheetRow], places: dict[Column, int], styles: _Styles, zone: tzinfo | None, zones: list[str]
 ) -> Iterator[str]:
     """``places`` are the numbers of the columns, from 1."""
     for number, row in enumerate(rows, 2):  # after the headings

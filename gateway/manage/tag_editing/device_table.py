@@ -38,7 +38,7 @@ from gateway.manage.machines.own_filters import naming_levels, own_parts, own_to
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.sent_values import SentValues, sent_values
-from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
+from gateway.manage.tag_editing.table import CellFault, Cells, EditedRow, LastValue, OtherMachine, repeated
 
 _OTHERS_MAX: Final = 256
 _NAMES_MAX: Final = 5
@@ -244,9 +244,9 @@ class DeviceTable:
             and cells.get("name", "") in ("", address)
         )
 
-    def faults(self, rows: list[Row]) -> Iterator[CellFault]:
+    def faults(self, rows: list[EditedRow]) -> Iterator[CellFault]:
         faults = [CellFault(row, "address", "another row has this address") for row in repeated(rows, self)]
-        edited: dict[SourceTag, Row] = {}
+        edited: dict[SourceTag, EditedRow] = {}
         for row in rows:
             try:
                 if row.is_changed or row.is_loaded:
@@ -271,7 +271,9 @@ class DeviceTable:
         except TagError:
             pass  # no cell is to blame, so ``keys_for`` reports it
 
-    def _shared_names(self, edited: dict[SourceTag, Row], stored: dict[str, list[SourceTag]]) -> Iterator[CellFault]:
+    def _shared_names(
+        self, edited: dict[SourceTag, EditedRow], stored: dict[str, list[SourceTag]]
+    ) -> Iterator[CellFault]:
         """Two values of one message need two names. A field that a firmware has renamed may take its former name."""
         addresses: dict[tuple[str, int | None, str], list[str]] = {}  # by topic, time and name
         for address, by_topic in self._sent.items():
@@ -289,7 +291,7 @@ class DeviceTable:
                     yield CellFault(row, "name", f"{other} arrives in the same message, and has this name too")
                     break
 
-    def _to_store(self, rows: list[Row]) -> list[SourceTag]:
+    def _to_store(self, rows: list[EditedRow]) -> list[SourceTag]:
         """Keep the order of the stored rows, and leave out each edited row that the table does not need."""
         tags = {(row.cells["address"], row.cells["topic"]): row for row in rows}
         kept = {key: tag for key, tag in self._stored.items() if key in tags}
@@ -336,7 +338,7 @@ class DeviceTable:
                     found[key] = following
         return found
 
-    def keys_for(self, edit: Edit, rows: list[Row]) -> machine_rows.MachineKeys | None:
+    def keys_for(self, edit: Edit, rows: list[EditedRow]) -> machine_rows.MachineKeys | None:
         """Return the keys that store rows without faults, or None if nothing changes. ``edit`` gets what other machines
         give up. Raises UsageError if the rows cannot be used together.
         """

@@ -7,7 +7,7 @@ from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError
 from gateway.manage.tag_editing.cells import composed, doubtful_among, plain_cell, with_stored_numbers
 from gateway.manage.tag_editing.device_table import DeviceTable
-from gateway.manage.tag_editing.table import Cells, MachineTable, Row, cells_of, positions_found
+from gateway.manage.tag_editing.table import Cells, EditedRow, MachineTable, cells_of, positions_found
 from gateway.manage.tag_import.saved_cells import StoredTexts, is_misread, misread_note
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, number_text, thousands_question
 
@@ -63,20 +63,20 @@ class EditedTable:
         self.table = table
         self.faults: list[Fault] = []
         self._first = first
-        self._listed: list[Row] = []
+        self._listed: list[EditedRow] = []
         for tag in table.tags:
             cells = cells_of(table, tag)
-            self._listed.append(Row(table.key_of(cells), cells, cells))
+            self._listed.append(EditedRow(table.key_of(cells), cells, cells))
         self._by_key = {row.key: row for row in self._listed}
-        self._by_name: dict[str, list[Row]] = {}
+        self._by_name: dict[str, list[EditedRow]] = {}
         for row in self._listed:
             self._by_name.setdefault(composed(row.before["name"]), []).append(row)
-        self._added: list[Row] = []
+        self._added: list[EditedRow] = []
         self._removed: set[str] = set()
         self._doubtful: set[str] = set()  # the numbers of the file, or of the edits, that may have thousands
 
     @property
-    def rows(self) -> list[Row]:
+    def rows(self) -> list[EditedRow]:
         return [*(row for row in self._listed if row.key not in self._removed), *self._added]
 
     @property
@@ -145,7 +145,7 @@ class EditedTable:
         self.table.warnings += misread
         return restored
 
-    def _only_named(self, name: str) -> Row | None:
+    def _only_named(self, name: str) -> EditedRow | None:
         rows = self._by_name.get(composed(name), [])
         return rows[0] if len(rows) == 1 else None
 
@@ -168,7 +168,7 @@ class EditedTable:
         for row, column, cause in self.table.faults(rows):
             self._refuse(row, row.edit, column, cause)
 
-    def _chosen(self, edit: TagEdit, position: int) -> list[Row]:
+    def _chosen(self, edit: TagEdit, position: int) -> list[EditedRow]:
         if edit.search is None:
             row = (
                 self._with_key(edit.tag) or self._with_key(edit.tag.strip()) or self._named(edit.tag.strip(), position)
@@ -184,7 +184,7 @@ class EditedTable:
         first = None if self._first is None else self._first.table
         return (self.table, first) if isinstance(self.table, DeviceTable) and isinstance(first, DeviceTable) else None
 
-    def _with_key(self, key: str) -> Row | None:
+    def _with_key(self, key: str) -> EditedRow | None:
         """A device's row need not be listed if it is for all parts of a value, or if the first machine lists it."""
         table, pair = self.table, self._devices()
         own_key = pair[0].own_key(key, pair[1]) if pair else key
@@ -199,13 +199,13 @@ class EditedTable:
             return self._unlisted(table, like.before["address"], topic)
         return self._unlisted(table, whole, "") if whole != key else None
 
-    def _unlisted(self, table: DeviceTable, address: str, topic: str) -> Row:
+    def _unlisted(self, table: DeviceTable, address: str, topic: str) -> EditedRow:
         cells = cells_of(table, table.tag_for(address, topic))
-        row = self._by_key[table.key_of(cells)] = Row(table.key_of(cells), cells, cells)
+        row = self._by_key[table.key_of(cells)] = EditedRow(table.key_of(cells), cells, cells)
         self._listed.append(row)
         return row
 
-    def _named(self, name: str, position: int | None) -> Row | None:
+    def _named(self, name: str, position: int | None) -> EditedRow | None:
         """A device's tag is also found by the name that the table has given it."""
         if row := self._only_named(name):
             return row
@@ -213,10 +213,10 @@ class EditedTable:
             cause = f"several tags have the name {name!r}: choose one by its address, such as {rows[0].key!r}"
         else:
             cause = f"it has no tag {name[:200]!r}"
-        self._refuse(Row(name, {}, {}), position, "", cause, names_tag=False)
+        self._refuse(EditedRow(name, {}, {}), position, "", cause, names_tag=False)
         return None
 
-    def _is_overtaken(self, row: Row, edit: TagEdit, position: int) -> bool:
+    def _is_overtaken(self, row: EditedRow, edit: TagEdit, position: int) -> bool:
         for column, seen in edit.was.items():
             present = row.before.get(column, "")
             if present not in (seen, edit.cells.get(column)):
@@ -227,7 +227,7 @@ class EditedTable:
 
     def _add(self, cells: Mapping[str, str], position: int | None) -> None:
         empty: Cells = dict.fromkeys(self.table.columns, "")
-        row = Row("", empty, empty)
+        row = EditedRow("", empty, empty)
         if isinstance(self.table, DeviceTable) and cells.get("address"):
             cells = {**cells, "address": self.table.address_for(cells["address"])}
         self._set(row, cells, position)
@@ -237,7 +237,7 @@ class EditedTable:
         elif row.is_changed:
             self._added.append(row)
 
-    def _set(self, row: Row, cells: Mapping[str, str], position: int | None) -> None:
+    def _set(self, row: EditedRow, cells: Mapping[str, str], position: int | None) -> None:
         changed = dict(row.cells)
         for column, typed in cells.items():
             if column not in self.table.columns:
@@ -255,7 +255,9 @@ class EditedTable:
             if number in self._doubtful and number != row.before.get(column):
                 self._refuse(row, position, column, thousands_question(column, number))
 
-    def _refuse(self, row: Row | None, position: int | None, column: str, cause: str, names_tag: bool = True) -> None:
+    def _refuse(
+        self, row: EditedRow | None, position: int | None, column: str, cause: str, names_tag: bool = True
+    ) -> None:
         text = f"{self.table.name}: {cause}"
         if row is not None and names_tag:
             tag = row.key or row.cells["name"] or row.cells["address"]

@@ -24,7 +24,7 @@ from gateway.manage.machines.input_probe import poll_estimate
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.offsets import rescaled_offset
-from gateway.manage.tag_editing.table import CellFault, Cells, LastValue, OtherMachine, Row, repeated
+from gateway.manage.tag_editing.table import CellFault, Cells, EditedRow, LastValue, OtherMachine, repeated
 from gateway.manage.tag_import.account import NOTE, Imported
 from gateway.manage.tag_import.advice import ELSEWHERE, names_option, without_options
 from gateway.manage.tag_import.answers import Answers
@@ -91,7 +91,7 @@ class PlcTable:
         self.warnings += remarks  # they name what was skipped or guessed
         return cells_in_use(imported.tags, columns)
 
-    def faults(self, rows: list[Row]) -> Iterator[CellFault]:
+    def faults(self, rows: list[EditedRow]) -> Iterator[CellFault]:
         by_name = {row.cells["name"]: Tag(**row.cells) for row in rows}
         for row in rows:
             if row.is_changed or row.cells.get("scale_register"):  # that may name a tag that has gone
@@ -101,7 +101,7 @@ class PlcTable:
             if row.cells["name"]:
                 yield CellFault(row, "name", "another tag has this name")
 
-    def _fault_of(self, row: Row, by_name: Mapping[str, Tag]) -> CellFault | None:
+    def _fault_of(self, row: EditedRow, by_name: Mapping[str, Tag]) -> CellFault | None:
         for column, cell in row.cells.items():
             if cause := _cell_error(column, cell):
                 return CellFault(row, column, cause)
@@ -125,20 +125,20 @@ class PlcTable:
             return without_options(str(error))
         return ""
 
-    def renamed_counts(self, rows: list[Row]) -> dict[str, Any]:
+    def renamed_counts(self, rows: list[EditedRow]) -> dict[str, Any]:
         """Return the key that keeps the counts of former meters with their tags, or none if it stays."""
         names = {row.key: row.cells["name"] for row in rows}
         counts = [count._replace(field=names[count.field]) for count in self._row.counts if count.field in names]
         return {} if tuple(counts) == self._row.counts else key_of_counts(counts)
 
-    def text_of(self, rows: list[Row]) -> str:
+    def text_of(self, rows: list[EditedRow]) -> str:
         tags = list(map(_with_count_rescaled, rows))
         if len(tags) > len(self.tags) and (estimate := poll_estimate(str(self._row.address), tags)):
             self.notes.append(estimate)
         return write_table(tags)
 
 
-def _with_count_rescaled(row: Row) -> Tag:
+def _with_count_rescaled(row: EditedRow) -> Tag:
     """The offset of a counter is a count, so it follows the scale unless it was edited too."""
     tag = Tag(**row.cells)
     if not row.key or tag.offset != row.before["offset"] or not is_named_like_counter(tag.name, "", tag.unit):

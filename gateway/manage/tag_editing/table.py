@@ -28,7 +28,7 @@ class OtherMachine(TypedDict):
 
 @final
 @dataclasses.dataclass(slots=True)
-class Row:
+class EditedRow:
     """A tag while it is edited."""
 
     key: str  # which names it before the change; empty for a new tag
@@ -43,7 +43,7 @@ class Row:
 
 
 class CellFault(NamedTuple):
-    row: Row
+    row: EditedRow
     column: str
     cause: str
 
@@ -71,7 +71,7 @@ class MachineTable(Protocol):
     def read_file(self, file: bytes | str) -> list[Cells]:
         """Return the cells of each tag, with only the columns that the file has. Raises TagError."""
 
-    def faults(self, rows: list[Row]) -> Iterator[CellFault]:
+    def faults(self, rows: list[EditedRow]) -> Iterator[CellFault]:
         """Check the table that an edit leads to."""
 
 
@@ -90,7 +90,7 @@ def cells_of(table: MachineTable, tag: AnyTag) -> Cells:
     return {column: getattr(tag, column) for column in table.columns}
 
 
-def repeated(rows: list[Row], table: MachineTable) -> Iterator[Row]:
+def repeated(rows: list[EditedRow], table: MachineTable) -> Iterator[EditedRow]:
     """Yield the edited rows whose key another row has."""
     taken = {row.key for row in rows if not row.is_changed}
     for row in rows:

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.common.settings.plc.modbus_tags import BITS, BOOL, Point, Span
+from gateway.common.settings.plc.modbus_tags import BITS, BOOL, Point, RegisterSpan
 from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults
 from gateway.manage.tag_import.account import NOTE, QUESTION, Account, Entry
@@ -33,7 +33,7 @@ def question(account: Account, scheme: str, defaults: TagDefaults) -> None:
 
 def _question_bits(account: Account, defaults: TagDefaults) -> set[str]:
     """Return the names of the tags that have got a remark."""
-    registers: defaultdict[Span, list[tuple[Entry, Point]]] = defaultdict(list)
+    registers: defaultdict[RegisterSpan, list[tuple[Entry, Point]]] = defaultdict(list)
     for entry in account.entries:
         point = modbus_point(entry.tag, defaults)
         if point.span.table not in BITS:

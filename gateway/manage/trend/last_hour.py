@@ -10,7 +10,7 @@ from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
-from gateway.manage.trend.samples import Sample, TagReader, origin_of
+from gateway.manage.trend.samples import TagReader, TrendSample, origin_of
 from gateway.values.model import GOOD
 
 HOUR_MS: Final = 3_600_000
@@ -63,7 +63,7 @@ def last_hour(gateway: Gateway, is_readable: Callable[[str], bool], tags: Sequen
     ]
 
 
-def _add(steps: dict[int, list[tuple[int, float]]], sample: Sample) -> None:
+def _add(steps: dict[int, list[tuple[int, float]]], sample: TrendSample) -> None:
     is_number = isinstance(sample.value, int | float) and abs(sample.value) < 1e300  # not NaN, which JSON lacks
     if sample.value is None or not is_number or sample.quality != GOOD:
         return

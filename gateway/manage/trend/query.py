@@ -16,7 +16,7 @@ from gateway.common.status.history import CAUSES
 from gateway.common.util.safe_csv import TimeText, csv_line
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
-from gateway.manage.trend.samples import Sample, TagReader, origin_of
+from gateway.manage.trend.samples import TagReader, TrendSample, origin_of
 from gateway.manage.trend.thinning import Thinning
 from gateway.values.model import GOOD
 
@@ -116,9 +116,9 @@ class Query:
         is_of_series = not self._series or any(origin_of(stored).concerns(self._series) for stored in stored_as)
         return is_of_series and self._topics(topic)
 
-    def _last_before(self, progress_line: bytes) -> Generator[bytes, None, dict[str, Sample]]:
+    def _last_before(self, progress_line: bytes) -> Generator[bytes, None, dict[str, TrendSample]]:
         """Return the last sample before the period, by series. The search widens until it has the whole history."""
-        last: dict[str, Sample] = {}
+        last: dict[str, TrendSample] = {}
         unread_in_period = self._reader.unread
         first, reach_ms = self._since, LOOK_BACK_MS
         while first and not last:
@@ -133,7 +133,7 @@ class Query:
         self._reader.unread = unread_in_period
         return last
 
-    def _held_point(self, before: Sample | None) -> tuple[int, float | None, bool] | None:
+    def _held_point(self, before: TrendSample | None) -> tuple[int, float | None, bool] | None:
         """Return the point with which the line begins, if a value from before the period still holds."""
         if before is None or isinstance(before.value, str):
             return None
@@ -143,7 +143,7 @@ class Query:
             return None
         return self._since, float(before.value), before.quality == GOOD
 
-    def _offline(self, last: Sample | None) -> list[tuple[int, int]]:
+    def _offline(self, last: TrendSample | None) -> list[tuple[int, int]]:
         """An absence that still lasts begins after the last value, also if the device's clock is a little ahead."""
         newest = last.time if last else 0
         periods = [(max(first, newest) if end >= self._until else first, end) for first, end in self._absences]
@@ -154,7 +154,7 @@ class Query:
         holes += [(first, last, _WAS_DOWN) for first, last in self._downtimes]
         return sorted(holes)
 
-    def _row(self, sample: Sample, time_text: TimeText, note: str = "") -> bytes:
+    def _row(self, sample: TrendSample, time_text: TimeText, note: str = "") -> bytes:
         time = time_text(sample.time)
         return csv_line((time, sample.series, self._tag, sample.value, sample.unit, sample.quality, note))
 
@@ -165,7 +165,7 @@ class Query:
         return f"no values of this tag; the source has {', '.join(names)}"
 
 
-def _latest(by_series: dict[str, Sample]) -> Sample | None:
+def _latest(by_series: dict[str, TrendSample]) -> TrendSample | None:
     return max(by_series.values(), key=lambda sample: sample.time, default=None)
 
 

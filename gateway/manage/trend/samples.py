@@ -18,7 +18,7 @@ _BIRTHS_CACHED: Final = 8
 _DEATHS: Final = ("NDEATH", "DDEATH")
 
 
-class Sample(NamedTuple):
+class TrendSample(NamedTuple):
     time: int  # UTC ms
     value: Scalar
     quality: int
@@ -56,13 +56,15 @@ class TagReader:
         self._names: tuple[str, list[str]] = ("", [])  # of the last message
         self._note_birth = lru_cache(_BIRTHS_CACHED)(self._note_metrics)
 
-    def samples_in(self, stored: StoredMessage) -> list[Sample]:
+    def samples_in(self, stored: StoredMessage) -> list[TrendSample]:
         """A node's death is a bad sample."""
         topic = stored.message.topic.decode(errors="replace")
         rules = self._rules_of(topic, place_of(stored.message, stored.arrived))
         origin = self._origin_of(rules.stored_topic(topic))
         if origin.kind in _DEATHS and not stored.unnamed().late:
-            return [Sample(stored.arrived, None, BAD, "", own) for own in self._series_with_tag if origin.concerns(own)]
+            return [
+                TrendSample(stored.arrived, None, BAD, "", own) for own in self._series_with_tag if origin.concerns(own)
+            ]
         result = self._values.of(stored, topic, rules)
         self.unread += bool(result.error)
         if self._values.definitions is not None:
@@ -71,7 +73,7 @@ class TagReader:
         if (origin.series, names) != self._names:
             self._note_names(origin.series, names)
         return [
-            Sample(
+            TrendSample(
                 value.time - value.shift or stored.arrived, value.charted(), value.quality, value.unit, origin.series
             )
             for value in result.values

@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 from typing import Final, NamedTuple, final
 
-from gateway.manage.trend.samples import Sample
+from gateway.manage.trend.samples import TrendSample
 from gateway.values.model import GOOD
 
 COLUMNS: Final = 1200  # about one for each pixel
-_Numbered = tuple[int, Sample]  # with its order of arrival; making a Point of every sample would be slower
+_Numbered = tuple[int, TrendSample]  # with its order of arrival; making a Point of every sample would be slower
 
 
 class Point(NamedTuple):
@@ -33,12 +33,12 @@ class Thinning:
     def __init__(self, since: int, until: int) -> None:
         self.count = 0
         self.texts = 0  # samples that cannot be drawn
-        self.last: Sample | None = None
+        self.last: TrendSample | None = None
         self._since = since
         self._duration = until - since + 1
         self._columns: dict[int, _Column] = {}
 
-    def add(self, sample: Sample) -> None:
+    def add(self, sample: TrendSample) -> None:
         """The sample must lie in the period."""
         self.count += 1
         if self.last is None or sample.time >= self.last.time:
@@ -69,7 +69,7 @@ class Thinning:
         return sorted(_point_of(sample, order) for order, sample in kept)
 
 
-def _point_of(sample: Sample, order: int) -> Point:
+def _point_of(sample: TrendSample, order: int) -> Point:
     if sample.value is None:
         return Point(sample.time, order, None, is_good=False)
     return Point(sample.time, order, float(sample.value), sample.quality == GOOD)

@@ -11,7 +11,7 @@ from gateway.common.base.value_options import Options, with_hints
 from gateway.values.hinted import follows_clock
 from gateway.values.model import SteppedReading
 from gateway.values.plans.learning import Learner, may_have_plan
-from gateway.values.plans.plan import Plan
+from gateway.values.plans.plan import PayloadPlan
 from gateway.values.reader import Reading
 
 BYTES_MAX: Final = 16_777_216  # of RAM, estimated. Beyond it, further topics go to the general reader.
@@ -32,7 +32,7 @@ _SLOT_BYTES: Final = 600  # with the frames of both layouts
 
 @final
 class _Kept:
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: PayloadPlan) -> None:
         self.plan = plan
         self.patience: int = PATIENCE
         fixed_bytes = sum([len(hole.before) + _HOLE_BYTES for hole in plan.holes]) + len(plan.end)

@@ -16,7 +16,7 @@ ON: Final = "on"
 _WHOLE_FILE: Final = "file;base64,"  # file_field.js puts this and the bytes of a workbook or an L5X file into a field
 
 
-class Kind(NamedTuple):
+class FieldKind(NamedTuple):
     """A type of field. ``read`` gets text that is not empty, and raises ValueError with what it expects."""
 
     widget: str  # a branch of the macro ``control``
@@ -62,21 +62,21 @@ def _hours(text: str) -> str:
     return f"{hours} {own.key}" if lacks_zone(hours) and isinstance(own, ZoneInfo) else hours
 
 
-TEXT: Final = Kind("text", _unquoted)
-HOURS: Final = Kind("text", _hours, with_gateway_zone)
-HIDDEN_WORDS: Final = Kind("hidden", str.split, " ".join, [])  # returns what the page was loaded with
-SECRET: Final = Kind("password")
-NUMBER: Final = Kind("text", _number)
-LINES: Final = Kind("area", _lines, "\n".join)
-BLOCK: Final = Kind("area")
-TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
-FILE: Final = Kind("file")  # the same, without a box for the text
-HIDDEN: Final = Kind("hidden")
-SEEN: Final = Kind("hidden", _number)  # a figure that the page has shown: see ``Job.seen``
-SUGGESTED: Final = Kind("suggested")  # any text; its options are offered while typing
-CHOICE: Final = Kind("select")
-SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
-TIME: Final = Kind("datetime-local", _moment, _local)
+TEXT: Final = FieldKind("text", _unquoted)
+HOURS: Final = FieldKind("text", _hours, with_gateway_zone)
+HIDDEN_WORDS: Final = FieldKind("hidden", str.split, " ".join, [])  # returns what the page was loaded with
+SECRET: Final = FieldKind("password")
+NUMBER: Final = FieldKind("text", _number)
+LINES: Final = FieldKind("area", _lines, "\n".join)
+BLOCK: Final = FieldKind("area")
+TABLE: Final = FieldKind("table")  # CSV text, which can be loaded from a file
+FILE: Final = FieldKind("file")  # the same, without a box for the text
+HIDDEN: Final = FieldKind("hidden")
+SEEN: Final = FieldKind("hidden", _number)  # a figure that the page has shown: see ``Job.seen``
+SUGGESTED: Final = FieldKind("suggested")  # any text; its options are offered while typing
+CHOICE: Final = FieldKind("select")
+SWITCH: Final = FieldKind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
+TIME: Final = FieldKind("datetime-local", _moment, _local)
 END_TIME: Final = TIME._replace(read=lambda text: _moment(text, 1))  # the later one, in the hour that repeats in autumn
 
 
@@ -87,7 +87,7 @@ class Field:
 
     name: str
     label: str
-    kind: Kind = TEXT
+    kind: FieldKind = TEXT
     hint: str = ""
     preset: str = ""
     options: Options = ()

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from gateway.common.settings.kinds import Choice, FilePath
 from gateway.common.settings.presentation import FormField
 from gateway.common.settings.row_kinds import Key
-from gateway.web.forms.fields import CHOICE, HOURS, LINES, NUMBER, SECRET, SWITCH, TEXT, Field, Kind, Options
+from gateway.web.forms.fields import CHOICE, HOURS, LINES, NUMBER, SECRET, SWITCH, TEXT, Field, FieldKind, Options
 from gateway.web.forms.form import Note
 from gateway.web.render import Values
 
@@ -50,12 +50,12 @@ def _field(name: str, key: Key, form: FormField) -> Field:
     )
 
 
-def _kind(key: Key, form: FormField) -> Kind:
+def _kind(key: Key, form: FormField) -> FieldKind:
     if key.secret:
         return SECRET
     if form.choices or isinstance(key.kind, Choice | FilePath):
         return CHOICE
-    kinds: dict[object, Kind] = {bool: SWITCH, int: NUMBER, list[str]: LINES}
+    kinds: dict[object, FieldKind] = {bool: SWITCH, int: NUMBER, list[str]: LINES}
     return kinds.get(key.json_type, TEXT)
 
 

@@ -5,7 +5,7 @@ from typing import Final
 from gateway.common.settings.groups.mapping import FIELDS, LIMITS_SECTION, TYPES
 from gateway.manage.operations import mappings
 from gateway.web.forms import coverage, payloads
-from gateway.web.forms.fields import CHOICE, Field, Kind, filled
+from gateway.web.forms.fields import CHOICE, Field, FieldKind, filled
 from gateway.web.forms.form import Content, Form, Job, Note, link, row_named
 from gateway.web.forms.key_fields import defaults_as_none, key_fields
 from gateway.web.forms.payloads import VALUES
@@ -19,7 +19,7 @@ def _types(text: str) -> dict[str, str]:
     return {name.strip(): word.strip() for name, _, word in pairs}
 
 
-_TYPES: Final = Kind("area", _types, lambda types: "\n".join(f"{name} = {word}" for name, word in types.items()))
+_TYPES: Final = FieldKind("area", _types, lambda types: "\n".join(f"{name} = {word}" for name, word in types.items()))
 _FIELDS: Final = key_fields(
     FIELDS,
     "topic",

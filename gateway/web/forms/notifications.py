@@ -8,7 +8,7 @@ from gateway.common.status.alarms import AlarmsStatus
 from gateway.manage.editing.settings_edit import Saved
 from gateway.manage.operations import broker, config
 from gateway.manage.wording.notification_text import channels_of, is_working, state_line
-from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, Kind, folded
+from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, FieldKind, folded
 from gateway.web.forms.form import Content, Form, Job, Link, Note, uploads
 from gateway.web.render import Values
 
@@ -36,7 +36,7 @@ _TLS: Final = (
     ("off", "None, for a relay without a login"),
 )
 _FIELDS: Final = (
-    Field("alarms.email_to", "Send e-mail to", Kind("text", _addresses, ", ".join), "One or more addresses."),
+    Field("alarms.email_to", "Send e-mail to", FieldKind("text", _addresses, ", ".join), "One or more addresses."),
     Field("alarms.smtp_server", "Mail server", hint="Such as mail.plant.example:587."),
     Field("alarms.smtp_user", "User on the mail server"),
     Field(_PASSWORD, "Its password", SECRET, "Leave it empty to keep the stored one."),

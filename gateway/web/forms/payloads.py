@@ -12,7 +12,7 @@ from gateway.common.settings.groups.values import KEYS, Given
 from gateway.common.settings.kinds import Boolean
 from gateway.common.util.units import count
 from gateway.manage.operations import topics
-from gateway.manage.operations.topics import Sample
+from gateway.manage.operations.topics import TopicSample
 from gateway.values.model import GOOD, QUALITY_NAMES
 from gateway.web.forms.fields import BLOCK, CHOICE, SWITCH, TEXT, Field, FieldError, folded, group_of, spread
 from gateway.web.forms.form import Content, Job, Link, Note, Printed, Table
@@ -107,7 +107,7 @@ def place(job: Job) -> str:
     return OFF if job.given["payloads"] == VALUES else str(job.given["payloads"] or OFF)
 
 
-async def sample(job: Job, field: str, **form: str) -> Sample | None:
+async def sample(job: Job, field: str, **form: str) -> TopicSample | None:
     """Return the visitor's own message, or else a live one on the topics of a field."""
     for name, text in applied(job).items():
         job.given[name] = isinstance(KEYS[name.removeprefix(f"{VALUES}.")].kind, Boolean) or text
@@ -120,7 +120,7 @@ async def sample(job: Job, field: str, **form: str) -> Sample | None:
         arguments = {"filters": [given] if isinstance(given, str) else list(map(unshared, given)), "seconds": WAIT_S}
     else:
         raise FieldError(field, "fill this in to see a preview")
-    found: Sample | None = await job.run(topics.sample, value_options=options, **arguments, **form)
+    found: TopicSample | None = await job.run(topics.sample, value_options=options, **arguments, **form)
     return found
 
 
@@ -153,7 +153,7 @@ async def values_preview(job: Job, field: str) -> Content:
     return no_message() if found is None else _values(job, found)
 
 
-def _values(job: Job, found: Sample) -> Content:
+def _values(job: Job, found: TopicSample) -> Content:
     tables = [table("Values", found["metrics"])] if found["metrics"] else []
     return Content([described(found), *notes_of(found)], tables, values=applied(job))
 
@@ -166,7 +166,7 @@ def applied(job: Job) -> Values:
     return {f"{VALUES}.{name}": text for name, text in options if name in KEYS}
 
 
-def notes_of(found: Sample) -> list[Note]:
+def notes_of(found: TopicSample) -> list[Note]:
     """Return the reader's doubts, each with a button that applies its options, or else why a message was not read."""
     return [_doubt_note(doubt) for doubt in found["doubts"]] or [
         Note(text, bad=not found["metrics"]) for text in found["notes"]
@@ -200,7 +200,7 @@ def no_message() -> Content:
     return Content([Note(f"No message arrived on these topics in {WAIT_S} s. Try again, or preview one of your own.")])
 
 
-def described(found: Sample) -> Note:
+def described(found: TopicSample) -> Note:
     payload = _cut(found["payload"]) if "\ufffd" not in found["payload"] and "\0" not in found["payload"] else "binary"
     return Note(f"Message on {found['topic']}: {payload}")
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.common.settings.entry import Entry
 from gateway.common.settings.groups.bridge import AUTO, AutoBoolean
-from gateway.common.settings.kinds import Boolean, Choice, Kind
+from gateway.common.settings.kinds import Boolean, Choice, ValueKind
 from gateway.common.settings.table import TABLE, Settings, SettingsError
 from gateway.common.util.masking import MASK
 from gateway.manage.editing.settings_edit import ADMIN_SETTINGS, Saved
@@ -33,7 +33,7 @@ LISTED_ON: Final = {  # the tables that have forms
     "output": "/destinations",
 }
 _OF_THIS_SITE: Final = ("http.", "tls.")  # a change of these settings may restart the web process
-_AS_TYPED: Final = fields.Kind("text", empty="")
+_AS_TYPED: Final = fields.FieldKind("text", empty="")
 _FIELDS: Final = tuple(Field(PREFIX + name, label_of(name), _AS_TYPED, aka=(name,)) for name in TABLE)
 
 
@@ -139,7 +139,7 @@ def meant(name: str, text: str) -> object:
         raise FieldError(PREFIX + name, f"expected {kind.allowed}") from None
 
 
-def _value(kind: Kind, text: str) -> object:
+def _value(kind: ValueKind, text: str) -> object:
     """Read TOML, or else the text as ``forebay config set`` does. Raises ValueError."""
     with contextlib.suppress(ValueError):
         (value,) = tomllib.loads(f"value = {text}").values()

@@ -25,7 +25,7 @@ _RANKS: Final = {kind: rank for rank, kind in enumerate(WORDS)}
 _SHORTEST_MS: Final = 60_000
 
 
-class Span(NamedTuple):
+class BandSpan(NamedTuple):
     kind: str
     first: int
     last: int
@@ -52,9 +52,9 @@ def last_day(now: int, recorded_from: int | None) -> Period:
     return Period(min(max(now - DAY_MS, recorded_from or 0), now - _SHORTEST_MS), now)
 
 
-def span_of(row: InterruptionRow, until: int) -> Span:
+def span_of(row: InterruptionRow, until: int) -> BandSpan:
     kind = PAUSED if row.get("planned") else OPEN if row["ongoing"] else PAST
-    return Span(kind, row["from"], max(row["to"], until) if row["ongoing"] else row["to"])
+    return BandSpan(kind, row["from"], max(row["to"], until) if row["ongoing"] else row["to"])
 
 
 @final
@@ -69,7 +69,7 @@ class Interruptions:
             for name in [ANY] if row["source"] == ANY else names or [row["source"]]:
                 self._by_name.setdefault(name, []).append(row)
 
-    def of(self, sources: Iterable[SourceSummary], until: int) -> list[Span]:
+    def of(self, sources: Iterable[SourceSummary], until: int) -> list[BandSpan]:
         """Return the spans of some machines, and those of the whole gateway."""
         names = {ANY}
         for source in sources:
@@ -77,13 +77,13 @@ class Interruptions:
         return [span_of(row, until) for name in names for row in self._by_name.get(name, ())]
 
 
-def present_stops(sources: Iterable[SourceSummary], now: int) -> list[Span]:
+def present_stops(sources: Iterable[SourceSummary], now: int) -> list[BandSpan]:
     """The records may be a minute old, and a band must not contradict the state beside it."""
     stopped = (source for source in sources if source["state"] in STOPPED)
-    return [Span(OPEN, source["last_seen"], now) for source in stopped if source["last_seen"]]
+    return [BandSpan(OPEN, source["last_seen"], now) for source in stopped if source["last_seen"]]
 
 
-def band(spans: Sequence[Span], period: Period) -> Band:
+def band(spans: Sequence[BandSpan], period: Period) -> Band:
     """A span of any length is visible."""
     within = [span for span in spans if span.first <= period.until and span.last >= period.since]
     if not within:
@@ -96,7 +96,7 @@ def band(spans: Sequence[Span], period: Period) -> Band:
     return Band(pieces, "; ".join(_told(span, period) for span in latest.values()))
 
 
-def _pieces(spans: Sequence[Span], period: Period, columns: int) -> list[Piece]:
+def _pieces(spans: Sequence[BandSpan], period: Period, columns: int) -> list[Piece]:
     length = period.until - period.since + 1
     kinds = [""] * columns
     for span in spans:
@@ -113,7 +113,7 @@ def _pieces(spans: Sequence[Span], period: Period, columns: int) -> list[Piece]:
     return pieces
 
 
-def _told(span: Span, period: Period) -> str:
+def _told(span: BandSpan, period: Period) -> str:
     is_long_ago = period.until - span.first > DAY_MS
     begin = local(span.first).strftime("%Y-%m-%d %H:%M" if is_long_ago else "%H:%M")
     return f"{WORDS[span.kind]} {'since' if span.last >= period.until else 'from'} {begin}"

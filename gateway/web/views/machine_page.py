@@ -112,7 +112,7 @@ def last_day(
     for shown in served:
         spans = list(_gap_spans(shown, details["gaps"]))
         if waited_ms := _waited_ms(shown):
-            spans.append(bands.Span(bands.QUEUED, now - waited_ms, now))
+            spans.append(bands.BandSpan(bands.QUEUED, now - waited_ms, now))
             waits.append(Event(WARN, f"Its values wait in the queue of {shown.row.name}", now - waited_ms, now, True))
         deliveries.append((shown.row, bands.band(spans, period)))
     band = bands.band(own, period)
@@ -143,12 +143,12 @@ def _waited_ms(shown: Shown) -> int:
     return oldest_ms if oldest_ms >= queued.WAITED_MS else 0
 
 
-def _gap_spans(shown: Shown, gaps: Sequence[GapRow]) -> Iterator[bands.Span]:
+def _gap_spans(shown: Shown, gaps: Sequence[GapRow]) -> Iterator[bands.BandSpan]:
     """A gap without a destination lies before all of them."""
     own = {None, *(queue.client_id for queue in shown.row.queues)}
     for gap in gaps:
         if gap["destination"] in own:
-            yield bands.Span(bands.MISSING if gap["messages"] else bands.UNKNOWN, gap["from"], gap["to"])
+            yield bands.BandSpan(bands.MISSING if gap["messages"] else bands.UNKNOWN, gap["from"], gap["to"])
 
 
 def events(details: SourceDetails) -> list[Event]:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report import traffic
-from gateway.broker.report.coverage import Span
+from gateway.broker.report.coverage import CoveredSpan
 from gateway.common.base.destinations import dead_queue_of
 from gateway.common.base.wording import first_few, plural
 from gateway.common.status.report import (
@@ -158,7 +158,7 @@ def ticks(since: int, until: int, most: int = TICKS_MAX) -> list[Values]:
     return found
 
 
-def arrivals(rows: Sequence[traffic.Row], since: int, until: int) -> list[Span]:
+def arrivals(rows: Sequence[traffic.TrafficRow], since: int, until: int) -> list[CoveredSpan]:
     """Return the times within a period in which messages may have arrived. Deliveries are only counted by the hour,
     and these times narrow them down.
     """
@@ -168,7 +168,7 @@ def arrivals(rows: Sequence[traffic.Row], since: int, until: int) -> list[Span]:
     for row in rows:
         if row.first <= until and row.last >= since:
             spans += ((run.first, run.last) for runs in row.runs().values() for run in runs)
-    found: list[Span] = []
+    found: list[CoveredSpan] = []
     for first, last in sorted(span for span in spans if since <= span[1] and span[0] <= until):
         if found and first <= found[-1][1] + (until - since) // COLUMNS:
             found[-1] = found[-1][0], max(found[-1][1], last)
@@ -177,7 +177,7 @@ def arrivals(rows: Sequence[traffic.Row], since: int, until: int) -> list[Span]:
     return found
 
 
-def _within(spans: Iterable[Span], first: int, last: int) -> Iterator[Span]:
+def _within(spans: Iterable[CoveredSpan], first: int, last: int) -> Iterator[CoveredSpan]:
     return ((max(start, first), min(end, last)) for start, end in spans if start <= last and end >= first)
 
 
@@ -185,7 +185,7 @@ def report(
     found: Report,
     now_ms: int,
     oldest_ms: Mapping[str, int],
-    counts: Sequence[traffic.Row] = (),
+    counts: Sequence[traffic.TrafficRow] = (),
     queued: Mapping[str, int] | None = None,
 ) -> Values:
     """``oldest_ms`` has the age of the oldest message of the queues for which it is known, and ``counts`` the recorded
@@ -259,7 +259,7 @@ def machine_bands(found: Report, groups: Sequence[Group], now_ms: int) -> list[V
     since = max(found["from"], found.get("recorded_from") or 0)
     until = max(min(found["to"], now_ms), found["from"] + 1)
     period, interruptions = bands.Period(found["from"], until), bands.Interruptions(found["interruptions"])
-    unrecorded = [bands.Span(bands.UNKNOWN, found["from"], since)] if since > found["from"] else []
+    unrecorded = [bands.BandSpan(bands.UNKNOWN, found["from"], since)] if since > found["from"] else []
     shown = []
     for group in groups:
         own = [(one, bands.band(interruptions.of([one.source], until) + unrecorded, period)) for one in group.machines]
@@ -308,7 +308,7 @@ def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bo
 
 
 def _destination(
-    row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int, arrived: list[Span]
+    row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int, arrived: list[CoveredSpan]
 ) -> Values:
     spans = [
         ("missing" if any(part["messages"] for part in gap.rows) else "unknown", gap.first, gap.last) for gap in gaps

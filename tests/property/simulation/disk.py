@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable
 
-from gateway.broker.core.model.record_format import Reader, number, pack_message, read_message
+from gateway.broker.core.model.record_format import RecordReader, number, pack_message, read_message
 from gateway.common.base.store_batch import PARTIAL, Batch, ReadRow, Snapshot
 from tests.support.core.memory import DictStore, entries
 
@@ -73,7 +73,7 @@ class Disk:
 
 
 def without_record(records: bytes, lost: int) -> bytes:
-    reader = Reader(records)
+    reader = RecordReader(records)
     reader.u64()
     for _ in range(reader.number()):
         reader.field()

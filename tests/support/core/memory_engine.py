@@ -4,7 +4,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, final
 
-from gateway.broker.services.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Entry, Record, wanted
+from gateway.broker.services.engine.base.protocol import (
+    CursorTaken,
+    EngineDown,
+    EngineEntry,
+    EngineRecord,
+    EngineRefused,
+    wanted,
+)
 
 
 @final
@@ -18,13 +25,13 @@ class MemoryEngine:
         self.go = asyncio.Event()
         self.go.set()
         self.lost = lost
-        self.log: list[Record] = []
+        self.log: list[EngineRecord] = []
         self.numbers: list[int] = []
         self.cursors: dict[str, MemoryCursor] = {}
         self.calls: list[tuple[object, ...]] = []
         self.came = asyncio.Event()
         self.accepts: int | None = None  # so many more, then it is down
-        self.fault: Callable[[Record], Exception | None] = lambda record: None
+        self.fault: Callable[[EngineRecord], Exception | None] = lambda record: None
 
     async def connect(self) -> None:
         if self.refusal:
@@ -40,7 +47,7 @@ class MemoryEngine:
         self.came.set()
         self.lost()
 
-    async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
+    async def append(self, number: int, records: Sequence[EngineRecord], kept: Callable[[int], None]) -> None:
         for at, record in enumerate(records):
             await self.go.wait()
             if not self.up or self.accepts == 0:
@@ -54,10 +61,10 @@ class MemoryEngine:
             self.came.set()
             kept(at + 1)
 
-    def can_witness(self, record: Record) -> bool:
+    def can_witness(self, record: EngineRecord) -> bool:
         return True
 
-    async def append_ahead(self, number: int, record: Record, kept: Callable[[int], None]) -> None:
+    async def append_ahead(self, number: int, record: EngineRecord, kept: Callable[[int], None]) -> None:
         await self.append(number, [record], kept)
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
@@ -100,7 +107,7 @@ class MemoryCursor:
         self.committed_n = 0
         self._engine = engine
 
-    async def read(self, most: int, wait_s: float) -> list[Entry]:
+    async def read(self, most: int, wait_s: float) -> list[EngineEntry]:
         try:
             async with asyncio.timeout(wait_s):
                 while True:
@@ -119,13 +126,13 @@ class MemoryCursor:
         if self.taken:
             raise CursorTaken("reads elsewhere")
 
-    def _next(self, most: int) -> list[Entry]:
-        found: list[Entry] = []
+    def _next(self, most: int) -> list[EngineEntry]:
+        found: list[EngineEntry] = []
         while self.at < len(self._engine.log) and len(found) < most:
             self.at += 1
             record = self._engine.log[self.at - 1]
             if self.at not in self.settled and wanted(self.filters, record.topic):
-                found.append(Entry(self.at, record))
+                found.append(EngineEntry(self.at, record))
         return found
 
     def ack(self, position: int) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.state_port import StatePort
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.recorder import Recorder
-from gateway.broker.report.state import Previous, Queued
+from gateway.broker.report.state import Previous, QueuedRanges
 from gateway.broker.report.summary import summarize
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING
 from gateway.common.base.store_batch import FROM_BACKUP
@@ -23,7 +23,7 @@ def live_rows(recorder):
     parts = {key: list(value) if isinstance(value, Iterator) else value for key, value in recorder.snapshot().items()}
     live = json.loads(json.dumps(parts))
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
-    return Stored(rows, live["now"], [Queued(*one) for one in live["queues"]])
+    return StoredReport(rows, live["now"], [QueuedRanges(*one) for one in live["queues"]])
 
 
 def live_report(recorder, query):
@@ -129,4 +129,4 @@ class ReportRig:
     def report_from_disk(self, first=0, **query):
         snapshot = self.b.store.snapshot()
         previous = Previous(snapshot.meta, snapshot.counters, witness=self.witness)
-        return summarize(Stored(dict(snapshot.bridge), self.utc, None, previous), Query(first, **query))
+        return summarize(StoredReport(dict(snapshot.bridge), self.utc, None, previous), Query(first, **query))

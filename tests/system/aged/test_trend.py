@@ -6,7 +6,7 @@ import json
 import random
 import time
 
-from gateway.manage.trend.samples import Sample
+from gateway.manage.trend.samples import TrendSample
 from gateway.manage.trend.thinning import COLUMNS, Thinning
 from tests.support.aged import life
 from tests.support.aged.fixtures import only_new
@@ -61,8 +61,8 @@ def test_a_metric_is_followed_through_a_change_of_aliases_to_its_death(virtual_g
 
 
 def test_thinning_keeps_each_peak_and_a_single_bad_value():
-    samples = [Sample(at, at % 7, 192, "", "") for at in range(50_000)]
-    samples += [Sample(100, 99, 192, "", ""), Sample(101, -99, 192, "", ""), Sample(102, 500, 0, "", "")]
+    samples = [TrendSample(at, at % 7, 192, "", "") for at in range(50_000)]
+    samples += [TrendSample(100, 99, 192, "", ""), TrendSample(101, -99, 192, "", ""), TrendSample(102, 500, 0, "", "")]
     random.Random(1).shuffle(samples)
     thinning = Thinning(0, 49_999)
     for sample in samples:

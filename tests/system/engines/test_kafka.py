@@ -12,7 +12,7 @@ import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, RecordsToDelete
 
-from gateway.broker.services.engine.base.protocol import Cursor, EngineDown, EngineRefused, Record
+from gateway.broker.services.engine.base.protocol import Cursor, EngineDown, EngineRecord, EngineRefused
 from gateway.broker.services.engine.kafka.engine import CHUNK, KafkaEngine
 from gateway.broker.services.engine.kafka.options import KafkaOptions
 from tests.support.peers.kafka import Kafka, missing, shared
@@ -55,11 +55,11 @@ def engine_of(kafka: Kafka, name: str, timeout_s: float = TIMEOUT_S) -> KafkaEng
     return KafkaEngine(KafkaOptions(servers=[kafka.address], prefix=prefix, pack=PACK, timeout_s=timeout_s))
 
 
-def records(first: int, count: int, topic: str = "line/7") -> list[Record]:
-    return [Record(topic, b"%d" % n, 1, False, b"", 0) for n in range(first, first + count)]
+def records(first: int, count: int, topic: str = "line/7") -> list[EngineRecord]:
+    return [EngineRecord(topic, b"%d" % n, 1, False, b"", 0) for n in range(first, first + count)]
 
 
-async def append(engine: KafkaEngine, number: int, wanted: Sequence[Record]) -> int:
+async def append(engine: KafkaEngine, number: int, wanted: Sequence[EngineRecord]) -> int:
     """Append records, and return how many were confirmed."""
     said: list[int] = []
     await engine.append(number, wanted, said.append)
@@ -117,13 +117,13 @@ async def test_appended_records_are_read_once_and_in_order(engine: KafkaEngine) 
 
 async def test_record_is_read_back_unchanged(engine: KafkaEngine) -> None:
     sent = [
-        Record("a/ä", b"", 0, True, b"\x26\0\x01k\0\x01v", 0),
-        Record("a/b", bytes(range(256)), 1, False, b"", 1_800_000_000_123),
-        Record("a", b"x" * 1_000_000, 1, True, b"\x01\x01", 1),
+        EngineRecord("a/ä", b"", 0, True, b"\x26\0\x01k\0\x01v", 0),
+        EngineRecord("a/b", bytes(range(256)), 1, False, b"", 1_800_000_000_123),
+        EngineRecord("a", b"x" * 1_000_000, 1, True, b"\x01\x01", 1),
     ]
     cursor = await engine.open("app", ["a/#"], False, False)
     await append(engine, 1, sent)
-    got: list[Record] = []
+    got: list[EngineRecord] = []
     while len(got) < len(sent):
         got += [record for _, record in await cursor.read(10, 1)]
     assert got == sent
@@ -305,7 +305,7 @@ async def test_record_rejected_by_its_topic_is_reported(kafka: Kafka) -> None:
     await engine.connect()
     await engine.declare("app", ["#"], False)
     with pytest.raises(EngineRefused, match=r"max\.message\.bytes"):
-        await append(engine, 1, [Record("a", b"x" * 2_000_000, 1, False, b"", 0)])
+        await append(engine, 1, [EngineRecord("a", b"x" * 2_000_000, 1, False, b"", 0)])
     await append(engine, 2, records(0, 1))
     await engine.close()
 

@@ -14,7 +14,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.broker.core.client.policy import ClientPolicy, is_proven
-from gateway.broker.core.model.broker_state import Core, Kind
+from gateway.broker.core.model.broker_state import Core, SessionKind
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.permissions import permissions_for, set_realm, set_user
@@ -293,7 +293,7 @@ def reconnect_successor(core: Core, session: Session, now: i64) -> None:
 
 
 @final
-class Clients(Kind):
+class Clients(SessionKind):
     def policy(self, core: Core, session: Session) -> Policy:
         return ClientPolicy(core, session)
 

@@ -20,8 +20,8 @@ from gateway.broker.core.model.arrival_clock import (
     ENTRIES_MAX,
     META_KEY,
     STEP_MS,
+    ClockStep,
     Correction,
-    Step,
 )
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, Backlog
 from gateway.broker.core.model.broker_state import Core
@@ -167,7 +167,7 @@ def observe(core: Core, utc_ms: i64, exact: bool, now: i64) -> None:
         arrivals.since = int(now)
     elif exact or step_ms > STEP_MS or step_ms < -STEP_MS:
         former_offset_ms: int = arrivals.offset_ms
-        step = Step(arrivals.since + former_offset_ms, core.utc_at(now), int(step_ms))
+        step = ClockStep(arrivals.since + former_offset_ms, core.utc_at(now), int(step_ms))
         core.log.history.coverage.follow(step)
         history_scope.follow(core, step)
         arrivals.offset_ms = utc_ms - now

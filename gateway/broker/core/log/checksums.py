@@ -13,7 +13,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.record_format import (
     Corrupt,
-    Reader,
+    RecordReader,
     TargetSet,
     field,
     number,
@@ -40,7 +40,7 @@ def put_crc(out: bytearray, crc: int) -> None:
     out.extend(crc.to_bytes(4, "big"))
 
 
-def read_crc(reader: Reader) -> i64:
+def read_crc(reader: RecordReader) -> i64:
     return int.from_bytes(reader.take(4), "big")
 
 
@@ -48,7 +48,7 @@ def record_checksums(records: bytes) -> bytes | None:
     """Compute the checksums of a records blob; None unless it holds at least two messages."""
     if len(records) < 8 or records[0] >= 128:
         return None
-    reader = Reader(records)
+    reader = RecordReader(records)
     out = bytearray()
     first = True
     try:
@@ -78,7 +78,7 @@ def record_checksums(records: bytes) -> bytes | None:
 
 def intact_records(records: bytes, checksums: bytes, targets: bytes) -> tuple[bytes, bool]:
     """Return a records blob of the messages that match their checksums (b"" if none), and whether all of them do."""
-    reader = Reader(checksums)
+    reader = RecordReader(checksums)
     out: list[bytes] = []
     complete = True
     try:
@@ -90,7 +90,7 @@ def intact_records(records: bytes, checksums: bytes, targets: bytes) -> tuple[by
             if crc32(header) != header_crc:
                 return b"", False
         out.append(header)
-        offset = Reader(header).u64()
+        offset = RecordReader(header).u64()
         previous = offset
         while at < len(records):
             entry = reader.number()
@@ -116,7 +116,7 @@ def intact_records(records: bytes, checksums: bytes, targets: bytes) -> tuple[by
 
 def header_from(targets: bytes) -> bytes:
     """Rebuild the header of a records blob from the segment's target list. Raises Corrupt."""
-    reader = Reader(targets)
+    reader = RecordReader(targets)
     out = [reader.take(8)]  # the first offset
     reader.take(16)  # the times of the commit and the expiry
     count = reader.number()
@@ -131,7 +131,7 @@ def header_from(targets: bytes) -> bytes:
 
 def targets_from(records: bytes, time: int) -> tuple[int, bytes]:
     """Rebuild a segment's last log offset and target list from its records. Raises Corrupt."""
-    reader = Reader(records)
+    reader = RecordReader(records)
     first = reader.u64()
     sets: list[TargetSet] = []
     count = reader.number()

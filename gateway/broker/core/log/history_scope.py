@@ -15,7 +15,7 @@ from zlib import crc32
 
 from mypy_extensions import i64
 
-from gateway.broker.core.model.arrival_clock import Step
+from gateway.broker.core.model.arrival_clock import ClockStep
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.history import Fingerprint
 from gateway.broker.core.model.session import Session
@@ -113,7 +113,7 @@ def _updated(known: Fingerprint | None, checksum: int, changed_at: int) -> Finge
     return Fingerprint(checksum, changed_at)
 
 
-def follow(core: Core, step: Step) -> None:
+def follow(core: Core, step: ClockStep) -> None:
     """Correct the times of changes as the arrival times are, when an unsynchronised clock is stepped."""
     history = core.log.history
     before = _pack(core)

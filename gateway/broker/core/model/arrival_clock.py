@@ -61,7 +61,7 @@ _NO_CORRECTIONS: Final[list[Correction]] = []
 
 
 @final
-class Step:
+class ClockStep:
     """A step of the clock, which applies to the UTC times from ``first`` to ``last`` that the clock has given."""
 
     def __init__(self, first: int, last: int, step_ms: int) -> None:

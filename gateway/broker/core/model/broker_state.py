@@ -251,7 +251,7 @@ class StoredInflight:
         self.qos = qos
 
 
-class Kind:
+class SessionKind:
     """A kind of session. It owns one client id, or all with its prefix if ``name`` ends with a slash or is empty.
 
     The store records no kind, so the client id decides, once, when a session is created or restored.
@@ -298,7 +298,7 @@ class Features:
     Several cores can share the kinds, so a kind keeps its state in ``Core.state``.
     """
 
-    def __init__(self, kinds: list[Kind], make_converter: Callable[["Core"], Converter]) -> None:
+    def __init__(self, kinds: list[SessionKind], make_converter: Callable[["Core"], Converter]) -> None:
         self.kinds = kinds  # the first that owns a client id applies, and the last owns all ids
         self.make_converter = make_converter
 
@@ -409,7 +409,7 @@ class Core:
             found = self._parts[make] = make(self)
         return cast(Part, found)
 
-    def kind_of(self, client_id: str) -> Kind:
+    def kind_of(self, client_id: str) -> SessionKind:
         for kind in self.kinds:
             if kind.owns(client_id):
                 return kind

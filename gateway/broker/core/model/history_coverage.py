@@ -7,7 +7,7 @@ with another, but is removed only once it lies before ``begins``. The result of 
 import json
 from typing import Final, final
 
-from gateway.broker.core.model.arrival_clock import Step
+from gateway.broker.core.model.arrival_clock import ClockStep
 from gateway.common.status.history import NEW
 
 HOLES_MAX: Final = 50  # beyond it, the first two become one
@@ -16,7 +16,7 @@ UNWRITTEN_MS: Final = 65_000  # no message waits longer for its write
 
 
 @final
-class Hole:
+class HistoryHole:
     """A period of which the history may lack messages, in UTC ms."""
 
     def __init__(self, first: int, last: int, cause: str) -> None:
@@ -30,13 +30,13 @@ class Coverage:
     def __init__(self) -> None:
         self.begins: int = 0  # UTC ms; earlier messages were deleted or never kept
         self.limited_by: str = NEW
-        self.holes: list[Hole] = []  # in order of addition, not of time; they may overlap
+        self.holes: list[HistoryHole] = []  # in order of addition, not of time; they may overlap
 
-    def lacks(self, since: int, until: int) -> list[Hole]:
+    def lacks(self, since: int, until: int) -> list[HistoryHole]:
         """Return the parts of a period that are not covered."""
-        holes = [Hole(0, self.begins, self.limited_by), *self.holes] if self.begins else self.holes
+        holes = [HistoryHole(0, self.begins, self.limited_by), *self.holes] if self.begins else self.holes
         return [
-            Hole(max(hole.first, since), min(hole.last, until), hole.cause)
+            HistoryHole(max(hole.first, since), min(hole.last, until), hole.cause)
             for hole in holes
             if hole.first <= until and hole.last >= since
         ]
@@ -55,14 +55,14 @@ class Coverage:
                 latest.first = min(latest.first, first)
                 latest.last = max(latest.last, last)
                 return
-        self.holes.append(Hole(first, last, cause))
+        self.holes.append(HistoryHole(first, last, cause))
         if len(self.holes) > HOLES_MAX:
             oldest = self.holes.pop(0)
             following = self.holes[0]
             following.first = min(following.first, oldest.first)
             following.last = max(following.last, oldest.last)
 
-    def follow(self, step: Step) -> None:
+    def follow(self, step: ClockStep) -> None:
         """Correct the beginning and the holes as the arrival times are, when an unsynchronised clock is stepped."""
         self.begins = step.corrected(self.begins)
         for hole in list(self.holes):
@@ -85,7 +85,7 @@ class Coverage:
         """Restore what pack() returned. Return False if the text is not that."""
         try:
             stored = json.loads(text)
-            self.holes = [Hole(int(hole[0]), int(hole[1]), str(hole[2])) for hole in stored["holes"]]
+            self.holes = [HistoryHole(int(hole[0]), int(hole[1]), str(hole[2])) for hole in stored["holes"]]
             self.begins = int(stored["begins"])
             self.limited_by = str(stored["limited_by"])
         except (ValueError, TypeError, LookupError, OverflowError, RecursionError):

@@ -16,13 +16,13 @@ from gateway.broker.core.model.message import NO_TIME, ROW_TIME, Message, Segmen
 from gateway.broker.core.model.record_format import (
     Corrupt,
     Entry,
-    Reader,
+    RecordReader,
     StoredTarget,
     read_message,
     read_target,
     unpack_targets,
 )
-from gateway.broker.core.model.row_index import Place, RowIndex
+from gateway.broker.core.model.row_index import RecordPlace, RowIndex
 from gateway.common.base.store_batch import PARTIAL
 
 LARGE_BYTES: Final = 1024
@@ -49,7 +49,7 @@ class LogRow:
         self._entries: list[Entry] = []
         self._sets: list[list[StoredTarget]] | None = None  # None until the first record is decoded
         self._offset: i64 = 0
-        self._reader: Reader | None = None
+        self._reader: RecordReader | None = None
         self._index: RowIndex | None = None
         self._large: dict[int, Message] = {}  # by their positions
         self._was_searched: bool = False
@@ -124,7 +124,7 @@ class LogRow:
             self.damaged = True
         return entries
 
-    def _message_at(self, reader: Reader, place: Place) -> Message:
+    def _message_at(self, reader: RecordReader, place: RecordPlace) -> Message:
         """A large message is decoded once, since it may be for thousands of queues."""
         message = self._large.get(place.message_position)
         if message is None:
@@ -134,8 +134,8 @@ class LogRow:
                 self._large[place.message_position] = message
         return message
 
-    def _reader_at(self, position: i64) -> Reader:
-        reader = Reader(self._data)
+    def _reader_at(self, position: i64) -> RecordReader:
+        reader = RecordReader(self._data)
         reader.at = position
         return reader
 
@@ -180,7 +180,7 @@ class LogRow:
             self._reader = None
             return False
 
-    def _read_message(self, reader: Reader, offset: i64) -> Message:
+    def _read_message(self, reader: RecordReader, offset: i64) -> Message:
         message = read_message(reader)
         message.offset = offset
         message.segment = self.segment

@@ -44,7 +44,7 @@ class Corrupt(Exception):
 
 
 @final
-class Reader:
+class RecordReader:
     def __init__(self, data: bytes) -> None:
         self.data = data
         self.at: i64 = 0
@@ -140,7 +140,7 @@ class StoredTarget:
 
 
 def unpack_targets(key: bytes) -> list[StoredTarget]:
-    reader = Reader(key)
+    reader = RecordReader(key)
     out: list[StoredTarget] = []
     while reader.more():
         sid = reader.number()
@@ -156,7 +156,7 @@ def unpack_targets(key: bytes) -> list[StoredTarget]:
     return out
 
 
-def read_target(reader: Reader, sid: int) -> StoredTarget:
+def read_target(reader: RecordReader, sid: int) -> StoredTarget:
     """Read the options that follow a stored sid, for that queue or another one of its run."""
     flags = reader.u8()
     ids: list[int] | None = None
@@ -171,7 +171,7 @@ def read_target(reader: Reader, sid: int) -> StoredTarget:
     return StoredTarget(sid, flags & 3, flags & TARGET_RAP != 0, ids)
 
 
-def skip_target(reader: Reader) -> i64:
+def skip_target(reader: RecordReader) -> i64:
     """Advance past the options that follow a stored sid. Return how many further sids share them."""
     flags = reader.u8()
     if flags & TARGET_RUN:
@@ -244,7 +244,7 @@ def _clock_of(ingest_flags: i64) -> i64:
     return SYNCHRONISED if ingest_flags & 1 else PROVISIONAL
 
 
-def read_message(reader: Reader) -> Message:
+def read_message(reader: RecordReader) -> Message:
     flags = reader.u8()
     deadline: i64 = 0
     if flags & DEADLINE:
@@ -291,7 +291,7 @@ def read_message(reader: Reader) -> Message:
     return message
 
 
-def skip_fields(reader: Reader, count: i64) -> None:
+def skip_fields(reader: RecordReader, count: i64) -> None:
     while count > 0:
         size = reader.number()
         if size > reader.end - reader.at:
@@ -300,7 +300,7 @@ def skip_fields(reader: Reader, count: i64) -> None:
         count -= 1
 
 
-def skip_message(reader: Reader) -> None:
+def skip_message(reader: RecordReader) -> None:
     """Advance past one stored message without decoding it."""
     flags = reader.u8()
     if flags & DEADLINE:
@@ -325,7 +325,7 @@ def pack_publisher(publisher: Identity | None) -> bytes:
     return field(publisher.user.encode()) + number(publisher.proof) + realm
 
 
-def read_publisher(reader: Reader) -> Identity | None:
+def read_publisher(reader: RecordReader) -> Identity | None:
     """Skip a message and read the publisher that follows it. Raises Corrupt."""
     read_message(reader)
     if not reader.more():
@@ -337,13 +337,13 @@ def read_publisher(reader: Reader) -> Identity | None:
 
 
 def will_publisher(data: bytes) -> Identity | None:
-    reader = Reader(data)
+    reader = RecordReader(data)
     reader.take(24)  # due time, delay and expiry
     return read_publisher(reader)
 
 
 def delayed_publisher(data: bytes) -> Identity | None:
-    reader = Reader(data)
+    reader = RecordReader(data)
     reader.u64()  # due time
     reader.field()  # client id
     return read_publisher(reader)
@@ -358,7 +358,7 @@ def pack_will(will: Will, at: i64, publisher: Identity | None = None) -> bytes:
 
 
 def unpack_will(data: bytes) -> tuple[Will, int]:
-    reader = Reader(data)
+    reader = RecordReader(data)
     at = reader.u64()
     delay = reader.u64()
     expiry = reader.u64() - 1
@@ -373,7 +373,7 @@ def pack_delayed(at: i64, client_id: str, message: Message, publisher: Identity 
 
 def unpack_delayed(data: bytes) -> tuple[int, str, Message]:
     """Return when a delayed message is due, its publisher's client id, and the message. Raises Corrupt."""
-    reader = Reader(data)
+    reader = RecordReader(data)
     at = reader.u64()
     client_id = text(reader)
     return at, client_id, read_message(reader)
@@ -424,7 +424,7 @@ class StoredSet:
 
 def unpack_segment_targets(data: bytes) -> tuple[int, int, int, list[StoredSet]]:
     """Return a segment's first log offset, its time and expiry in monotonic ms, and its target sets. Raises Corrupt."""
-    reader = Reader(data)
+    reader = RecordReader(data)
     first = reader.u64()
     time = reader.u64()
     expires = reader.u64()
@@ -451,7 +451,7 @@ def merge_segment_targets(rows: list[bytes]) -> bytes:
     time: i64 = 0
     expires: i64 = -1
     for data in rows:
-        reader = Reader(data)
+        reader = RecordReader(data)
         offset = reader.u64()
         if first < 0 or offset < first:
             first = offset
@@ -545,7 +545,7 @@ def pack_state(state: SessionState) -> bytes:
 
 
 def unpack_state(data: bytes) -> SessionState:
-    reader = Reader(data)
+    reader = RecordReader(data)
     state = SessionState()
     state.cursor = reader.u64()
     state.id_end = reader.u64()
@@ -586,7 +586,7 @@ def unpack_state(data: bytes) -> SessionState:
     return state
 
 
-def text(reader: Reader) -> str:
+def text(reader: RecordReader) -> str:
     try:
         return reader.field().decode()
     except UnicodeDecodeError:

@@ -10,14 +10,14 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.model.record_format import Corrupt, Reader, skip_message, skip_target
+from gateway.broker.core.model.record_format import Corrupt, RecordReader, skip_message, skip_target
 
 ALL_QUEUES: Final = -1
 _NO_RECORDS: Final[list[int]] = []
 
 
 @final
-class Place:
+class RecordPlace:
     """A queue's record. The positions count bytes from the beginning of the row."""
 
     def __init__(self, offset: i64, message_position: i64, target_position: i64) -> None:
@@ -26,7 +26,7 @@ class Place:
         self.target_position = target_position
 
 
-def _offset_of(place: Place) -> int:
+def _offset_of(place: RecordPlace) -> int:
     return place.offset
 
 
@@ -55,7 +55,7 @@ class RowIndex:
         self._runs: list[_Targets] = []
         singles: list[_Targets] = []
         records: dict[int, list[int]] = {}  # by target set: the offset and the position of each record, in turn
-        reader = Reader(data)
+        reader = RecordReader(data)
         reader.at = start
         count: i64 = 0
         try:
@@ -79,7 +79,7 @@ class RowIndex:
         self._starts = array("i", starts)  # of each set's part of ``_numbers``
         self._numbers = array("q", numbers)
 
-    def places_of(self, sid: int) -> list[Place]:
+    def places_of(self, sid: int) -> list[RecordPlace]:
         """Return a queue's records, in the order of their offsets."""
         targets_by_set: dict[int, int] = {}
         at = bisect_left(self._sids, sid)
@@ -89,18 +89,18 @@ class RowIndex:
         for run in self._runs:
             if run.first_sid <= sid <= run.last_sid:
                 targets_by_set.setdefault(run.set_index, run.position)
-        places: list[Place] = []
+        places: list[RecordPlace] = []
         for set_index, target_position in targets_by_set.items():
             at, end = self._starts[set_index], self._starts[set_index + 1]
             while at < end:
-                places.append(Place(self._numbers[at], self._numbers[at + 1], target_position))
+                places.append(RecordPlace(self._numbers[at], self._numbers[at + 1], target_position))
                 at += 2
         if len(targets_by_set) > 1:
             places.sort(key=_offset_of)
         return places
 
 
-def _targets_in(reader: Reader, count: i64, sid: i64) -> list[_Targets]:
+def _targets_in(reader: RecordReader, count: i64, sid: i64) -> list[_Targets]:
     """Read the row's target sets, and return the targets that concern a queue. Raises Corrupt."""
     found: list[_Targets] = []
     set_index: i64 = 0
@@ -119,7 +119,7 @@ def _targets_in(reader: Reader, count: i64, sid: i64) -> list[_Targets]:
     return found
 
 
-def _find_records(reader: Reader, offset: i64, count: i64, records: dict[int, list[int]]) -> None:
+def _find_records(reader: RecordReader, offset: i64, count: i64, records: dict[int, list[int]]) -> None:
     """Add the records of the target sets that are keys of ``records``. Raises Corrupt."""
     while reader.more():
         offset += reader.number()

@@ -18,7 +18,7 @@ EVICTED: Final = "Client session was evicted due to cache size limit"
 
 
 @final
-class Entry:
+class CoalescedEntry:
     def __init__(self, now: i64) -> None:
         self.wrote: i64 = now
         self.flushed: i64 = now
@@ -38,7 +38,7 @@ class FlushCache:
         self.idle_ms = idle_ms
         self.evicted: int = 0  # connections, at the size limit
         self.run_at: i64 = 0  # time of the next idle check, 0 = none
-        self._entries: dict[Connection, Entry] = {}  # least recently written first
+        self._entries: dict[Connection, CoalescedEntry] = {}  # least recently written first
         self._last: Connection | None = None  # most recently written
         self._waiting: dict[Connection, bool] = {}  # connections with pending output; may be stale
 
@@ -50,7 +50,7 @@ class FlushCache:
         connection.flush.waiting += 1
         entry = self._entries.get(connection)
         if entry is None:
-            entry = Entry(now)
+            entry = CoalescedEntry(now)
             self._entries[connection] = entry
         else:
             entry.wrote = now

@@ -13,7 +13,7 @@ from gateway.broker.core.log.group_commit import sid_of
 from gateway.broker.core.log.history_scope import has_history
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.history import Arrival
-from gateway.broker.core.model.history_record import Record, birth_records, pack_sids
+from gateway.broker.core.model.history_record import HistoryRecord, birth_records, pack_sids
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Session, Target, targets_of
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
@@ -92,9 +92,9 @@ def _awaits_birth(core: Core, message: Message, now: i64) -> bool:
     return 0 <= waited_ms < BIRTH_WAIT_MS and core.converter.awaits_birth(message, now)
 
 
-def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
+def take_records(core: Core, now: i64, takes_all: bool) -> list[HistoryRecord]:
     history = core.log.history
-    records: list[Record] = []
+    records: list[HistoryRecord] = []
     while history.waiting:
         arrival = history.waiting.head()
         message = arrival.message
@@ -110,7 +110,7 @@ def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
         if provenance is not None and provenance.origin >= UNSURE:  # a later birth may name it
             arrival.births = birth_records(core.converter.births_of(message))
         queued = _NO_QUEUES if message.segment is None else _declared_queues(core, message)
-        records.append(Record(message, arrival.addressed, queued, arrival.births))
+        records.append(HistoryRecord(message, arrival.addressed, queued, arrival.births))
     if history.on:
         history.taken_below = core.log.next_offset
     return records

@@ -22,7 +22,7 @@ from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.provenance import Provenance
-from gateway.broker.core.model.record_format import Corrupt, Reader, u64
+from gateway.broker.core.model.record_format import Corrupt, RecordReader, u64
 from gateway.broker.core.model.sparkplug_nodes import (
     EARLIER_BIRTHS,
     NBIRTH,
@@ -441,7 +441,7 @@ def _load_birth(core: Core, key: str, data: bytes, late: bool, now: i64) -> None
     offset_text, _, topic = key[len(LATE_KEY if late else KEY) :].partition(" ")
     source = core.nodes.source_of(topic)
     try:
-        reader = Reader(data)
+        reader = RecordReader(data)
         ingested_utc = reader.u64()
     except Corrupt:
         source = None
@@ -467,7 +467,7 @@ def load_backlogs(core: Core, rows: dict[str, bytes], now: i64) -> None:
             core.open_commit.put_state_row(key, None)
             core.commit_lazily(now)
         else:
-            node.late_sequence.stored_offset = Reader(data).u64()
+            node.late_sequence.stored_offset = RecordReader(data).u64()
 
 
 def forget_births(core: Core, now: i64) -> None:

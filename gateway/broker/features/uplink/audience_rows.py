@@ -8,7 +8,7 @@ from mypy_extensions import i64
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.features.uplink.audience import Audience
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.broker.features.uplink.state import uplinks_of
 
 META_KEY: Final = "uplink.audiences"
@@ -46,7 +46,7 @@ def save_unheard(core: Core) -> None:
     core.open_commit.put_meta(UNHEARD_KEY, json.dumps(rows, separators=(",", ":")))
 
 
-def restore_unheard(session: Session, progress: Progress) -> None:
+def restore_unheard(session: Session, progress: UplinkProgress) -> None:
     """Mark the handshakes that ``load`` has found, at the first connection."""
     for packet_id, offset in progress.unheard_before_start.items():
         delivery = session.inflight.by_id.get(packet_id)
@@ -74,7 +74,7 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
         core.alarms.append("the stored state of the uplinks' subscribers is damaged: no backlog waits for them now")
 
 
-def _progress_of(core: Core, sid: int) -> Progress:
+def _progress_of(core: Core, sid: int) -> UplinkProgress:
     """The row of a session that has ended is read into a record that nobody keeps."""
     session = core.by_sid.get(sid)
-    return Progress() if session is None else uplinks_of(core).progress_of(session)
+    return UplinkProgress() if session is None else uplinks_of(core).progress_of(session)

@@ -22,7 +22,7 @@ from gateway.broker.features.uplink import subscriber_wait
 from gateway.broker.features.uplink.audience import Wait
 from gateway.broker.features.uplink.expiries import SLOT_MS, SLOTS_AHEAD
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.common.base.commands import is_command
 from gateway.common.base.uplink_config import Uplink
 
@@ -101,7 +101,7 @@ def _close_limit(core: Core, session: Session, remote: Remote, now: i64) -> str:
     return ""
 
 
-def _close_expiry(progress: Progress, message: Message, now: i64) -> str:
+def _close_expiry(progress: UplinkProgress, message: Message, now: i64) -> str:
     expires_soon = 0 < message.expires_at < now + SLOTS_AHEAD * SLOT_MS
     if expires_soon or message.offset <= progress.expiries.last_due_offset(now):
         return "messages that would expire"

@@ -20,7 +20,7 @@ from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.features.uplink import adaptive_rate, isolation
 from gateway.broker.features.uplink.isolation import PAUSE_MS
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, THROTTLED, Progress
+from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, THROTTLED, UplinkProgress
 from gateway.broker.features.uplink.state import uplinks_of
 from gateway.broker.features.uplink.verdict import WHY_CLOSED, WHY_SILENT, kind_of_ack, why_of
 
@@ -52,7 +52,9 @@ def refused(
         send_queued(core, session, now)
 
 
-def count_refusal(core: Core, session: Session, progress: Progress, delivery: Delivery, kind: int, code: int) -> None:
+def count_refusal(
+    core: Core, session: Session, progress: UplinkProgress, delivery: Delivery, kind: int, code: int
+) -> None:
     """Count a refusal. A permanent one counts once per message, however often the isolation retries that message."""
     offset: int = delivery.message.offset
     if kind != PERMANENT or (offset not in progress.suspects and offset not in progress.rejoined):

@@ -24,7 +24,15 @@ from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.outbound.send import drop, expire_inflight, has_expired, is_late_command, start_inflight, write
 from gateway.broker.features.uplink import adaptive_rate
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.broker.features.uplink.progress import (
+    CLOSED,
+    PERMANENT,
+    SILENT,
+    TEMPORARY,
+    THROTTLED,
+    Suspect,
+    UplinkProgress,
+)
 from gateway.broker.features.uplink.verdict import (
     CHEAP_PROBES,
     EXTRA_PROOFS_MAX,
@@ -50,7 +58,7 @@ RETRY_AFTER: Final = 32  # accepted messages between two retries of a temporary 
 ACCEPTS_PER_EXTRA_PROOF: Final = 200  # ``extra_proofs`` falls by one after this many accepted messages
 
 
-def add_suspect(progress: Progress, delivery: Delivery) -> Suspect:
+def add_suspect(progress: UplinkProgress, delivery: Delivery) -> Suspect:
     """Return the suspect for a failed delivery, with its earlier failures if it has any."""
     offset: int = delivery.message.offset
     suspect = progress.suspects.get(offset)
@@ -85,7 +93,7 @@ def failed(core: Core, session: Session, remote: Remote, suspect: Suspect, kind:
         count_failed_probe(core, session, progress, suspect, now)
 
 
-def count_failed_probe(core: Core, session: Session, progress: Progress, suspect: Suspect, now: i64) -> None:
+def count_failed_probe(core: Core, session: Session, progress: UplinkProgress, suspect: Suspect, now: i64) -> None:
     """Pause once too many probes have failed. Each of the first pauses doubles how many that takes."""
     kind = suspect.kind
     progress.failed_probes += 1
@@ -101,22 +109,22 @@ def count_failed_probe(core: Core, session: Session, progress: Progress, suspect
     pause(core, session, progress, lacks_probe=False, now=now)
 
 
-def note_failure(progress: Progress, why: str, now: i64) -> None:
+def note_failure(progress: UplinkProgress, why: str, now: i64) -> None:
     progress.failure_reason = why
     if not progress.stuck_since:
         progress.stuck_since = now
 
 
-def oldest_suspect(progress: Progress) -> Suspect:
+def oldest_suspect(progress: UplinkProgress) -> Suspect:
     return next(iter(progress.suspects.values()))
 
 
-def is_full(progress: Progress) -> bool:
+def is_full(progress: UplinkProgress) -> bool:
     count = len(progress.suspects)
     return count >= SUSPECTS_MAX or (count >= SUSPECTS_MIN and progress.suspect_bytes >= SUSPECT_BYTES_MAX)
 
 
-def has_probe(session: Session, progress: Progress) -> bool:
+def has_probe(session: Session, progress: UplinkProgress) -> bool:
     """Tell whether the queue has an untried message, and there is room for another suspect."""
     if is_full(progress):
         return False
@@ -128,12 +136,12 @@ def has_probe(session: Session, progress: Progress) -> bool:
     )
 
 
-def release(progress: Progress, suspect: Suspect) -> None:
+def release(progress: UplinkProgress, suspect: Suspect) -> None:
     del progress.suspects[suspect.delivery.message.offset]
     progress.suspect_bytes -= suspect.delivery.message.size
 
 
-def prune(progress: Progress) -> None:
+def prune(progress: UplinkProgress) -> None:
     """Forget the suspects that were evicted, purged or dropped."""
     for suspect in [suspect for suspect in progress.suspects.values() if not suspect.delivery.is_inflight]:
         release(progress, suspect)
@@ -143,7 +151,7 @@ def has_packet_id(session: Session, delivery: Delivery) -> bool:
     return session.inflight.by_id.get(delivery.packet_id) is delivery
 
 
-def dead_letter_suspect(core: Core, session: Session, progress: Progress, suspect: Suspect) -> None:
+def dead_letter_suspect(core: Core, session: Session, progress: UplinkProgress, suspect: Suspect) -> None:
     """Move a poison message to the dead letters."""
     delivery = suspect.delivery
     release(progress, suspect)
@@ -168,7 +176,7 @@ def dead_letter_suspect(core: Core, session: Session, progress: Progress, suspec
     dead_letter(core, session, delivery, REFUSED, suspect.why)
 
 
-def pause(core: Core, session: Session, progress: Progress, lacks_probe: bool, now: i64) -> None:
+def pause(core: Core, session: Session, progress: UplinkProgress, lacks_probe: bool, now: i64) -> None:
     """Stop sending, with exponential backoff; raise the alarm if several messages fail and none is accepted."""
     progress.isolating = True
     if progress.paused_until:
@@ -190,7 +198,7 @@ def pause(core: Core, session: Session, progress: Progress, lacks_probe: bool, n
     )
 
 
-def blocked_text(session: Session, progress: Progress) -> str:
+def blocked_text(session: Session, progress: UplinkProgress) -> str:
     why = describe(progress.failure_reason)
     if progress.rejecting:
         return (
@@ -244,7 +252,7 @@ def accepted(core: Core, session: Session, connection: Connection, remote: Remot
         resume_after_failure(core, session, connection, progress)
 
 
-def resume_after_failure(core: Core, session: Session, connection: Connection, progress: Progress) -> None:
+def resume_after_failure(core: Core, session: Session, connection: Connection, progress: UplinkProgress) -> None:
     """An accepted message shows that the link works, which counts against the suspects. Retry them."""
     if progress.rejecting:
         core.alarms.append(f"{session.client_id}: the remote broker accepts messages again")
@@ -266,7 +274,7 @@ def resume_after_failure(core: Core, session: Session, connection: Connection, p
         connection.window = 0
 
 
-def rejoin(core: Core, session: Session, progress: Progress, include_temporary: bool) -> None:
+def rejoin(core: Core, session: Session, progress: UplinkProgress, include_temporary: bool) -> None:
     """Return suspects to the normal queue if they cannot cause a disconnect and another message was accepted after they
     failed.
     """
@@ -293,7 +301,7 @@ def rejoin(core: Core, session: Session, progress: Progress, include_temporary: 
             requeue(core, backlog, delivery)
 
 
-def attached(session: Session, progress: Progress) -> None:
+def attached(session: Session, progress: UplinkProgress) -> None:
     """Keep the suspects out of the retransmission that follows a CONNACK."""
     prune(progress)
     withheld = {
@@ -356,7 +364,7 @@ def advance(core: Core, session: Session, connection: Connection, remote: Remote
         pause(core, session, progress, lacks_probe=True, now=now)
 
 
-def next_suspect(progress: Progress, has_untried: bool) -> Suspect | None:
+def next_suspect(progress: UplinkProgress, has_untried: bool) -> Suspect | None:
     """Pick a suspect that is due for a retry. If there are no untried messages, each round retries one suspect, in
     rotation.
     """
@@ -376,7 +384,9 @@ def next_suspect(progress: Progress, has_untried: bool) -> Suspect | None:
     return least_tried
 
 
-def retry(core: Core, session: Session, connection: Connection, progress: Progress, suspect: Suspect, now: i64) -> None:
+def retry(
+    core: Core, session: Session, connection: Connection, progress: UplinkProgress, suspect: Suspect, now: i64
+) -> None:
     """Resend a suspect as the only inflight message. It keeps its packet id if the remote broker might know that id."""
     delivery = suspect.delivery
     backlog = delivery.backlog

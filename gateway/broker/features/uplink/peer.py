@@ -1,8 +1,8 @@
 """Hold the state of one uplink connection: the remote broker's limits, the topic mapping and the timers.
 
 ``handshake.dial`` creates a ``Remote`` for each connection, and the modules of this package update it. State that
-must outlast the connection belongs in ``Progress``. Times are monotonic ms. PINGREQs are numbered by ``pings``, so
-number n is answered once ``pongs >= n``.
+must outlast the connection belongs in ``UplinkProgress``. Times are monotonic ms. PINGREQs are numbered by ``pings``,
+so number n is answered once ``pongs >= n``.
 """
 
 from typing import Final, cast, final
@@ -10,7 +10,7 @@ from typing import Final, cast, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.session import Connection
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.common.base.loop_prevention import first_mark
 from gateway.common.base.uplink_config import Login, Rule, TopicLimits, renamed, rule_for
 from gateway.mqtt.encode import publish_properties
@@ -28,7 +28,7 @@ class Leaving:
         self.since = since
         self.until = until
         self.ping: int = 0  # number of the PINGREQ that tests for the end of the remote's queue
-        self.received: int = 0  # ``Progress.received`` when it was sent; -1 = handshakes were open
+        self.received: int = 0  # ``UplinkProgress.received`` when it was sent; -1 = handshakes were open
         self.done: bool = False
 
 
@@ -80,8 +80,8 @@ class Remote:
         self.unsubscribing: dict[int, bool] = {}  # packet ids of pending UNSUBSCRIBEs
         self.pings: int = 0
         self.pongs: int = 0
-        self.progress = Progress()  # the uplink's, which outlasts the connection
-        self.accepted_before: int = 0  # ``Progress.accepted`` at the CONNACK
+        self.progress = UplinkProgress()  # the uplink's, which outlasts the connection
+        self.accepted_before: int = 0  # ``UplinkProgress.accepted`` at the CONNACK
         self.max_payload: i64 = 0  # bytes, 0 = no limit
         self.topic_limits: TopicLimits | None = None
         self.catch_up = CatchUp()

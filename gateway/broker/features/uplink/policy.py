@@ -13,7 +13,7 @@ from gateway.broker.core.dead_letters import ensure_dead_letter_session
 from gateway.broker.core.log import retention
 from gateway.broker.core.log.durable_queue import settle
 from gateway.broker.core.model.backlog import RELEASED, Backlog, Delivery
-from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
+from gateway.broker.core.model.broker_state import CHECKPOINT_ACKS, Core, SessionKind
 from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.policy import BY_TOPIC, FOREVER_MS, OUTAGE_MS, Policy
@@ -245,7 +245,7 @@ def _remote(connection: BaseConnection) -> Remote:
 
 
 @final
-class UplinkKind(Kind):
+class UplinkKind(SessionKind):
     def policy(self, core: Core, session: Session) -> Policy:
         return UplinkPolicy(core, session)
 

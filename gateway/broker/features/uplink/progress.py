@@ -57,7 +57,7 @@ class AdaptiveRate:
 
 
 @final
-class Progress:
+class UplinkProgress:
     def __init__(self) -> None:
         self.isolating: bool = False  # messages are sent one at a time
         self.was_sent_alone: bool = False  # the inflight message was sent alone

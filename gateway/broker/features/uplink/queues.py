@@ -12,7 +12,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.session.lifecycle import disconnect
 from gateway.broker.features.uplink import remote_session
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.broker.features.uplink.state import RemoteSessions, uplinks_of
 from gateway.common.base.destinations import dead_queue_of
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
@@ -42,7 +42,7 @@ def prepare_move(core: Core, orphan: Session, successor: Session, now: i64) -> N
     uplinks = uplinks_of(core)
     uplinks.progress.pop(orphan.client_id, None)
     sessions = uplinks.sessions.get(orphan.sid) or RemoteSessions()
-    abandoned = remote_session.requeue_inflight(core, orphan, Progress(), sessions)
+    abandoned = remote_session.requeue_inflight(core, orphan, UplinkProgress(), sessions)
     for backlog in orphan.backlogs():
         for delivery in backlog.inflight:  # suspects
             requeue(core, backlog, delivery)

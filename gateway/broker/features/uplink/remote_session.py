@@ -21,7 +21,7 @@ from gateway.broker.core.model.backlog import SENT, Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.broker.features.uplink.state import ADDRESSES_MAX, RemoteSessions, uplinks_of
 from gateway.common.base.limits import NEVER
 from gateway.common.base.uplink_config import Login, rule_for
@@ -178,7 +178,7 @@ def is_downgraded(remote: Remote, delivery: Delivery) -> bool:
     return rule is not None and rule.qos == 2
 
 
-def requeue_inflight(core: Core, session: Session, progress: Progress, sessions: RemoteSessions) -> list[int]:
+def requeue_inflight(core: Core, session: Session, progress: UplinkProgress, sessions: RemoteSessions) -> list[int]:
     """Requeue the inflight messages, clear the QoS 2 state, and return the packet ids that the remote broker might
     hold.
     """

@@ -9,7 +9,7 @@ from typing import Final, final
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.features.uplink.peer import remote_of
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.common.base.uplink_config import BEAT, Event, Login, Uplink
 
 ADDRESSES_MAX: Final = 16
@@ -66,16 +66,16 @@ class Uplinks:
         self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
 
         self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
-        self.progress: dict[str, Progress] = {}  # by client id of the session
+        self.progress: dict[str, UplinkProgress] = {}  # by client id of the session
         self.sessions: dict[int, RemoteSessions] = {}  # by sid
 
     def of(self, session: Session) -> Uplink | None:
         return self.configured.get(session.sid)
 
-    def progress_of(self, session: Session) -> Progress:
+    def progress_of(self, session: Session) -> UplinkProgress:
         found = self.progress.get(session.client_id)
         if found is None:
-            found = Progress()
+            found = UplinkProgress()
             self.progress[session.client_id] = found
         return found
 

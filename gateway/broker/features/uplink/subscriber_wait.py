@@ -21,7 +21,7 @@ from gateway.broker.core.outbound.rejection import remove_inflight
 from gateway.broker.features.uplink import audience_rows
 from gateway.broker.features.uplink.audience import Audience, Wait
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.broker.features.uplink.remote_session import address_of
 from gateway.common.base.uplink_config import Uplink
 from gateway.common.status.report import NO_SUBSCRIBER
@@ -77,7 +77,7 @@ def _step(core: Core, session: Session, wait: Wait, cause: str, now: i64) -> Non
     core.alarms.append(f"{session.client_id}: {cause}: the backlog waits {(wait.step_ends_at - now) // 1000} s")
 
 
-def is_holding(progress: Progress) -> bool:
+def is_holding(progress: UplinkProgress) -> bool:
     return progress.wait is not None and progress.wait.is_holding
 
 
@@ -89,12 +89,12 @@ def give_up(core: Core, session: Session, wait: Wait, cause: str) -> None:
     core.alarms.append(f"{session.client_id}: the backlog waits no longer for subscribers, because of {cause}")
 
 
-def awaits_probe(session: Session, progress: Progress, wait: Wait, delivery: Delivery) -> bool:
+def awaits_probe(session: Session, progress: UplinkProgress, wait: Wait, delivery: Delivery) -> bool:
     """Tell whether a message must wait for the answer to the message before it."""
     return wait.is_probing and session.inflight.used > 0 and progress.audiences.awaits(delivery.message.topic)
 
 
-def must_repeat(progress: Progress, delivery: Delivery) -> bool:
+def must_repeat(progress: UplinkProgress, delivery: Delivery) -> bool:
     """Tell whether an unheard message is kept for subscribers that may still return."""
     wait = progress.wait
     if wait is None or (wait.left_ms == 0 and not wait.is_holding) or not delivery.is_inflight:
@@ -102,7 +102,7 @@ def must_repeat(progress: Progress, delivery: Delivery) -> bool:
     return progress.audiences.awaits(delivery.message.topic)
 
 
-def take_back(core: Core, session: Session, progress: Progress, delivery: Delivery, now: i64) -> None:
+def take_back(core: Core, session: Session, progress: UplinkProgress, delivery: Delivery, now: i64) -> None:
     """Return a message for which ``must_repeat`` is true to its place in the queue, once its handshake has ended."""
     wait = progress.wait
     backlog = delivery.backlog
@@ -118,7 +118,7 @@ def take_back(core: Core, session: Session, progress: Progress, delivery: Delive
         _step(core, session, wait, f"the remote broker has no subscriber for {audience.filter} any more", now)
 
 
-def note_answer(core: Core, session: Session, progress: Progress, delivery: Delivery) -> None:
+def note_answer(core: Core, session: Session, progress: UplinkProgress, delivery: Delivery) -> None:
     """Learn from a successful PUBACK or PUBREC, and report what the subscribers have missed."""
     topic = delivery.message.topic
     audience = progress.audiences.of(topic)
@@ -175,12 +175,12 @@ def tick(core: Core, session: Session, remote: Remote, now: i64) -> None:
         _end(progress)
 
 
-def _end(progress: Progress) -> None:
+def _end(progress: UplinkProgress) -> None:
     progress.wait = None
     progress.audiences.end()
 
 
-def seconds_left(session: Session, progress: Progress, now: i64) -> int | None:
+def seconds_left(session: Session, progress: UplinkProgress, now: i64) -> int | None:
     """Return for how much longer the backlog may be held, or None if no message is held."""
     wait = progress.wait
     if wait is None or not wait.is_holding or session.backlog_length() == 0:

@@ -12,7 +12,15 @@ from typing import Final
 
 from gateway.broker.core.model.message import Message
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.broker.features.uplink.progress import (
+    CLOSED,
+    PERMANENT,
+    SILENT,
+    TEMPORARY,
+    THROTTLED,
+    Suspect,
+    UplinkProgress,
+)
 from gateway.common.status import failures
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,
@@ -91,7 +99,7 @@ def is_backpressure(remote: Remote, suspect: Suspect) -> bool:
     return remote.is_gateway and suspect.kind == THROTTLED and not suspect.delivery.retain
 
 
-def is_poison(progress: Progress, suspect: Suspect, has_untried: bool, has_dead_letter_topic: bool) -> bool:
+def is_poison(progress: UplinkProgress, suspect: Suspect, has_untried: bool, has_dead_letter_topic: bool) -> bool:
     """Tell whether a suspect that has just failed again is a poison message.
 
     ``has_untried``: the queue has untried messages to compare it with. ``has_dead_letter_topic``: a program reads the
@@ -113,7 +121,7 @@ def is_poison(progress: Progress, suspect: Suspect, has_untried: bool, has_dead_
     return suspect.proofs > 0 or is_poison_tail(progress, suspect)
 
 
-def is_poison_tail(progress: Progress, suspect: Suspect) -> bool:
+def is_poison_tail(progress: UplinkProgress, suspect: Suspect) -> bool:
     """Tell whether a refused message at the end of the queue is a poison message.
 
     The permission for all topics might have been revoked. So the message must be the only suspect, or every suspect
@@ -130,7 +138,7 @@ def is_poison_tail(progress: Progress, suspect: Suspect) -> bool:
     return all(is_unusual(progress, other.delivery.message) for other in progress.suspects.values())
 
 
-def is_unusual(progress: Progress, message: Message) -> bool:
+def is_unusual(progress: UplinkProgress, message: Message) -> bool:
     """Tell whether a message is far larger than any accepted one, or has a new topic although topics usually repeat."""
     if message.size > 2 * progress.largest_accepted + SIZE_MARGIN:
         return True

@@ -2,5 +2,5 @@
 
 Start with ``revisions``. Each destination of values has a ``book``, which has a ``timeline`` for each thing that can
 change. A timeline refers to ``texts``. In the broker, ``keeper`` records the changes; any other process uses
-``stored``. docs/design/revisions.md explains the rule.
+``gateway.broker_access.stored_revisions``. docs/design/revisions.md explains the rule.
 """

@@ -10,7 +10,7 @@ from gateway.broker.history.revisions.book import Book, unpack_book
 from gateway.broker.history.revisions.count_periods import tables_by_period
 from gateway.broker.history.revisions.takeovers import with_formers_apart
 from gateway.broker.history.revisions.texts import Texts
-from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Step, Timeline
+from gateway.broker.history.revisions.timeline import BEGINNING, UNSET, Timeline, TimelineStep
 from gateway.broker.history.revisions.today import Today
 from gateway.common.base.acl import covers
 from gateway.common.base.output_notes import LogPosition
@@ -292,7 +292,7 @@ class Revisions:
         def series_of(digest: str) -> str:
             return "" if digest == UNSET else self.texts.tag_set(filter, digest).series
 
-        def end_among(steps: list[Step]) -> int:
+        def end_among(steps: list[TimelineStep]) -> int:
             """Return the position of the first step after those that fed it. It is the last step at the latest."""
             end = len(steps) - 1
             while end > 0 and series_of(steps[end - 1].digest).startswith(FORMER):
@@ -350,14 +350,14 @@ class Revisions:
     def _left_other_machine(self, book: Book, filter: str, present: str) -> LogPosition:
         """Return when a device has last been replaced in another series than the ``present``, or the beginning."""
 
-        def is_of_other_machine(step: Step, following: Step) -> bool:
+        def is_of_other_machine(step: TimelineStep, following: TimelineStep) -> bool:
             series, next_series = self._series_of(filter, step.digest), self._series_of(filter, following.digest)
             if series == present or series.startswith(FORMER):
                 return False
             was_undone = series != head_of(filter) and following.digest == UNSET
             return next_series.startswith(FORMER) or (self.today.is_continued(series) and not was_undone)
 
-        def end_among(steps: list[Step]) -> int:
+        def end_among(steps: list[TimelineStep]) -> int:
             return max((later.start for step, later in pairwise(steps) if is_of_other_machine(step, later)), default=0)
 
         return LogPosition(end_among(book.tags[filter].by_offset), end_among(book.tags[filter].by_time))

@@ -11,7 +11,7 @@ UNSET: Final = ""  # in place of a digest: the setting was not given
 BEGINNING: Final = LogPosition(0, 0)
 
 
-class Step(NamedTuple):
+class TimelineStep(NamedTuple):
     start: int  # a log offset, or UTC ms
     digest: str  # of the setting's text
 
@@ -24,8 +24,8 @@ class Timeline:
     """Each list begins at 0, and has no two equal neighbours. It is replaced as a whole, since threads read it."""
 
     def __init__(self, digest: str = UNSET) -> None:
-        self.by_offset = [Step(0, digest)]
-        self.by_time = [Step(0, digest)]
+        self.by_offset = [TimelineStep(0, digest)]
+        self.by_time = [TimelineStep(0, digest)]
 
     @property
     def latest(self) -> str:
@@ -66,31 +66,33 @@ class Timeline:
         """Let the second revision stand in for the first."""
         self.by_offset, self.by_time = _without_first(self.by_offset), _without_first(self.by_time)
 
-    def packed(self) -> list[list[Step]]:
+    def packed(self) -> list[list[TimelineStep]]:
         return [self.by_offset, self.by_time]
 
 
-def unpack_timeline(packed: list[list[Step]]) -> Timeline:
+def unpack_timeline(packed: list[list[TimelineStep]]) -> Timeline:
     """Raises ValueError, TypeError and LookupError."""
     timeline = Timeline()
-    timeline.by_offset, timeline.by_time = ([Step(int(at), str(digest)) for at, digest in steps] for steps in packed)
+    timeline.by_offset, timeline.by_time = (
+        [TimelineStep(int(at), str(digest)) for at, digest in steps] for steps in packed
+    )
     if timeline.by_offset[0].start or timeline.by_time[0].start:
         raise ValueError("a timeline begins at 0")
     return timeline
 
 
-def _digest_at(steps: list[Step], point: int) -> str:
+def _digest_at(steps: list[TimelineStep], point: int) -> str:
     return steps[bisect_right(steps, point, key=_START) - 1].digest
 
 
-def _assigned(steps: list[Step], digest: str, first: int, end: int | None) -> list[Step]:
+def _assigned(steps: list[TimelineStep], digest: str, first: int, end: int | None) -> list[TimelineStep]:
     if end is not None and end <= first:
         return steps
-    pieces = [*(step for step in steps if step.start < first), Step(first, digest)]
+    pieces = [*(step for step in steps if step.start < first), TimelineStep(first, digest)]
     if end is not None:
-        pieces += [Step(end, _digest_at(steps, end)), *(step for step in steps if step.start > end)]
+        pieces += [TimelineStep(end, _digest_at(steps, end)), *(step for step in steps if step.start > end)]
     return [step for at, step in enumerate(pieces) if at == 0 or step.digest != pieces[at - 1].digest]
 
 
-def _without_first(steps: list[Step]) -> list[Step]:
-    return [Step(0, steps[1].digest), *steps[2:]] if len(steps) > 1 else steps
+def _without_first(steps: list[TimelineStep]) -> list[TimelineStep]:
+    return [TimelineStep(0, steps[1].digest), *steps[2:]] if len(steps) > 1 else steps

@@ -17,7 +17,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple, final
 
-from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX, Digest, Entry, one_line, slack_body, teams_body
+from gateway.broker.services.alarms.digest import (
+    STILL_ACTIVE_MAX,
+    Digest,
+    DigestEntry,
+    one_line,
+    slack_body,
+    teams_body,
+)
 from gateway.broker.services.alarms.notices import News, refuses_content
 from gateway.broker.services.alarms.shared_entries import shared
 from gateway.common.base.backoff import backoff
@@ -48,7 +55,7 @@ class _Outcome(NamedTuple):
 @dataclass
 class _Channel:
     name: str  # its kind, or "email ADDRESS"
-    entries: list[Entry] = field(default_factory=list)
+    entries: list[DigestEntry] = field(default_factory=list)
     omitted: int = 0
     error: str = ""  # of the last attempt
     has_news: asyncio.Event = field(default_factory=asyncio.Event)
@@ -63,7 +70,7 @@ class _Channel:
     def recipient(self) -> str:
         return self.name.partition(" ")[2]
 
-    def add(self, entries: Sequence[Entry], omitted: int) -> None:
+    def add(self, entries: Sequence[DigestEntry], omitted: int) -> None:
         cases = sum(entry.case is not None for entry in self.entries)
         for entry in entries:
             is_case = entry.case is not None
@@ -100,7 +107,7 @@ class Channels:
     def restore(self, saved: Any) -> None:
         try:
             for name, (rows, omitted) in saved.items():
-                entries = [Entry(int(time), str(state), str(text), str(step)) for time, state, text, step in rows]
+                entries = [DigestEntry(int(time), str(state), str(text), str(step)) for time, state, text, step in rows]
                 self._channels[name] = _Channel(name, entries[:ENTRIES_MAX], int(omitted))
         except (ValueError, TypeError, AttributeError) as error:
             self._log.warning(f"the waiting notifications cannot be read: {error}")
@@ -113,7 +120,7 @@ class Channels:
                 saved[name] = [(entry.time, entry.state, entry.text, entry.step) for entry in entries], omitted
         return saved
 
-    def _as_told(self, channel: _Channel) -> tuple[list[Entry], int]:
+    def _as_told(self, channel: _Channel) -> tuple[list[DigestEntry], int]:
         """Return the entries of the next message, and how many more there are."""
         entries = list(channel.entries)
         if any(entry.case for entry in entries):
@@ -150,7 +157,7 @@ class Channels:
 
     def tell(self, changes: Sequence[News]) -> None:
         is_test = any(news.state == "test" for news in changes)
-        entries: list[Entry] = []  # made only if there is a channel
+        entries: list[DigestEntry] = []  # made only if there is a channel
         for channel in self._channels.values():
             if is_test:
                 channel.error = ""
@@ -193,7 +200,7 @@ class Channels:
             told = {entry.text for entry in channel.entries}
             for alarm in reversed(active):
                 if (text := one_line(alarm.text)) not in told:
-                    newest.append(Entry(utc_ms(), "alarm", text, one_line(alarm.step)))
+                    newest.append(DigestEntry(utc_ms(), "alarm", text, one_line(alarm.step)))
                 if len(newest) == STILL_ACTIVE_MAX:
                     break
         return Digest(socket.gethostname(), entries, omitted, len(active), newest)
@@ -222,7 +229,7 @@ class Channels:
             del channel.entries[:count]
             channel.omitted -= omitted
             if channel.omitted and not channel.entries:  # it was full while this was sent
-                channel.entries.append(Entry(utc_ms(), "alarm", "more has changed than a message holds", ""))
+                channel.entries.append(DigestEntry(utc_ms(), "alarm", "more has changed than a message holds", ""))
             self._on_change()
         return outcome.is_sent
 
@@ -231,17 +238,19 @@ def _stand_in(refused: Digest) -> Digest:
     """Return a short message without any text that a device may have chosen."""
     state = "alarm" if any(entry.state == "alarm" for entry in refused.entries) else refused.entries[0].state
     text = f"your server has refused a message about {len(refused.entries) + refused.omitted} changes of the health"
-    return Digest(refused.gateway, [Entry(utc_ms(), state, text, "open the gateway's Overview")], 0, refused.active)
+    return Digest(
+        refused.gateway, [DigestEntry(utc_ms(), state, text, "open the gateway's Overview")], 0, refused.active
+    )
 
 
 def _channel_of(recipient: str) -> str:
     return f"{EMAIL} {recipient}"
 
 
-def _entry_of(news: News) -> Entry:
+def _entry_of(news: News) -> DigestEntry:
     step, found = "" if news.alarm is None else one_line(news.alarm.step), news.alarm or news.ended
     case = found if found is not None and is_of_machine(found.as_reason()) else None
-    return Entry(utc_ms(), news.state, one_line(news.text), step, case)
+    return DigestEntry(utc_ms(), news.state, one_line(news.text), step, case)
 
 
 def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) -> _Outcome:

@@ -45,7 +45,7 @@ class Trend:
 
 
 @final
-class Progress:
+class CollectorProgress:
     """A collector's connected time without progress, measured as for an uplink. Reconnecting does not restart it.
     After several connections without progress, the time between connections counts too: the collector may crash on its
     first message.
@@ -87,7 +87,7 @@ class DeliveryWatch:
     def __init__(self, drops_of: Callable[[int], Mapping[str, int]], sessions: Iterable[Session]) -> None:
         self._drops_of = drops_of
         self._lost = self._qos0_drops(sessions)  # by session id: its QoS 0 drops at the last check
-        self._progress: dict[str, Progress] = {}  # by collector
+        self._progress: dict[str, CollectorProgress] = {}  # by collector
         self._trends: dict[int, Trend] = {}  # by session id
         self._doubts: set[Key] = set()  # true at the last check; a connecting client needs a moment to subscribe
 
@@ -115,7 +115,7 @@ class DeliveryWatch:
         after_ms = 1000 * settings.alarms_offline_after
         watched = [session for session in sessions if session.sid in known] + others
         behind = self._falling_behind(watched if after_ms else [], known, after_ms, now)
-        self._progress = {name: self._progress.get(name) or Progress(now) for name in declared}
+        self._progress = {name: self._progress.get(name) or CollectorProgress(now) for name in declared}
         found: list[Found] = []
         doubts: list[Found] = []
         for row in settings.output:  # which say themselves why they stall

@@ -16,7 +16,7 @@ _SUBJECT_CHARS_MAX: Final = 150
 _TEXT_CHARS_MAX: Final = 600
 
 
-class Entry(NamedTuple):
+class DigestEntry(NamedTuple):
     time: int  # UTC ms
     state: str  # "alarm", "recovered" or "test"
     text: str
@@ -26,10 +26,10 @@ class Entry(NamedTuple):
 
 class Digest(NamedTuple):
     gateway: str
-    entries: Sequence[Entry]  # at least one, the oldest first
+    entries: Sequence[DigestEntry]  # at least one, the oldest first
     omitted: int  # later ones that did not fit
     active: int  # alarms now
-    newest: Sequence[Entry] = ()  # of those, unless they are in ``entries``
+    newest: Sequence[DigestEntry] = ()  # of those, unless they are in ``entries``
 
     def subject(self) -> str:
         first = next((entry for entry in self.entries if entry.state == "alarm"), self.entries[0])

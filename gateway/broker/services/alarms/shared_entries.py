@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE, OR_REMOVED
-from gateway.broker.services.alarms.digest import Entry, one_line
+from gateway.broker.services.alarms.digest import DigestEntry, one_line
 from gateway.common.base.wording import first_few
 from gateway.common.problems.lines import Line, Machine, lines_of
 from gateway.common.problems.problem import Found, Key
@@ -12,16 +12,16 @@ from gateway.common.problems.problem import Found, Key
 NAMES_MAX: Final = 12  # in an entry
 
 
-def shared(entries: Sequence[Entry], machines: Sequence[Machine], active: Sequence[Found]) -> list[Entry]:
+def shared(entries: Sequence[DigestEntry], machines: Sequence[Machine], active: Sequence[Found]) -> list[DigestEntry]:
     """A group's machines fall silent one by one. So its newest entry also counts the ``active`` alarms of the group."""
     *earlier, last = _runs(entries)
     merged = [entry for run in earlier for entry in _merged(run, machines, ())]
     return merged + _merged(last, machines, active)
 
 
-def _runs(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+def _runs(entries: Sequence[DigestEntry]) -> Iterator[list[DigestEntry]]:
     """Split the entries so that no alarm is twice in a run. Merging then keeps each alarm before its recovery."""
-    run: list[Entry] = []
+    run: list[DigestEntry] = []
     keys: set[Key] = set()
     for entry in entries:
         if entry.case is not None:
@@ -33,7 +33,7 @@ def _runs(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
     yield run
 
 
-def _merged(run: list[Entry], machines: Sequence[Machine], active: Sequence[Found]) -> list[Entry]:
+def _merged(run: list[DigestEntry], machines: Sequence[Machine], active: Sequence[Found]) -> list[DigestEntry]:
     """A shared entry takes the place of its first alarm."""
     alike: dict[tuple[str, str, tuple[bool, bool]], dict[str, int]] = {}  # the positions, by subject
     for position, entry in enumerate(run):
@@ -58,15 +58,15 @@ def _merged(run: list[Entry], machines: Sequence[Machine], active: Sequence[Foun
     return [kept[position] for position in sorted(kept)]
 
 
-def _entry_of(line: Line, first: Entry) -> Entry:
+def _entry_of(line: Line, first: DigestEntry) -> DigestEntry:
     names = f"({first_few(line.names, NAMES_MAX)})"
     if first.state == "alarm":
         text = "; ".join(filter(None, (f"{line.text} {names}", line.explanation)))
-        return Entry(first.time, first.state, one_line(text), one_line(line.next_step))
-    return Entry(first.time, first.state, one_line(f"{_recovery_of(line, first)} {names}"), "")
+        return DigestEntry(first.time, first.state, one_line(text), one_line(line.next_step))
+    return DigestEntry(first.time, first.state, one_line(f"{_recovery_of(line, first)} {names}"), "")
 
 
-def _recovery_of(line: Line, first: Entry) -> str:
+def _recovery_of(line: Line, first: DigestEntry) -> str:
     if first.text.startswith(ENDED_BY_PAUSE):
         return ENDED_BY_PAUSE + line.text
     verb, _, state = line.fault.partition(" ")

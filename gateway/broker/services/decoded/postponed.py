@@ -1,7 +1,7 @@
 """Remember which messages of the stream were passed over because they wait for their node's birth.
 
-They stay in the stream, which is read again from ``Span.after`` once the birth has come. From the first such message
-of a topic on, all its messages with the origin UNSEEN are postponed, so two offsets describe them.
+They stay in the stream, which is read again from ``PostponedSpan.after`` once the birth has come. From the first such
+message of a topic on, all its messages with the origin UNSEEN are postponed, so two offsets describe them.
 """
 
 import json
@@ -13,7 +13,7 @@ from sparkplug._cache.stored_message import Origin, Record
 
 
 @dataclass(slots=True)
-class Span:
+class PostponedSpan:
     after: int
     last: int
     first: Record | None = None  # without its payload, if it was found to wait
@@ -49,7 +49,7 @@ class Postponed:
     """It has at most one span for each topic that the bridge tracks."""
 
     def __init__(self, position: Position) -> None:
-        self._spans = {topic: Span(after, last) for topic, (after, last) in position.spans.items()}
+        self._spans = {topic: PostponedSpan(after, last) for topic, (after, last) in position.spans.items()}
 
     def position(self, published_to: int) -> Position:
         return Position(published_to, {topic: (span.after, span.last) for topic, span in self._spans.items()})
@@ -59,7 +59,7 @@ class Postponed:
         return record.origin is Origin.UNSEEN and record.topic in self._spans
 
     def add(self, record: Record) -> None:
-        self._spans.setdefault(record.topic, Span(record.offset - 1, 0)).last = record.offset
+        self._spans.setdefault(record.topic, PostponedSpan(record.offset - 1, 0)).last = record.offset
 
     def has(self, record: Record) -> bool:
         return record.origin is Origin.UNSEEN and self.may_have(record.topic, record.offset)

@@ -10,7 +10,14 @@ from typing import Final, final
 from gateway.broker.core.client.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
 from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.net.connection import Turn
-from gateway.broker.services.engine.base.protocol import Cursor, CursorTaken, Engine, EngineDown, EngineError, Entry
+from gateway.broker.services.engine.base.protocol import (
+    Cursor,
+    CursorTaken,
+    Engine,
+    EngineDown,
+    EngineEntry,
+    EngineError,
+)
 from gateway.common.status.engine import ApplicationRow
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.log import Log
@@ -223,7 +230,7 @@ class Application:
         if rate:
             await asyncio.sleep(len(entries) / rate)
 
-    def _arrived(self, entries: Sequence[Entry]) -> list[Arrived]:
+    def _arrived(self, entries: Sequence[EngineEntry]) -> list[Arrived]:
         now, utc = self._turn.now(), read_clocks().wall_ms
         out: list[Arrived] = []
         for position, (topic, payload, qos, retain, props, expires_ms) in entries:

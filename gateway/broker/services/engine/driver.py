@@ -23,8 +23,8 @@ from gateway.broker.services.engine.base.protocol import (
     CursorTaken,
     EngineDown,
     EngineError,
+    EngineRecord,
     EngineRefused,
-    Record,
     Rejected,
     Unconfirmed,
 )
@@ -62,12 +62,12 @@ STALLED: Final = "stalled"  # connected, but appends fail
 DEGRADED: Final = "degraded"  # appends work, but not every application gets its messages
 
 
-class Queued(NamedTuple):
+class QueuedRecord(NamedTuple):
     """A message on its way to the engine."""
 
     number: int  # counts up from 1; a retransmitted message keeps its number
     packet_id: int  # by which the core knows it; 0 at QoS 0
-    record: Record
+    record: EngineRecord
 
 
 @final
@@ -81,11 +81,11 @@ class Driver:
         self._engine = make(settings, self._lost)
         self._up = asyncio.Event()  # set while the engine is connected
         self._wake = asyncio.Event()  # there may be work for ``_work``
-        self._queue: deque[Queued] = deque()
+        self._queue: deque[QueuedRecord] = deque()
         self._bytes = 0  # of the records that were taken from the core and are not stored yet
         self._number = 0
         self._numbers: dict[int, int] = {}  # packet ID -> number, for unacknowledged records
-        self._batch: list[Queued] = []  # the records of the append in progress
+        self._batch: list[QueuedRecord] = []  # the records of the append in progress
         self._stored = 0  # how many of them are stored
         self._applications: dict[str, Application] = {}
         self._tasks: list[asyncio.Task[None]] = []
@@ -162,10 +162,10 @@ class Driver:
             if packet.packet_id:
                 self._numbers[packet.packet_id] = number
         expires_ms = utc + 1000 * packet.expiry if packet.expiry >= 0 else 0
-        record = Record(
+        record = EngineRecord(
             packet.topic.decode(), packet.payload, min(packet.qos, 1), packet.retain, packet.props, expires_ms
         )
-        self._queue.append(Queued(number, packet.packet_id, record))
+        self._queue.append(QueuedRecord(number, packet.packet_id, record))
         self._bytes += _size(record)
 
     def _on_event(self, event: EngineEvent) -> None:
@@ -239,7 +239,7 @@ class Driver:
         self._turn.touch()
         self.run()
 
-    async def _append(self, batch: list[Queued], ahead: bool = False) -> Rejected | None:
+    async def _append(self, batch: list[QueuedRecord], ahead: bool = False) -> Rejected | None:
         """Append a batch, and return the error if the engine rejects a record. The remaining records are then queued
         again, unless they were sent ``ahead``.
         """
@@ -327,13 +327,13 @@ class Driver:
                 return
         raise EngineDown(self._error)
 
-    def _witness(self) -> Queued | None:
+    def _witness(self) -> QueuedRecord | None:
         for queued in itertools.islice(self._queue, 1, None):
             if self._isolation.may_witness(queued.number) and self._engine.can_witness(queued.record):
                 return queued
         return None
 
-    async def _await_witness(self) -> Queued | None:
+    async def _await_witness(self) -> QueuedRecord | None:
         """Wait for a record to send ahead as a test, from the backlog or from new traffic."""
         self._tries += 1
         with contextlib.suppress(TimeoutError):
@@ -349,7 +349,7 @@ class Driver:
                         return witness
         return None
 
-    def _dead_letter(self, queued: Queued, reason: str, cause: str) -> None:
+    def _dead_letter(self, queued: QueuedRecord, reason: str, cause: str) -> None:
         """Move a record to the dead-letter queue; QoS 0 is dropped and counted."""
         number, packet_id, record = queued
         self._isolation.forget(number)
@@ -367,7 +367,7 @@ class Driver:
 
     # progress
 
-    def _next(self, most: int) -> list[Queued]:
+    def _next(self, most: int) -> list[QueuedRecord]:
         """Take the next consecutively numbered records; engines may rely on the numbering."""
         queue = self._queue
         batch = [queue.popleft()]
@@ -391,7 +391,7 @@ class Driver:
         self._tries = self._drops = 0
         self._recovered()
 
-    def _release(self, done: list[Queued]) -> None:
+    def _release(self, done: list[QueuedRecord]) -> None:
         self._bytes -= sum(_size(queued.record) for queued in done)
         self._port.unsent(self._bytes, self._turn.now())
         self._turn.touch()
@@ -534,5 +534,5 @@ class Driver:
         }
 
 
-def _size(record: Record) -> int:
+def _size(record: EngineRecord) -> int:
     return len(record.topic) + len(record.payload) + len(record.props)

@@ -8,7 +8,7 @@ from typing import Final, final
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.ledger_writer import KEEP_MS
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.state import Destination
 from gateway.broker.report.summary import summarize
@@ -34,7 +34,7 @@ def _fingerprint(ledger: Ledger, destination: Destination) -> int:
     return hash(repr((recorded, lasting, destination.taken, ledger.closures.rows())))
 
 
-def _timed_report(stored: Stored, query: Query) -> tuple[Report, float]:
+def _timed_report(stored: StoredReport, query: Query) -> tuple[Report, float]:
     """Also return the CPU time that it took, in ms."""
     began = time.thread_time()
     return summarize(stored, query), 1000 * (time.thread_time() - began)
@@ -123,7 +123,7 @@ class Feed:
 
     async def _changed_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> list[Gap | Sweep]:
         live = recorder.snapshot()
-        stored = Stored({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
+        stored = StoredReport({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
         report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
         now = self._context.turn.now()
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)

@@ -14,7 +14,7 @@ _SAFE_PATH: Final = ["-P"] if sys.flags.safe_path else []
 COMMAND: Final = [sys.executable, *_SAFE_PATH, "-m", "gateway.connectors.inputs"]
 
 
-class Job(NamedTuple):
+class InputJob(NamedTuple):
     """With a control socket, the input runs. Without, it reads its tags once, or browses ``node``, and prints that."""
 
     row: InputRow
@@ -37,7 +37,7 @@ class SharedJob(NamedTuple):
 
 class StartOrder(NamedTuple):
     member: int  # a number that is never used again
-    job: Job
+    job: InputJob
 
 
 class StopOrder(NamedTuple):

@@ -15,8 +15,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from gateway.broker.services.inputs.job import COMMAND, Job, SharedJob, StartOrder, StopOrder
-from gateway.broker.services.inputs.step_marker import NOBODY, Step, StepMarker
+from gateway.broker.services.inputs.job import COMMAND, InputJob, SharedJob, StartOrder, StopOrder
+from gateway.broker.services.inputs.step_marker import NOBODY, StepMarker, TaskStep
 from gateway.common.system.child_process import STOP_S, ChildProcess
 from gateway.common.util.log import Log
 
@@ -31,7 +31,7 @@ _member_numbers: Final = itertools.count(NOBODY + 1)
 class Member:
     """One input in a shared process. The supervisor treats it like a process of its own."""
 
-    def __init__(self, shared: "SharedProcess", job: Job, on_down: Callable[[str], None]) -> None:
+    def __init__(self, shared: "SharedProcess", job: InputJob, on_down: Callable[[str], None]) -> None:
         self.name, self.number = f"input {job.row.name}", next(_member_numbers)
         self.job, self.on_down = job, on_down
         self._shared = shared
@@ -71,7 +71,7 @@ class SharedProcess:
         self._now = now
         self._members: dict[int, Member] = {}  # by number
         self._leaving: dict[int, asyncio.Event] = {}  # by number; set when the member has closed its connections
-        self._last_step, self._looked_at = Step(NOBODY, 0), 0
+        self._last_step, self._looked_at = TaskStep(NOBODY, 0), 0
         self._is_working = False  # it has taken steps between the last two looks
         name = f"the process of the {reader.partition('.')[0]} inputs"
         self.process = ChildProcess(

@@ -12,7 +12,7 @@ NOBODY: Final = 0
 _LAYOUT: Final = struct.Struct("QQ")
 
 
-class Step(NamedTuple):
+class TaskStep(NamedTuple):
     """What a task does between two waits."""
 
     member: int  # the number of its input, or NOBODY between two steps
@@ -36,8 +36,8 @@ class StepMarker:
         self._serial += 1
         _LAYOUT.pack_into(self._memory, 0, member, self._serial)
 
-    def read(self) -> Step:
-        return Step(*_LAYOUT.unpack_from(self._memory))
+    def read(self) -> TaskStep:
+        return TaskStep(*_LAYOUT.unpack_from(self._memory))
 
     def close(self) -> None:
         self._memory.close()

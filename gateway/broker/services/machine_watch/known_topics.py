@@ -28,7 +28,7 @@ from gateway.broker.machines.sources import ANY, node_of
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.services.base import Context
 from gateway.broker.services.machine_watch import lost_topics
-from gateway.broker.services.machine_watch.clients import ABSENT_MS, Clients, Place
+from gateway.broker.services.machine_watch.clients import ABSENT_MS, ClientPlace, Clients
 from gateway.broker.services.machine_watch.moves import MoveWatch
 from gateway.broker.services.machine_watch.takers import Takers
 from gateway.common.base.acl import covers
@@ -117,11 +117,11 @@ class KnownTopics:
             return
         since, now, names = heard[0].since, heard[0].now, {one.name for one in heard}
         if counts.is_line:
-            place = Place(login, UNKNOWN_CLIENT)
+            place = ClientPlace(login, UNKNOWN_CLIENT)
         else:
             place = self.clients.find(counts, names, since, now) or self.clients.add(counts, heard[0].name, since, now)
         for name in names & source.topics.keys():
-            self._settle_owner(place, Place(login, source.topics[name].client), name, now)
+            self._settle_owner(place, ClientPlace(login, source.topics[name].client), name, now)
         if is_device(login) and (new_topics := self._new_topics(source, place.number, heard)):
             self._moves.begin(source, place.number, new_topics, since, now)
         for one in heard:
@@ -137,7 +137,7 @@ class KnownTopics:
         place = self._place_of_other(counts, plain) if plain and not counts.is_line else None
         for one in heard:
             if counts.is_declared and self._recorder.traffic.live.is_expected(one.topic):
-                self._note(Place(NO_LOGIN, UNKNOWN_CLIENT), one)
+                self._note(ClientPlace(NO_LOGIN, UNKNOWN_CLIENT), one)
                 one = one._replace(messages=0)
             owner = self.clients.owner_of(one.name, None)
             if node_of(one.name):
@@ -156,7 +156,7 @@ class KnownTopics:
                 self._note(owner, one)
             yield
 
-    def _place_of_other(self, counts: TopicCounts, heard: list[_Heard]) -> Place | None:
+    def _place_of_other(self, counts: TopicCounts, heard: list[_Heard]) -> ClientPlace | None:
         since, now = heard[0].since, heard[0].now
         place = self.clients.find(counts, [one.name for one in heard], since, now)
         if place is None and self._has_room(any(one.messages for one in heard)):
@@ -167,7 +167,7 @@ class KnownTopics:
     def _has_room(self, is_counted: bool) -> bool:
         return self._others < (OTHERS_MAX + UNCOLLECTED_MAX if is_counted else OTHERS_MAX)
 
-    def _new_other(self, key: str, messages: int, is_last_resort: bool = False) -> Place | None:
+    def _new_other(self, key: str, messages: int, is_last_resort: bool = False) -> ClientPlace | None:
         """Return the place of a machine that is known by a filter, or None if it need not be learnt."""
         if is_last_resort or not self._has_room(messages > 0) or len(machine_in(key)) > NAME_CHARS_MAX:
             if not messages:
@@ -175,9 +175,9 @@ class KnownTopics:
             key = MACHINE_PREFIX + ANY
         self._others += key not in self.known
         self.known.setdefault(key, KnownSource())
-        return Place(key, UNKNOWN_CLIENT)
+        return ClientPlace(key, UNKNOWN_CLIENT)
 
-    def _settle_owner(self, place: Place, owner: Place, name: str, now: int) -> Place:
+    def _settle_owner(self, place: ClientPlace, owner: ClientPlace, name: str, now: int) -> ClientPlace:
         """Let a client take over a topic whose client is unknown or long gone. Return the place that has the topic."""
         if owner == place or place.number == UNKNOWN_CLIENT:
             return owner
@@ -219,7 +219,7 @@ class KnownTopics:
                 found.append(one.name)
         return found[:TOPICS_MAX]
 
-    def _note(self, place: Place, heard: _Heard) -> None:
+    def _note(self, place: ClientPlace, heard: _Heard) -> None:
         key, name, count = place.key, heard.name, heard.messages
         source = self.known.setdefault(key, KnownSource())
         if name not in source.topics:
@@ -249,7 +249,7 @@ class KnownTopics:
             else:
                 lost_topics.note_unread(known, count, elapsed_ms)
 
-    def _add_topic(self, place: Place, source: KnownSource, heard: _Heard) -> str:
+    def _add_topic(self, place: ClientPlace, source: KnownSource, heard: _Heard) -> str:
         """Return the name under which a new topic is known, or "" if it is collected and there is no room."""
         is_other = is_not_added(place.key)
         has_room = len(self.clients.owners) < OTHER_TOPICS_MAX if is_other else self._added_topics < ALL_TOPICS_MAX
@@ -309,7 +309,7 @@ class KnownTopics:
             now = self._context.utc()
             for number, client in source.clients.items():
                 if self.clients.is_connected(client):
-                    self.clients.keep(Place(key, number), now)
+                    self.clients.keep(ClientPlace(key, number), now)
             if is_not_added(key):
                 self._sweep_other(key, source, now)
             elif len(source.clients) > 1:

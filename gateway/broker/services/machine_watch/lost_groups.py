@@ -6,7 +6,7 @@ Only groups that a person has made are watched. Times are UTC ms.
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, final
 
-from gateway.broker.machines.records import Record, Records
+from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.services.machine_watch.pauses import Pauses
 from gateway.common.problems import catalogue
@@ -80,7 +80,7 @@ class LostGroups:
             yield rule.group, _Member(record.name, bool(rule.silence), loss)
 
     def _loss_of(
-        self, record: Record, cut_off: dict[str, tuple[list[str], int]], offline: dict[str, int]
+        self, record: MachineRecord, cut_off: dict[str, tuple[list[str], int]], offline: dict[str, int]
     ) -> _Loss | None:
         """A machine is judged by the client that was heard last, since it may have replaced others."""
         latest = max(record.clients, key=lambda machine: machine.client.heard if machine.client else 0)

@@ -68,7 +68,7 @@ class Source:
     ``pending`` has the metrics that wait for the source's next birth, each with its unpublished values.
     """
 
-    def __init__(self, node: "Node", device: str | None, topic: str, row: MappingRow) -> None:
+    def __init__(self, node: "MappedNode", device: str | None, topic: str, row: MappingRow) -> None:
         self.node = node
         self.device = device
         self.topic = topic
@@ -133,7 +133,7 @@ class Source:
 
 
 @final
-class Node:
+class MappedNode:
     """A mapped edge node. ``online`` is set from its NBIRTH to its NDEATH, and never survives a restart.
 
     Metrics are sent by name, without aliases, so that no value depends on a particular birth for its name. Data has

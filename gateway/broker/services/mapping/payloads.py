@@ -23,7 +23,7 @@ _VALUE_KEYS: Final = ("value", "val", "v", "vs", "vb", "reading")
 _DATATYPES: Final = dict(DataType.__members__)  # faster than indexing the enum
 
 
-class Target(NamedTuple):
+class MappingTarget(NamedTuple):
     """Where a topic's values go. ``bare`` names a bare value, and ``folder`` precedes the names of JSON fields."""
 
     row: MappingRow
@@ -58,14 +58,14 @@ class Targets:
 
     def __init__(self, rows: list[MappingRow]) -> None:
         self.rows = rows
-        self._cache: dict[str, Target] = {}
+        self._cache: dict[str, MappingTarget] = {}
 
     def row_of(self, topic: str) -> MappingRow | None:
         if (target := self._cache.get(topic)) is not None:
             return target.row
         return next((row for row in self.rows if matches(row.topic, topic)), None)
 
-    def of(self, topic: str) -> Target:
+    def of(self, topic: str) -> MappingTarget:
         """Raises UnfitError."""
         target = self._cache.get(topic)
         if target is None:
@@ -80,7 +80,7 @@ class Targets:
         return target
 
 
-def _target(row: MappingRow, levels: list[str]) -> Target:
+def _target(row: MappingRow, levels: list[str]) -> MappingTarget:
     used: set[int] = set()
 
     def filled(what: str, template: str) -> str:
@@ -103,7 +103,7 @@ def _target(row: MappingRow, levels: list[str]) -> Target:
     path = filled("metric name", row.metric) if row.metric else "/".join(spare)
     last = [levels[-1]] if pattern[-1] not in ("+", "#") and len(levels) - 1 not in used else []
     bare = path if row.metric else "/".join([*spare, *last])
-    return Target(row, node, device, bare or "value", path + "/" if path else "")
+    return MappingTarget(row, node, device, bare or "value", path + "/" if path else "")
 
 
 def own_options(row: MappingRow) -> Options | None:
@@ -114,7 +114,7 @@ def own_options(row: MappingRow) -> Options | None:
 
 
 def read(
-    target: Target, topic: str, payload: bytes, arrived: int, synchronised: bool, options: Options | None
+    target: MappingTarget, topic: str, payload: bytes, arrived: int, synchronised: bool, options: Options | None
 ) -> Steps[Reading]:
     """Return a payload's values. Raises UnfitError."""
     if options is None:
@@ -152,7 +152,7 @@ def read(
     return Reading(rounds, result.rejected_times)
 
 
-def _metric_name(target: Target, value: Value) -> str:
+def _metric_name(target: MappingTarget, value: Value) -> str:
     if not value.is_nameless:
         return target.folder + value.name
     _, slash, position = value.address().partition("/")  # of an item in a bare list
@@ -160,7 +160,7 @@ def _metric_name(target: Target, value: Value) -> str:
     return f"{value.prefix}/{name}" if value.prefix else name
 
 
-def _fields(target: Target, payload: bytes, arrived: int) -> dict[str, Sample]:
+def _fields(target: MappingTarget, payload: bytes, arrived: int) -> dict[str, Sample]:
     """Name each JSON field by its path. Mappings without ``values`` do so, and their hosts rely on these names."""
     document = parsed(payload)
     values: dict[str, Scalar] = {}

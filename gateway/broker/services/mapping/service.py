@@ -7,7 +7,7 @@ from gateway.broker.features.mapped_port import MappedNodePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
-from gateway.broker.services.mapping.reader import STREAM, Reader
+from gateway.broker.services.mapping.reader import STREAM, MappingReader
 from gateway.common.control import commands
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import DISCONNECTED
@@ -26,14 +26,14 @@ class Mappings(Service):
         self._mapped = context.turn.router.port(MappedNodePort)
         for key, data in context.take_rows(MAPPED_KEY).items():
             self._mapped.restore_node(key.removeprefix(MAPPED_KEY), data, context.turn.now())
-        self._reader: Reader | None = None
+        self._reader: MappingReader | None = None
         self._input_names: dict[str, str] = {}  # by topic
 
     def configure(self, settings: Settings) -> None:
         if self._reader is not None and self._port.exists(STREAM):
             self._reader.configure(settings.mapping)
         elif settings.mapping or self._port.exists(STREAM):
-            self._reader = Reader(self.context, settings.mapping, self.context.take_rows("mapping "))
+            self._reader = MappingReader(self.context, settings.mapping, self.context.take_rows("mapping "))
         else:
             self._reader = None
         if self._reader is not None:

@@ -7,7 +7,7 @@ from typing import Final, cast, final
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.report.recorder import Recorder
-from gateway.broker.report.records import Step
+from gateway.broker.report.records import RecordedStep
 from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState
@@ -63,7 +63,7 @@ class Bridge:
         if self._recorder is not None and not self.observer.is_of_line(node.key):
             self._recorder.node_away(node.key, since)
 
-    def _clock_stepped(self, step: Step) -> None:
+    def _clock_stepped(self, step: RecordedStep) -> None:
         """Move the times at which open loss windows begin, so that they end by the same clock."""
         for node in self._port.nodes():
             node.note_heard(node.last_heard_utc and step.time(node.last_heard_utc))

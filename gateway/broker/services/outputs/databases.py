@@ -15,7 +15,7 @@ from gateway.broker.services.outputs.reach import (
     unpack_formers,
     unpack_reach,
 )
-from gateway.broker.services.outputs.record import Record
+from gateway.broker.services.outputs.record import OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.output import OutputRow
@@ -36,7 +36,7 @@ class Databases:
             if key.startswith(REACH_PREFIX) and (reach := unpack_reach(data)) is not None
         }
 
-    def reach_of(self, row: OutputRow, record: Record) -> Reach:
+    def reach_of(self, row: OutputRow, record: OutputRecord) -> Reach:
         if row.name not in self._reaches:
             is_new = not record.expected.get("has_rows")
             reach = self._reaches[row.name] = _new_reach(row, self._context.utc() if is_new else 0)
@@ -50,17 +50,17 @@ class Databases:
         reach = self._reaches[row.name]
         reach.database, reach.series = row.database_id, row.series_id
 
-    def move(self, row: OutputRow, record: Record, stored: LogPosition) -> Reach:
+    def move(self, row: OutputRow, record: OutputRecord, stored: LogPosition) -> Reach:
         """An output has left its database for another one. Return its new reach."""
         self._leave(row.name, record, stored)
         reach = self._reaches[row.name] = _new_reach(row, stored.utc)
         return reach
 
-    def remove(self, name: str, record: Record, stored: LogPosition) -> None:
+    def remove(self, name: str, record: OutputRecord, stored: LogPosition) -> None:
         former = self._leave(name, record, stored)
         former.removed_as = "" if record.loss else name
 
-    def _leave(self, name: str, record: Record, stored: LogPosition) -> Former:
+    def _leave(self, name: str, record: OutputRecord, stored: LogPosition) -> Former:
         """The database of the output ``name`` has all messages before ``stored``, apart from the record's loss."""
         reach = self._reaches.pop(name, None) or Reach("", "", [])
         now, recorder = self._context.utc(), self._context.recorder

@@ -16,7 +16,7 @@ _SAFE_PATH: Final = ["-P"] if sys.flags.safe_path else []
 COMMAND: Final = [sys.executable, *_SAFE_PATH, "-m", "gateway.connectors.outputs"]
 
 
-class Job(NamedTuple):
+class OutputJob(NamedTuple):
     """With a control socket, the output runs. Without, it tests the database, and prints an ``OutputTest`` as JSON."""
 
     row: OutputRow

@@ -29,7 +29,7 @@ class Loss:
 
 @final
 @dataclass
-class Record:
+class OutputRecord:
     place: str  # where the expected rows are
     expected: dict[str, Any] = field(default_factory=dict)  # only the output's process reads it
     assurance: Assurance | None = None
@@ -42,10 +42,10 @@ class Record:
         return json.dumps(asdict(self), separators=(",", ":")).encode()
 
 
-def unpack_record(data: bytes) -> Record | None:
+def unpack_record(data: bytes) -> OutputRecord | None:
     try:
         document = json.loads(data)
         loss = document.pop("loss")
-        return Record(**document, loss=Loss(**loss) if loss else None)
+        return OutputRecord(**document, loss=Loss(**loss) if loss else None)
     except (ValueError, TypeError, LookupError, AttributeError):
         return None

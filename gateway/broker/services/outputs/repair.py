@@ -8,13 +8,13 @@ from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
 from gateway.broker.services.outputs.reach import Former, Reach
-from gateway.broker.services.outputs.record import Loss, Record
+from gateway.broker.services.outputs.record import Loss, OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.util.safe_csv import utc_text
 
 if TYPE_CHECKING:
-    from gateway.broker.services.resend.job import Job
+    from gateway.broker.services.resend.job import ResendJob
     from gateway.broker.services.resend.service import Resends
 
 RETRY_MS: Final = 10_000
@@ -27,12 +27,14 @@ MOMENTS_MAX: Final = 256
 class Repair:
     """Serves the output with the client id ``queue``. ``save`` stores its ``record`` with the next commit."""
 
-    def __init__(self, context: Context, queue: str, record: Record, reach: Reach, save: Callable[[], None]) -> None:
+    def __init__(
+        self, context: Context, queue: str, record: OutputRecord, reach: Reach, save: Callable[[], None]
+    ) -> None:
         self.record, self.reach = record, reach
         self._context, self._queue, self._save = context, queue, save
         self._port = context.turn.router.port(ResendPort)
         self._moments: deque[LogPosition] = deque(maxlen=MOMENTS_MAX)  # the log's next offset at a UTC time
-        self._job: Job | None = None
+        self._job: ResendJob | None = None
         self._retry_at = self._fruitless = 0
         self._notice, self._notice_until = "", 0
         self._current_values: set[int] = set()  # the arrivals of those that the output was last sent
@@ -147,7 +149,7 @@ class Repair:
             loss.resend_id = state["id"]
             self._save()
 
-    def _take_result(self, loss: Loss, job: "Job") -> None:
+    def _take_result(self, loss: Loss, job: "ResendJob") -> None:
         state = job.state
         self._job, loss.resend_id = None, 0
         loss.copies += state["messages"]

@@ -10,8 +10,8 @@ from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context, Request, await_commit
 from gateway.broker.services.outputs.databases import Databases
-from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
-from gateway.broker.services.outputs.record import ROW_PREFIX, Record, unpack_record
+from gateway.broker.services.outputs.job import COMMAND, OutputJob, missing_library
+from gateway.broker.services.outputs.record import ROW_PREFIX, OutputRecord, unpack_record
 from gateway.broker.services.outputs.repair import Repair
 from gateway.broker.services.supervisor import Child, Supervisor
 from gateway.common.base.destinations import output_name
@@ -92,10 +92,10 @@ class Outputs(Supervisor[OutputRow, _Output]):
         if (repair := self._repairs.get(output_name(queue))) is not None:
             repair.note_current_values(arrivals)
 
-    def _record_of(self, row: OutputRow) -> Record:
+    def _record_of(self, row: OutputRow) -> OutputRecord:
         record, recorder = unpack_record(self._saved.get(row.name, b"")), self.context.recorder
         if record is None:
-            return Record(row.place, {"has_rows": table_file(self.settings.data_dir, row.name).exists()})
+            return OutputRecord(row.place, {"has_rows": table_file(self.settings.data_dir, row.name).exists()})
         if recorder is not None and recorder.follows_crash and not record.crashed_at:
             record.crashed_at, record.was_failing = recorder.previous_end or self.context.utc(), record.is_failing
         return record
@@ -126,7 +126,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
 
     def start(self, row: OutputRow, old: _Output | None) -> _Output:
         context = self.context
-        job = Job(row, self.settings.data_dir, self.settings.control_socket)
+        job = OutputJob(row, self.settings.data_dir, self.settings.control_socket)
         new = _Output(row, ChildProcess(f"output {row.name}", COMMAND, context.log, job.pickled()), context.turn.now())
         if old is not None and not old.row.paused:  # a pause is no failure, which would raise the alarm when it ends
             new.working = old.working

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
-from gateway.broker.core.model.history_coverage import Coverage, Hole
+from gateway.broker.core.model.history_coverage import Coverage, HistoryHole
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
 from gateway.broker.core.model.outcomes import JOIN_MS
 from gateway.broker.core.model.session import Target
@@ -62,7 +62,7 @@ class _Deferred(NamedTuple):
     copy: Message
 
 
-class Job:
+class ResendJob:
     """``start`` is the first log offset of the broker's present run, and ``decoded`` the prefix of decoded topics.
 
     Set ``original`` or ``reread``, and perhaps ``folder``, in ``state`` before ``run``.
@@ -182,7 +182,7 @@ class Job:
         self.state["error"] = error
         self.state["stopped_at"] = uncopied_from
 
-    def _note_missing(self, holes: list[Hole]) -> None:
+    def _note_missing(self, holes: list[HistoryHole]) -> None:
         self._missing += [(hole.first, hole.last) for hole in holes]
 
     async def _commit(self) -> None:

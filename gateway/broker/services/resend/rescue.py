@@ -25,13 +25,13 @@ from gateway.broker.history.manifest import read_manifest
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.machines import sources
-from gateway.broker.report.query import Stored
+from gateway.broker.report.query import StoredReport
 from gateway.broker.report.records import ALL, BY_MONTH, DETAILS, Records
 from gateway.broker.report.state import Destination, stored_destinations
 from gateway.broker.report.twin import RescueRecords, compare, read_own, read_twin
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend.history_source import messages_of, require_other_folder
-from gateway.broker.services.resend.job import Job
+from gateway.broker.services.resend.job import ResendJob
 from gateway.broker.services.resend.rescue_progress import PROGRESS_KEY, RescueProgress, unpack_progress
 from gateway.broker.services.resend.shared_ties import TiedReading, read_tied, ties_collide
 from gateway.broker.services.resend.shared_times import Sample, samples_in, times_collide
@@ -53,7 +53,7 @@ GAPS_MAX: Final = 2000  # of the messages that are left out; more are merged
 
 
 class _Twin(NamedTuple):
-    records: Stored
+    records: StoredReport
     destinations: dict[str, Destination]  # by queue
     progress: RescueProgress  # of its own attempt to rescue this folder
     files_from: int  # a log offset
@@ -85,7 +85,7 @@ def _examine(folder: Path, data_dir: Path, since: int) -> _Twin:
 
 
 @final
-class Rescue(Job):
+class Rescue(ResendJob):
     """``queues`` are the declared ones. In ``state``, ``messages`` counts originals, also those of earlier attempts.
 
     Set ``progress``, ``undeclared``, and ``folder`` in ``state`` before ``run``.

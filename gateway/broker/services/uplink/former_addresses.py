@@ -19,7 +19,7 @@ VISITS_MAX: Final = 200  # in vain, before a session is given up
 SHARED: Final = "shared"  # in place of a fingerprint: a visit might take another client's messages
 
 
-class Target(NamedTuple):
+class DialTarget(NamedTuple):
     """An address with the settings to connect with."""
 
     row: UplinkRow
@@ -40,7 +40,7 @@ class FormerSessions:
     def __init__(self, row: UplinkRow, client_id: str, saved: SavedState, warn: Callable[[str], None]) -> None:
         self._saved, self._warn = saved, warn
         self._row, self._client_id = row, client_id
-        self._targets: dict[tuple[str, str], Target] = {}  # of this process's connections, by place and client id
+        self._targets: dict[tuple[str, str], DialTarget] = {}  # of this process's connections, by place and client id
         self.use(row, client_id)
         recorded = {self._key(session.place, session.client_id) for session in saved.used(row.name)}
         for key in set(saved.remotes(row.name)) - recorded - set(map(place_of, row.addresses)):
@@ -64,7 +64,7 @@ class FormerSessions:
     def is_former(self, place: str, client_id: str) -> bool:
         return client_id != self._client_id or place not in map(place_of, self._row.addresses)
 
-    def note(self, target: Target, login: Login) -> None:
+    def note(self, target: DialTarget, login: Login) -> None:
         """Record a session with the current settings, before it subscribes."""
         remote, key = target.remote, (login.remote, login.client_id)
         filters = sorted(incoming(target.row) | (self.asked(*key) - {login.beat_topic}))
@@ -88,15 +88,15 @@ class FormerSessions:
         """Return the former sessions that still queue incoming messages."""
         return [session for session in self._subscribed() if self.is_former(session.place, session.client_id)]
 
-    def visit(self, session: UsedSession) -> Target:
+    def visit(self, session: UsedSession) -> DialTarget:
         """Count an attempt to connect to a former session, and return its settings."""
         counted = session._replace(visits=session.visits + 1)
         self._keep([counted if other == session else other for other in self._subscribed()])
         same = [remote for remote in self._row.addresses if place_of(remote) == session.place]
         remote = same[0] if same else Remote(session.scheme, session.host, session.port, session.path)
-        return self._targets.get((session.place, session.client_id), Target(self._row, remote, session.client_id))
+        return self._targets.get((session.place, session.client_id), DialTarget(self._row, remote, session.client_id))
 
-    def admits(self, target: Target, login: Login) -> bool:
+    def admits(self, target: DialTarget, login: Login) -> bool:
         """Tell whether this login may be used. If not, abandon the former session with a warning."""
         for session in self.left():
             if (session.place, session.client_id) == (login.remote, login.client_id):
@@ -123,7 +123,7 @@ def _obstacle(session: UsedSession, fingerprint: str) -> str:
     return "delete it there, since it cannot be reached" if session.visits > VISITS_MAX else ""
 
 
-def _fingerprint(target: Target, login: Login) -> str:
+def _fingerprint(target: DialTarget, login: Login) -> str:
     """Hash the credentials sent to a broker and how the broker is verified. The digest is too short to identify a
     password.
     """

@@ -7,7 +7,7 @@ import random
 from typing import final
 
 from gateway.broker.features.uplink.port import UplinkPort
-from gateway.broker.services.uplink.former_addresses import FormerSessions, Target, incoming, place_of
+from gateway.broker.services.uplink.former_addresses import DialTarget, FormerSessions, incoming, place_of
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.site import Site
 from gateway.broker.services.uplink.uplink_log import UplinkLog
@@ -95,7 +95,7 @@ class RemoteSubscriptions:
     def _subscribing(self, link: Link, filters: set[str]) -> None:
         """Record a session's filters, and the current settings needed to reconnect to it later."""
         self.set_asked(link.login, filters)
-        self.former.note(Target(self._row, link.remote, self._client_id), link.login)
+        self.former.note(DialTarget(self._row, link.remote, self._client_id), link.login)
 
     def _note_expiry(self, link: Link, granted_s: int) -> None:
         granted_s = granted_s if granted_s < link.login.session_expiry_s else -1

@@ -23,7 +23,7 @@ from gateway.broker.services.uplink.core_config import (
     use_v3,
 )
 from gateway.broker.services.uplink.fallbacks import WILL_CODES, Fallbacks
-from gateway.broker.services.uplink.former_addresses import Target
+from gateway.broker.services.uplink.former_addresses import DialTarget
 from gateway.broker.services.uplink.line_summary import LineSummary
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.rate_meter import RateMeter
@@ -394,14 +394,14 @@ class Supervisor:
         """Connect in a task. A current connection stays until the new one has its CONNACK."""
         row = self.row
         if address < len(row.addresses):
-            target = Target(row, row.addresses[address], self.client_id)
+            target = DialTarget(row, row.addresses[address], self.client_id)
         else:  # whatever becomes of the visit, the first address is next
             former = self._subscriptions.former
             target = former.visit(former.left()[address - len(row.addresses)])
             address = 0
         self._dialling = self._loop.create_task(self._run(target, address, visits))
 
-    async def _run(self, target: Target, address: int, visits: bool) -> None:
+    async def _run(self, target: DialTarget, address: int, visits: bool) -> None:
         remote = target.remote
         try:
             login = await self._login(target, visits)
@@ -421,7 +421,7 @@ class Supervisor:
             self._dialling = None
         self._settle(self._site.turn.now())
 
-    async def _login(self, target: Target, visits: bool) -> Login:
+    async def _login(self, target: DialTarget, visits: bool) -> Login:
         """Build the login for one connection attempt. Raises DialError."""
         now = self._site.turn.now()
         login = login_of(*target)
@@ -454,7 +454,7 @@ class Supervisor:
     def _must_probe(self, login: Login, now: int) -> bool:
         return self._fallbacks.may_ignore_mqtt_5(login) and not self._fallbacks.lacks_mqtt_5(login, now)
 
-    async def _probe_version(self, target: Target, login: Login) -> None:
+    async def _probe_version(self, target: DialTarget, login: Login) -> None:
         """Raises DialError."""
         if await must_fall_back(target.row, target.remote):
             self._fallbacks.drop_mqtt_5_briefly(login, self._site.turn.now())

@@ -1,4 +1,4 @@
-"""Read, back up and restore a store from outside the broker process. Start with ``backup``.
+"""Read a store without its writer, as a resend or another process does. Start with ``log_reader``.
 
 A segment is a row of the message log, and its target list counts its messages for each queue. A queue has settled all
 offsets up to its cursor, and those in ``ahead``. Its "sid", modulo PRIORITY_SID_STEP, is the stored id of its session.

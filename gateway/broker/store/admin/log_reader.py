@@ -18,7 +18,7 @@ from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Segment
 from gateway.broker.core.model.offset_ranges import overlaps
-from gateway.broker.core.model.record_format import Corrupt, Entry, Reader, SessionState, unpack_segment_targets
+from gateway.broker.core.model.record_format import Corrupt, Entry, RecordReader, SessionState, unpack_segment_targets
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.core.sparkplug.births import KEY, LATE_KEY
 from gateway.broker.store.admin.queue_reader import (
@@ -270,6 +270,6 @@ def _birth_of(key: str, data: bytes) -> KnownBirth | None:
     if not offset.isdecimal():
         return None
     try:
-        return KnownBirth(topic, Birth(int(offset), Reader(data).u64(), data[8:]), is_late)
+        return KnownBirth(topic, Birth(int(offset), RecordReader(data).u64(), data[8:]), is_late)
     except Corrupt:
         return KnownBirth(topic, Birth(int(offset), 0, b""), is_late)

@@ -29,7 +29,7 @@ from gateway.broker.core.model.record_format import (
 from gateway.broker.store.db.connection import connect_read_only, one_line
 from gateway.broker.store.db.damage.read_errors import reading, retrying
 from gateway.broker.store.db.journal import JournalContent, read_position
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.broker.store.db.records import intact, read_records
 from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.common.base.store_batch import PARTIAL, Snapshot
@@ -132,7 +132,7 @@ def queue_users(database: Path) -> dict[str, str]:
 
 def read_state(
     db: sqlite3.Connection, journal: JournalContent, prefixes: tuple[str, ...] = ()
-) -> tuple[Snapshot, Pending]:
+) -> tuple[Snapshot, PendingCommits]:
     """Return a consistent snapshot of the sessions, cursors and ``meta``, and the commits that are only
     in the journal. It also has the rows of ``bridge`` with these prefixes; a damaged one is empty.
     """
@@ -153,7 +153,7 @@ def read_state(
 
 
 def _waiting(
-    db: sqlite3.Connection, state: Snapshot, pending: Pending, own: int, show: Callable[[int], None], warn: Warn
+    db: sqlite3.Connection, state: Snapshot, pending: PendingCommits, own: int, show: Callable[[int], None], warn: Warn
 ) -> Iterator[Waiting]:
     first, last = id_range(db, pending)
     states = {sid: session_state(data) for sid, data in state.cursors.items()}
@@ -179,7 +179,7 @@ def _waiting(
             yield from _of_segment(id, row.records, own, states | gaps[id] if id in gaps else states, since, clock)
 
 
-def id_range(db: sqlite3.Connection, pending: Pending) -> tuple[int, int]:
+def id_range(db: sqlite3.Connection, pending: PendingCommits) -> tuple[int, int]:
     """Return the lowest and the highest id of the log's rows, in the database and the journal; 0 if it is empty."""
     [stored] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
     ids = [id for id in (*stored, *pending.rows) if id is not None]
@@ -195,7 +195,7 @@ class _TargetList(NamedTuple):
     targets: bytes
 
 
-def target_lists(db: sqlite3.Connection, first: int, last: int, pending: Pending) -> Iterator[_TargetList]:
+def target_lists(db: sqlite3.Connection, first: int, last: int, pending: PendingCommits) -> Iterator[_TargetList]:
     """Yield the rows with the ids from ``first`` to ``last``, in order."""
     newest = [
         _TargetList(row.id, row.last, row.targets_crc, row.targets)

@@ -22,7 +22,7 @@ from gateway.broker.store.db import journal_record, write_batch
 from gateway.broker.store.db.connection import JOURNAL, PAGE_BYTES, beside, file_bytes, transaction
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.migrations import has_table
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.broker.store.db.segment_row import deliveries
 from gateway.common.util.files import sync_folder
 
@@ -206,7 +206,7 @@ class _Record(NamedTuple):
 class Replay(NamedTuple):
     """The journal's commits that are not in the database yet."""
 
-    pending: Pending
+    pending: PendingCommits
     position: Position  # the database's position after it has stored ``pending``
     damage: list[str]
     end: int = 0  # offset for the next record while these commits are pending; 0 = appending is not possible
@@ -253,7 +253,7 @@ class JournalContent:
 
     def replay(self, position: Position) -> Replay:
         """Merge the records after ``position``, and count the messages of any records missing from that sequence."""
-        pending, missing, bypassed = Pending(), 0, 0
+        pending, missing, bypassed = PendingCommits(), 0, 0
         number, total = position.number, position.messages
         records = sorted(self._records(position.id))
         for record in records:

@@ -16,7 +16,7 @@ from gateway.common.base.store_batch import PARTIAL
 _PIECE_BYTES: Final = 512  # a corrupt blob is read in pieces of this size
 
 
-class Stored(NamedTuple):
+class StoredSegment(NamedTuple):
     """A segment as read from disk. ``records`` is as in a ReadRow. ``corrupt`` has the bytes on disk if they are
     corrupt.
     """
@@ -35,22 +35,30 @@ def read_records(
     decompress: bool = True,
     live: LiveDictionaries | None = None,
     pending: SegmentRow | None = None,
-) -> Stored:
+) -> StoredSegment:
     """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
 
     ``pending`` is its row if that is only in the journal. Raises sqlite3.Error, in which case the segment must be kept.
     If ``is_corrupt``, only a salvage can reach the row or its dictionary.
     """
 
-    def read() -> Stored:
+    def read() -> StoredSegment:
         if pending is None:
             stored = _read(connection, id)
         else:
-            stored = Stored(pending.records) if intact(pending.records_crc, pending.records) else Stored(b"", b"")
+            stored = (
+                StoredSegment(pending.records)
+                if intact(pending.records_crc, pending.records)
+                else StoredSegment(b"", b"")
+            )
         if not decompress:
             return stored
         records = DictionaryReader(connection, live).decompress(id, stored.records)
-        return Stored(b"", stored.corrupt or stored.records) if records is None else Stored(records, stored.corrupt)
+        return (
+            StoredSegment(b"", stored.corrupt or stored.records)
+            if records is None
+            else StoredSegment(records, stored.corrupt)
+        )
 
     with reading():
         stored = None
@@ -67,24 +75,24 @@ def read_records(
     return again
 
 
-def _read(connection: sqlite3.Connection, id: int) -> Stored:
+def _read(connection: sqlite3.Connection, id: int) -> StoredSegment:
     try:
         rows = connection.execute("SELECT records_crc, CAST(records AS BLOB) FROM segment WHERE id = ?", (id,))
         row = rows.fetchone()
         if row is None:
-            return Stored(b"")
+            return StoredSegment(b"")
         crc, data = row
         if intact(crc, data):
-            return Stored(data)
+            return StoredSegment(data)
     except sqlite3.Error as error:
         _raise_unless_corrupt(error)
         connection.execute("SELECT id FROM segment WHERE id = ?", (id,)).fetchall()  # raises if the row is unreachable
     raw, checksums, targets = (read_column(connection, id, name) for name in ("records", "checksums", "targets"))
     repaired = repair(raw, checksums, _crc(connection, id))
     if repaired is not None and is_compressed(repaired):
-        return Stored(repaired, raw)
+        return StoredSegment(repaired, raw)
     records, complete = intact_records(raw, checksums, targets)
-    return Stored(records if complete or not records else PARTIAL + records, raw)
+    return StoredSegment(records if complete or not records else PARTIAL + records, raw)
 
 
 def _crc(connection: sqlite3.Connection, id: int) -> object:

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.broker.core.model.record_format import Corrupt, Reader, text
+from gateway.broker.core.model.record_format import Corrupt, RecordReader, text
 from gateway.broker.store.db.compression import unseal
 
 Changes = dict[str, bytes | None]  # same form as Batch.retained
@@ -16,26 +16,28 @@ Changes = dict[str, bytes | None]  # same form as Batch.retained
 DELETE: Final = "DELETE FROM retained_log WHERE id = ?"
 
 
-class Row(NamedTuple):
+class RetainedLogRow(NamedTuple):
     id: int
     messages: int
     changes: Changes | None  # None = corrupt
     stored: bytes | None
 
 
-def rows(connection: sqlite3.Connection) -> Iterator[Row]:
+def rows(connection: sqlite3.Connection) -> Iterator[RetainedLogRow]:
     """Yield the rows of the retained log, oldest first. Raises sqlite3.Error."""
     for id, count, crc, data, parity in connection.execute(
         "SELECT id, changes, crc, CAST(data AS BLOB), CAST(parity AS BLOB) FROM retained_log ORDER BY id"
     ):
-        yield Row(id, count if isinstance(count, int) and count > 0 else 1, _unpack(unseal(crc, data, parity)), data)
+        yield RetainedLogRow(
+            id, count if isinstance(count, int) and count > 0 else 1, _unpack(unseal(crc, data, parity)), data
+        )
 
 
 def _unpack(data: bytes | None) -> Changes | None:
     if data is None:
         return None
     changes: Changes = {}
-    reader = Reader(data)
+    reader = RecordReader(data)
     try:
         reader.u8()
         while reader.more():

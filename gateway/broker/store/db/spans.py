@@ -28,7 +28,7 @@ from gateway.common.base.store_batch import Snapshot
 _HEAD: Final = struct.Struct(">5Q")  # the five integer fields of a Span
 
 
-class Span(NamedTuple):
+class SegmentSpan(NamedTuple):
     id: int
     upto: int  # id of the span's last segment
     last: int  # last log offset in the span
@@ -94,7 +94,7 @@ def _intact_rows(connection: sqlite3.Connection, select: str, first: int, upto: 
             yield _Row(id, last, targets, size)
 
 
-def _merge(rows: Iterable[_Row]) -> Iterator[Span]:
+def _merge(rows: Iterable[_Row]) -> Iterator[SegmentSpan]:
     runs: list[list[_Row]] = []  # rows with consecutive ids
     previous_id = None
     for row in rows:
@@ -107,10 +107,12 @@ def _merge(rows: Iterable[_Row]) -> Iterator[Span]:
         if len(ids) > 1:
             with suppress(Corrupt):
                 _first, since, _expires, _sets = unpack_segment_targets(target_lists[0])
-                yield Span(ids[0], ids[-1], max(lasts), since, sum(sizes), merge_segment_targets(list(target_lists)))
+                yield SegmentSpan(
+                    ids[0], ids[-1], max(lasts), since, sum(sizes), merge_segment_targets(list(target_lists))
+                )
 
 
-def usable(connection: sqlite3.Connection, snapshot: Snapshot) -> Iterator[Span]:
+def usable(connection: sqlite3.Connection, snapshot: Snapshot) -> Iterator[SegmentSpan]:
     """Yield, in order, the spans of which each queue needs either all messages or none. Raises sqlite3.Error."""
     gaps = sorted(int(id) for id in _gap_rows(snapshot) if id.isdecimal())
     positions: dict[int, list[int]] = {}
@@ -123,7 +125,7 @@ def usable(connection: sqlite3.Connection, snapshot: Snapshot) -> Iterator[Span]
     for upto, crc, data in connection.execute("SELECT upto, crc, CAST(data AS BLOB) FROM span ORDER BY upto"):
         if not data or crc32(data) != crc:
             continue
-        span = Span._make((*_HEAD.unpack_from(data), data[_HEAD.size :]))
+        span = SegmentSpan._make((*_HEAD.unpack_from(data), data[_HEAD.size :]))
         if span.upto != upto or span.id <= after or _any_in(gaps, span.id, upto):
             continue
         first = int.from_bytes(span.targets[:8], "big")  # a target list begins with its first log offset

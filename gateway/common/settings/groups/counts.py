@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.source_tags import SPARKPLUG, is_of_source
 from gateway.common.settings.groups.source_tags import SourceTag, tag_set_of
-from gateway.common.settings.kinds import Kind
+from gateway.common.settings.kinds import ValueKind
 from gateway.common.settings.plc.scaling import number_of
 from gateway.common.settings.plc.tag_table import TagError
 from gateway.common.util.safe_csv import utc_text
@@ -72,7 +72,7 @@ def _row_in_force(filter: str, series: str, tags: Sequence[SourceTag], count: Co
 
 
 @final
-class Counts(Kind):
+class Counts(ValueKind):
     allowed = f"at most {COUNTS_MAX} tables with field, add and since, as forebay source replace writes them"
 
     def parse(self, value: object) -> tuple[Count, ...]:

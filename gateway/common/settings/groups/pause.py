@@ -5,7 +5,7 @@ from typing import Final, final
 
 from gateway.common.settings.effects import Effect, is_set
 from gateway.common.settings.entry import group, setting
-from gateway.common.settings.kinds import Boolean, Kind, quoted
+from gateway.common.settings.kinds import Boolean, ValueKind, quoted
 
 UNTIL: Final = "pause.until"
 STOP_POLLING: Final = "pause.stop_polling"
@@ -17,7 +17,7 @@ def moment_text(utc_ms: int) -> str:
 
 
 @final
-class Moment(Kind):
+class Moment(ValueKind):
     """A time, as UTC ms. The empty text is 0."""
 
     allowed = 'a time with its zone, such as 2027-08-16T04:00:00Z, or ""'

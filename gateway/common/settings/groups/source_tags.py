@@ -12,7 +12,7 @@ from gateway.common.base.source_tags import ALL_PARTS, TagRule, TagSet
 from gateway.common.base.topics import check_filter
 from gateway.common.settings.effects import Cells, TagTable
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Kind, quoted
+from gateway.common.settings.kinds import ValueKind, quoted
 from gateway.common.settings.plc.scaling import number_of
 from gateway.common.settings.plc.tag_table import (
     TAGS_MAX,
@@ -147,7 +147,7 @@ def rule_of(tag: SourceTag) -> TagRule:
 
 
 @final
-class SourceTags(TagTable, Kind):
+class SourceTags(TagTable, ValueKind):
     allowed = "the text of a CSV table"
     identity = "address"
 

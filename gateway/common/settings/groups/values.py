@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone, tzinfo
 from typing import Final, TypeAlias, final
 
 from gateway.common.base.value_options import COLUMNS_CHARS_MAX, DEFAULTS, Options
-from gateway.common.settings.kinds import Boolean, Kind, String
+from gateway.common.settings.kinds import Boolean, String, ValueKind
 from gateway.common.settings.row_kinds import Key, parse_table, show_table
 
 Given: TypeAlias = bool | dict[str, object]  # the key's TOML value
@@ -68,7 +68,7 @@ KEYS: Final = {
 
 
 @final
-class _Values(Kind):
+class _Values(ValueKind):
     allowed = f"true, false, or a table with any of {', '.join(KEYS)}"
 
     def parse(self, value: object) -> Options | None:

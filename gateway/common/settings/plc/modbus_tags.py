@@ -87,7 +87,7 @@ _ADDRESS: Final = re.compile(
 _STRING: Final = re.compile(r"string\s*[:(\[]?([0-9]{1,3})[)\]]?")
 
 
-class Span(NamedTuple):
+class RegisterSpan(NamedTuple):
     """Entries of a unit's table: registers or bits. ``start`` counts from 0, as in a request."""
 
     unit_id: int
@@ -103,14 +103,14 @@ class Span(NamedTuple):
 class Point(NamedTuple):
     """A tag's place in a device, and its encoding."""
 
-    span: Span
+    span: RegisterSpan
     name: str
     type: str  # a key of FORMATS, or STRING
     size: int  # of that type, in bytes
     bit: int | None  # of a register
     byte_order: str
     scaling: Scaling
-    exponent_at: Span | None  # the register that holds the power of ten by which the value is multiplied
+    exponent_at: RegisterSpan | None  # the register that holds the power of ten by which the value is multiplied
     unit: str
 
     def __str__(self) -> str:
@@ -155,7 +155,7 @@ def point_of(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Poi
     type_name, size = _type(tag.type.lower(), is_bit=place.table in BITS or place.bit is not None)
     if tag.unit_id and not (re.fullmatch("[0-9]{1,3}", tag.unit_id) and int(tag.unit_id) < 256):
         raise TagError(f"unit_id {tag.unit_id}: expected a number from 0 to 255")
-    span = Span(int(tag.unit_id or defaults.unit_id), place.table, place.start, (size + 1) // 2)
+    span = RegisterSpan(int(tag.unit_id or defaults.unit_id), place.table, place.start, (size + 1) // 2)
     if span.end > 65536:
         raise TagError(f"the address {tag.address} is beyond the end of the table")
     byte_order = _ORDERS.get(plain(tag.word_order or defaults.word_order))
@@ -169,14 +169,14 @@ def point_of(tag: Tag, defaults: TagDefaults, by_name: Mapping[str, Tag]) -> Poi
     return Point(span, tag.name, type_name, size, place.bit, byte_order, scaling, exponent_at, tag.unit)
 
 
-def _exponent_span(factor: Tag, unit_id: int, defaults: TagDefaults) -> Span:
+def _exponent_span(factor: Tag, unit_id: int, defaults: TagDefaults) -> RegisterSpan:
     try:
         place = _place(factor.address, factor.table, defaults.first_address)
     except TagError as error:
         raise TagError(f"scale_register: expected the name of a tag, or an address ({error})") from None
     if place.table in BITS or place.bit is not None or place.start > 65535:
         raise TagError(f"scale_register {factor.address}: expected a whole register")
-    return Span(unit_id, place.table, place.start, 1)
+    return RegisterSpan(unit_id, place.table, place.start, 1)
 
 
 def _check_columns(points: Sequence[Point]) -> None:

@@ -5,6 +5,6 @@ request, ``tcp_frames`` and ``rtu_frames`` find the answers among the bytes that
 turns registers into values.
 
 A unit is one device behind the address, selected by its unit id. It has four tables: two of bits and two of 16-bit
-registers. A ``Span`` is a range of entries in one table of one unit. RTU is the framing of serial lines, which has no
-transaction id; it can also be carried over TCP.
+registers. A ``RegisterSpan`` is a range of entries in one table of one unit. RTU is the framing of serial lines, which
+has no transaction id; it can also be carried over TCP.
 """

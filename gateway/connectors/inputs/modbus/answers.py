@@ -3,7 +3,7 @@
 import struct
 from typing import Final
 
-from gateway.common.settings.plc.modbus_tags import BITS, Span
+from gateway.common.settings.plc.modbus_tags import BITS, RegisterSpan
 from gateway.connectors.inputs.modbus.unanswered import EXCEPTION_FLAG, FUNCTIONS, shape_of
 from gateway.connectors.inputs.model import BUSY
 
@@ -39,7 +39,7 @@ class UnansweredError(Exception):
         self.timed_out = timed_out
 
 
-def entries_of(span: Span, answer: bytes) -> list[int]:
+def entries_of(span: RegisterSpan, answer: bytes) -> list[int]:
     """Return the bits or registers of an answer: a function code, a byte count or exception code, and the data."""
     function, data = FUNCTIONS[span.table], answer[2:]
     if answer[0] == function | EXCEPTION_FLAG and len(answer) > 1:
@@ -55,11 +55,11 @@ def entries_of(span: Span, answer: bytes) -> list[int]:
     return list(struct.unpack(f">{span.length}H", data))
 
 
-def has_wrong_length(span: Span, answer: bytes) -> bool:
+def has_wrong_length(span: RegisterSpan, answer: bytes) -> bool:
     return not answer[0] & EXCEPTION_FLAG and len(answer) - 2 != shape_of(span).data_bytes
 
 
-def without_padding(span: Span, answer: bytes) -> bytes:
+def without_padding(span: RegisterSpan, answer: bytes) -> bytes:
     """Remove the byte with which some devices fill bits up to a whole register."""
     data_bytes = shape_of(span).data_bytes
     is_padded = span.table in BITS and data_bytes % 2 and len(answer) - 2 == data_bytes + 1

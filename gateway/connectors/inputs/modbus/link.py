@@ -14,7 +14,7 @@ from pymodbus.framer import FramerRTU, FramerSocket
 from pymodbus.pdu import DecodePDU
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.settings.plc.modbus_tags import Span
+from gateway.common.settings.plc.modbus_tags import RegisterSpan
 from gateway.common.settings.plc.protocols import MODBUS_RTU
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.modbus.answers import UnansweredError, entries_of, has_wrong_length, without_padding
@@ -72,7 +72,7 @@ class Link:
         self._is_new = False  # no request has been sent on this connection
         self._has_timed_out = False  # on this connection
         self._wrong_length = b""  # an answer that fits the current request in all but its length
-        self._answered_wrongly: set[Span] = set()  # the requests that have got only such an answer
+        self._answered_wrongly: set[RegisterSpan] = set()  # the requests that have got only such an answer
         self._unanswered: defaultdict[int, Unanswered] = defaultdict(  # by unit; it outlasts a connection
             lambda: Unanswered(row.timeout / 1000 + PATIENCE_S)
         )
@@ -98,7 +98,7 @@ class Link:
     def close(self) -> None:
         self._channel.close()
 
-    async def read(self, span: Span, timeout_s: float) -> list[int]:
+    async def read(self, span: RegisterSpan, timeout_s: float) -> list[int]:
         """Return the registers or bits. Raises RefusedError, UnansweredError, or InputError if it cannot connect."""
         try:
             answer = await self._ask(span, timeout_s)
@@ -111,13 +111,13 @@ class Link:
                 raise UnansweredError(text) from None
         return entries_of(span, answer)
 
-    async def _ask(self, span: Span, timeout_s: float) -> bytes:
+    async def _ask(self, span: RegisterSpan, timeout_s: float) -> bytes:
         if self._is_new and not self._row.address.is_serial:
             with contextlib.suppress(UnansweredError):  # some devices ignore requests just after a connection opens
                 return await self._ask_in_step(span, timeout_s)
         return await self._ask_in_step(span, timeout_s)
 
-    async def _ask_in_step(self, span: Span, timeout_s: float) -> bytes:
+    async def _ask_in_step(self, span: RegisterSpan, timeout_s: float) -> bytes:
         """Send a request, but over RTU only once no late answer can pass for its own.
 
         Until then it sends markers: requests with an answer of another shape, which proves that the earlier ones are
@@ -136,7 +136,7 @@ class Link:
             await self._try_markers(span)
         return answer
 
-    async def _send_marker(self, span: Span, timeout_s: float) -> None:
+    async def _send_marker(self, span: RegisterSpan, timeout_s: float) -> None:
         unanswered, markers = self._unanswered[span.unit_id], markers_for(span)
         try:
             await self._exchange(markers[unanswered.marker_index], timeout_s)
@@ -147,7 +147,7 @@ class Link:
         unanswered.failed_markers = 0
         unanswered.markable.add(span)
 
-    async def _try_markers(self, answered: Span) -> None:
+    async def _try_markers(self, answered: RegisterSpan) -> None:
         """Find out whether a unit that has just answered was off or slow before, or ignores markers."""
         unanswered, timeout_s = self._unanswered[answered.unit_id], self._row.timeout / 1000
         if answered in unanswered.markable:
@@ -162,7 +162,7 @@ class Link:
             if unanswered.is_settled() and unanswered.late_at == late_at:  # it has skipped the markers
                 unanswered.stop_markers(_UNMARKED_TIMEOUTS * timeout_s)
 
-    async def _exchange(self, span: Span, timeout_s: float) -> bytes:
+    async def _exchange(self, span: RegisterSpan, timeout_s: float) -> bytes:
         """Send an RTU request after the pause that the line needs, and learn from the outcome.
 
         Repeating a request at once needs no marker, since either answer has the right registers.
@@ -188,7 +188,7 @@ class Link:
         self._traffic.pause_ms = round(1000 * max(self._pause_within_unit.seconds, self._pause_between_units.seconds))
         return answer
 
-    async def _send_until_intact(self, span: Span, timeout_s: float) -> bytes:
+    async def _send_until_intact(self, span: RegisterSpan, timeout_s: float) -> bytes:
         for _ in range(1 + DAMAGED_RETRIES):
             try:
                 return await self._send(span, timeout_s)
@@ -197,7 +197,7 @@ class Link:
                 self._next_request_at += self._pause_within_unit.seconds
         raise UnansweredError("the answers are damaged: check the baud rate, the parity and the wiring")
 
-    async def _send(self, span: Span, timeout_s: float) -> bytes:
+    async def _send(self, span: RegisterSpan, timeout_s: float) -> bytes:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(self._next_request_at - loop.time())
         if self._channel.is_closed:
@@ -232,7 +232,7 @@ class Link:
             self._second_master.note_unasked_answer(loop.time())
         return answer
 
-    def _timeout_of(self, span: Span) -> UnansweredError:
+    def _timeout_of(self, span: RegisterSpan) -> UnansweredError:
         self._has_timed_out = True
         self._transactions.note_timeout()
         text = self._unfit.note_timeout()
@@ -257,14 +257,14 @@ class Link:
         self._unfit.note_stray(bytes(received))
         received.clear()
 
-    def _holds_back(self, span: Span, answer: bytes) -> bool:
+    def _holds_back(self, span: RegisterSpan, answer: bytes) -> bool:
         """Keep an answer of the wrong length aside, since it may be another request's, and the right one may follow."""
         if not has_wrong_length(span, answer) or span in self._answered_wrongly:
             return False
         self._wrong_length = answer
         return True
 
-    async def _rtu_answer(self, span: Span, request: bytes) -> bytes:
+    async def _rtu_answer(self, span: RegisterSpan, request: bytes) -> bytes:
         received, expected = self._channel.received, shape_of(span)
         header = bytes([span.unit_id, *expected])
         while True:
@@ -289,7 +289,7 @@ class Link:
                 await self._channel.wait()
         return self._channel.received == before
 
-    def _match_frame(self, frame: Frame, awaited: Span | None = None) -> bool:
+    def _match_frame(self, frame: Frame, awaited: RegisterSpan | None = None) -> bool:
         """Return whether a frame answers the awaited request. Otherwise note it as late, or as another master's."""
         self._unfit.note_stray(frame.stray)
         now, unanswered = asyncio.get_running_loop().time(), self._unanswered.get(frame.unit_id)
@@ -316,7 +316,7 @@ class Link:
             return True
         return False
 
-    async def _tcp_answer(self, span: Span) -> bytes:
+    async def _tcp_answer(self, span: RegisterSpan) -> bytes:
         while True:
             frame = self._fitting_tcp_frame(span)
             if frame is not None and frame.end <= len(self._channel.received):
@@ -332,7 +332,7 @@ class Link:
         self._transactions.note_answer(frame)
         return frame.body
 
-    def _fitting_tcp_frame(self, span: Span) -> TcpFrame | None:
+    def _fitting_tcp_frame(self, span: RegisterSpan) -> TcpFrame | None:
         """Return the request's answer once its header has arrived. It may follow a frame that was cut off."""
         received, at = bytes(self._channel.received), 0
         while frame := next_frame(received, at):

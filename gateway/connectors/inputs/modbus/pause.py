@@ -7,7 +7,7 @@ pause is tried again from time to time.
 
 from typing import Final, final
 
-from gateway.common.settings.plc.modbus_tags import Span
+from gateway.common.settings.plc.modbus_tags import RegisterSpan
 
 FIRST_S, LONGEST_S = 0.025, 0.4
 RELIABLE_AFTER: Final = 3  # answers in a row to one request
@@ -21,13 +21,13 @@ class Pause:
 
     def __init__(self) -> None:
         self.seconds = 0.0
-        self._answers_in_a_row: dict[Span, int] = {}
-        self._tried: set[Span] = set()  # in vain, so the unit is off or ignores them
+        self._answers_in_a_row: dict[RegisterSpan, int] = {}
+        self._tried: set[RegisterSpan] = set()  # in vain, so the unit is off or ignores them
         self._answers = 0  # since the pause has changed
         self._hold_answers = HOLD_ANSWERS
         self._was_shortened = False
 
-    def note_answer(self, span: Span) -> None:
+    def note_answer(self, span: RegisterSpan) -> None:
         self._answers_in_a_row[span] = self._answers_in_a_row.get(span, 0) + 1
         self._tried.discard(span)
         self._answers += 1
@@ -36,7 +36,7 @@ class Pause:
             self._answers, self._was_shortened = 0, True
             self._answers_in_a_row.clear()
 
-    def note_loss(self, span: Span) -> bool:
+    def note_loss(self, span: RegisterSpan) -> bool:
         """Return whether the request deserves a trial."""
         was_reliable = self._answers_in_a_row.pop(span, 0) >= RELIABLE_AFTER
         if was_reliable or span in self._tried or self.seconds >= LONGEST_S:
@@ -44,7 +44,7 @@ class Pause:
         self._tried.add(span)
         return True
 
-    def note_answered_trial(self, span: Span) -> None:
+    def note_answered_trial(self, span: RegisterSpan) -> None:
         self._tried.discard(span)
         if self._was_shortened and self._answers < _PROOF_ANSWERS:
             self._hold_answers = min(10 * self._hold_answers, HOLD_ANSWERS_MAX)

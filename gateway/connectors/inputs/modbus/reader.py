@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.settings.plc.modbus_tags import Point, Span, points_of
+from gateway.common.settings.plc.modbus_tags import Point, RegisterSpan, points_of
 from gateway.connectors.inputs.causes import SECOND_MASTER, Cause
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.modbus.answers import UnansweredError
@@ -31,9 +31,9 @@ def open_device(row: InputRow, data_dir: Path, resumes: bool, since: int) -> Pol
     return PolledDevice(row, ModbusReader(row))
 
 
-def _spans_by_unit(points: list[Point]) -> list[dict[Span, set[Span]]]:
+def _spans_by_unit(points: list[Point]) -> list[dict[RegisterSpan, set[RegisterSpan]]]:
     """Return the spans of each unit, each with its partners: a value and its scale factor belong in one request."""
-    units: defaultdict[int, dict[Span, set[Span]]] = defaultdict(dict)
+    units: defaultdict[int, dict[RegisterSpan, set[RegisterSpan]]] = defaultdict(dict)
     for point in points:
         spans, factor = units[point.span.unit_id], point.exponent_at
         spans.setdefault(point.span, set())
@@ -68,7 +68,7 @@ class ModbusReader:
         if names is not None:
             points = [point for point in points if point.name in names]
             spans = {span for point in points for span in (point.span, point.exponent_at) if span is not None}
-        readings: dict[Span, Reading] = {}
+        readings: dict[RegisterSpan, Reading] = {}
         for unit in self._units:
             readings |= await unit.poll(any(other.outage is None for other in self._units), spans)
         outages = [unit.outage for unit in self._units if unit.outage is not None]
@@ -79,12 +79,12 @@ class ModbusReader:
         self.fault = SECOND_MASTER if self._link.has_second_master() else None
         return list(samples.values())
 
-    async def _confirm_factors(self, points: list[Point], readings: dict[Span, Reading]) -> dict[str, Sample]:
+    async def _confirm_factors(self, points: list[Point], readings: dict[RegisterSpan, Reading]) -> dict[str, Sample]:
         """Return new samples for the values whose scale factor came in another request.
 
         Such a value counts only if its factor was the same before and after it was read.
         """
-        factors: dict[Point, Span] = {}  # that are not confirmed yet
+        factors: dict[Point, RegisterSpan] = {}  # that are not confirmed yet
         for point in points:
             if point.exponent_at is not None and _are_apart(readings[point.span], readings[point.exponent_at]):
                 factors[point] = point.exponent_at
@@ -102,13 +102,13 @@ class ModbusReader:
             samples[point.name] = failed_sample(point.name, point.unit, "its scale factor keeps changing")
         return samples
 
-    async def _read_again(self, spans: set[Span]) -> dict[Span, Reading]:
-        readings: dict[Span, Reading] = {}
+    async def _read_again(self, spans: set[RegisterSpan]) -> dict[RegisterSpan, Reading]:
+        readings: dict[RegisterSpan, Reading] = {}
         for unit in self._units:
             readings |= await unit.read_again(spans)
         return readings
 
-    def _sample(self, point: Point, readings: dict[Span, Reading]) -> Sample:
+    def _sample(self, point: Point, readings: dict[RegisterSpan, Reading]) -> Sample:
         reading = readings[point.span]
         factor = None if point.exponent_at is None else readings[point.exponent_at]
         error = reading.error

@@ -11,7 +11,7 @@ import struct
 from collections import deque
 from typing import Final, NamedTuple, final
 
-from gateway.common.settings.plc.modbus_tags import HOLDING, Span
+from gateway.common.settings.plc.modbus_tags import HOLDING, RegisterSpan
 from gateway.connectors.inputs.modbus.unanswered import EXCEPTION_FLAG, FUNCTIONS
 
 _ANY_UNIT: Final = (0, 255)  # in Modbus TCP, these stand for the device at the address
@@ -49,7 +49,7 @@ class Transactions:
     def __init__(self) -> None:
         self.has_answered = False
         self._id = random.randrange(1, 0x10000)  # two clients of one converter must not count alike
-        self._span = Span(0, HOLDING, 0, 0)  # of the current request
+        self._span = RegisterSpan(0, HOLDING, 0, 0)  # of the current request
         self._returns_ids = False  # on this connection
         self._named_units: set[int] = set()  # that have answered with their own id on this connection
         self._given_up: deque[tuple[int, int]] = deque(maxlen=_LATE_MAX)  # transaction and unit ids
@@ -59,7 +59,7 @@ class Transactions:
         self._returns_ids = False
         self._named_units.clear()
 
-    def begin(self, span: Span) -> int:
+    def begin(self, span: RegisterSpan) -> int:
         """Return the id of the next request."""
         self._id, self._span = self._id % 0xFFFF + 1, span
         return self._id

@@ -8,7 +8,7 @@ answer of the same shape. Until then the link sends markers: requests of another
 import math
 from typing import Final, NamedTuple, final
 
-from gateway.common.settings.plc.modbus_tags import BITS, COIL, DISCRETE, HOLDING, INPUT, Span
+from gateway.common.settings.plc.modbus_tags import BITS, COIL, DISCRETE, HOLDING, INPUT, RegisterSpan
 
 FUNCTIONS: Final = {COIL: 1, DISCRETE: 2, HOLDING: 3, INPUT: 4}
 EXCEPTION_FLAG: Final = 0x80  # set in the function code of an answer that refuses the request
@@ -26,11 +26,11 @@ class _Request(NamedTuple):
     sent_at: float
 
 
-def shape_of(span: Span) -> Shape:
+def shape_of(span: RegisterSpan) -> Shape:
     return Shape(FUNCTIONS[span.table], (span.length + 7) // 8 if span.table in BITS else 2 * span.length)
 
 
-def markers_for(span: Span) -> list[Span]:
+def markers_for(span: RegisterSpan) -> list[RegisterSpan]:
     """Return requests whose answers differ from that of ``span``. An exception serves as well as values."""
     shortest = span._replace(length=1)
     second_shortest = span._replace(length=9 if span.table in BITS else 2)
@@ -49,14 +49,14 @@ class Unanswered:
         self.failed_markers = 0  # since the unit has last answered one
         self.marker_index = 0  # the marker to try next
         self.ignores_markers = False
-        self.markable: set[Span] = set()  # the requests for which markers are known to work
+        self.markable: set[RegisterSpan] = set()  # the requests for which markers are known to work
         self._requests: list[_Request] = []
 
-    def add(self, span: Span, now: float) -> None:
+    def add(self, span: RegisterSpan, now: float) -> None:
         self._requests = [request for request in self._requests if now - request.sent_at < self._patience_s]
         self._requests.append(_Request(shape_of(span), now))
 
-    def ambiguous_for_s(self, span: Span, now: float) -> float:
+    def ambiguous_for_s(self, span: RegisterSpan, now: float) -> float:
         """Return for how long a late answer could still pass for that of ``span``, or 0."""
         alike = [request.sent_at for request in self._requests if request.shape == shape_of(span)]
         return max(alike[-1] + self._patience_s - now, 0) if alike else 0

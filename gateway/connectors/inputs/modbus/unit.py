@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple, final
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.settings.plc.modbus_tags import BITS, Span
+from gateway.common.settings.plc.modbus_tags import BITS, RegisterSpan
 from gateway.common.system.clock import boottime_ms
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.delivery import Traffic
@@ -26,7 +26,7 @@ FULL_PROBE_EVERY: Final = 4  # each so many probes of such a unit get the whole 
 MERGE_AGAIN_MS: Final = 600_000  # after a block was halved for a refusal that may pass
 _LIMIT_MIN: Final = 24  # a shorter request that fails has a bad address, rather than too many registers
 
-Block = list[Span]
+Block = list[RegisterSpan]
 
 
 class Reading(NamedTuple):
@@ -36,12 +36,14 @@ class Reading(NamedTuple):
     request: int = 0  # the number of the request that has brought it
 
 
-def whole(block: Block) -> Span:
+def whole(block: Block) -> RegisterSpan:
     first = block[0]
     return first._replace(length=max(span.end for span in block) - first.start)
 
 
-def merged(spans: Iterable[Span], registers_max: int, partners: Mapping[Span, Collection[Span]]) -> list[Block]:
+def merged(
+    spans: Iterable[RegisterSpan], registers_max: int, partners: Mapping[RegisterSpan, Collection[RegisterSpan]]
+) -> list[Block]:
     """Group the neighbouring spans of one unit. A block also reaches out to its spans' ``partners``, if they fit."""
     blocks: list[Block] = []
     end = 0  # of the last block, with those partners
@@ -65,7 +67,9 @@ def merged(spans: Iterable[Span], registers_max: int, partners: Mapping[Span, Co
 class Unit:
     """One unit and the blocks in which it is read. While it is down, a poll sends at most one probe."""
 
-    def __init__(self, row: InputRow, link: Link, traffic: Traffic, spans: Mapping[Span, Collection[Span]]) -> None:
+    def __init__(
+        self, row: InputRow, link: Link, traffic: Traffic, spans: Mapping[RegisterSpan, Collection[RegisterSpan]]
+    ) -> None:
         """``spans`` has, for each one, those that should be read in the same request."""
         self.outage: UnansweredError | None = None  # why the unit counts as down
         self._row, self._link, self._traffic = row, link, traffic
@@ -77,11 +81,11 @@ class Unit:
         self._probe_span = self._spans[0]  # one that the unit has answered, if any
         self._failed_probes = 0
         self._rest_until = 0  # monotonic ms
-        self._ignored_until: dict[Span, int] = {}  # the tags that get no answer although the unit works
-        self._refused: set[Span] = set()  # the tags for whose sake blocks were halved
-        self._readings: dict[Span, Reading] = {}  # of the current poll
+        self._ignored_until: dict[RegisterSpan, int] = {}  # the tags that get no answer although the unit works
+        self._refused: set[RegisterSpan] = set()  # the tags for whose sake blocks were halved
+        self._readings: dict[RegisterSpan, Reading] = {}  # of the current poll
 
-    async def poll(self, others_work: bool, wanted: Set[Span] | None = None) -> dict[Span, Reading]:
+    async def poll(self, others_work: bool, wanted: Set[RegisterSpan] | None = None) -> dict[RegisterSpan, Reading]:
         """Read all spans of this unit, or its ``wanted`` spans. Raises InputError if the connection is lost.
 
         ``others_work`` means that another unit on the link answers, and must not wait long for this one.
@@ -109,7 +113,7 @@ class Unit:
     def _merge(self) -> None:
         self._blocks, self._refused = merged(self._spans, self._registers_max, self._partners), set()
 
-    async def read_again(self, spans: Collection[Span]) -> dict[Span, Reading]:
+    async def read_again(self, spans: Collection[RegisterSpan]) -> dict[RegisterSpan, Reading]:
         """Read those of the spans that are this unit's. Raises InputError."""
         self._readings = {}
         for block in self._blocks:
@@ -117,7 +121,7 @@ class Unit:
                 await self._read_or_halve(wanted)
         return self._readings
 
-    async def _read_part(self, block: Block, wanted: Set[Span]) -> list[Block]:
+    async def _read_part(self, block: Block, wanted: Set[RegisterSpan]) -> list[Block]:
         """Read the wanted spans of a block, and return the block, cut wherever a request had to be halved."""
         spans = [span for span in block if span in wanted]
         if len(spans) == len(block):

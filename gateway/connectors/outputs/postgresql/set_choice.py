@@ -19,7 +19,7 @@ SAMPLES_MAX: Final = 3  # after which a machine's other tags stay narrow
 
 
 @final
-class Sample:
+class TagSample:
     """The tags of one machine that have no set, and which of them have had a value at each of some times."""
 
     def __init__(self) -> None:

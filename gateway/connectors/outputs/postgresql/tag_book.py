@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, final
 from gateway.common.base.line_protocol import quoted
 from gateway.connectors.outputs.points import series_of
 from gateway.connectors.outputs.postgresql.cells import Sorted, Tag, TagSet, series_in, sort_points
-from gateway.connectors.outputs.postgresql.set_choice import Sample
+from gateway.connectors.outputs.postgresql.set_choice import TagSample
 
 TAGS_MAX: Final = 200_000  # beyond which it forgets all, and asks the server again
 
@@ -28,9 +28,9 @@ class TagBook:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._tags: dict[bytes, Tag] = {}  # by series
-        self._series: dict[Tag, tuple[bytes, Sample]] = {}  # of the tags that may get a set
+        self._series: dict[Tag, tuple[bytes, TagSample]] = {}  # of the tags that may get a set
         self._sets: dict[int, TagSet] = {}
-        self._samples: dict[tuple[str, str], Sample] = {}  # by gateway and the machine's topic
+        self._samples: dict[tuple[str, str], TagSample] = {}  # by gateway and the machine's topic
 
     def forget(self) -> None:
         with self._lock:
@@ -71,14 +71,14 @@ class TagBook:
         names = series_of(series)
         if names.metric and not names.part:
             topic = names.topic.removesuffix("/" + names.metric)  # a Sparkplug metric has a topic of its own
-            sample = self._samples.setdefault((names.gateway, topic), Sample())
+            sample = self._samples.setdefault((names.gateway, topic), TagSample())
             self._series[tag] = series, sample
             sample.add_tag(tag)
 
     def new_sets(self, points: list[bytes], candidates: list[int]) -> list[list[bytes]]:
         """Learn from these points which tags are sent together. Return the series of each set that is due."""
         with self._lock:
-            noted: dict[Sample, None] = {}
+            noted: dict[TagSample, None] = {}
             for at in candidates:
                 point = points[at]
                 tag = self._tags.get(series_in(point))

@@ -6,7 +6,7 @@ from unittest import mock
 from gateway.broker.core.sparkplug.ingest import MAPPED_KEY
 from gateway.broker.features.mapped_port import MappedNodePort
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.services.mapping.reader import Reader
+from gateway.broker.services.mapping.reader import MappingReader
 from gateway.broker.services.resend import job, waiting
 from tests.property.sparkplug.model.edge import Edge, PahoEdge
 from tests.property.sparkplug.model.plain import MAPPING, Plain
@@ -39,7 +39,7 @@ class HistoryWorld(World):
             context.rows = dict(broker.store.bridge)
             for key, data in context.take_rows(MAPPED_KEY).items():
                 broker.router.port(MappedNodePort).restore_node(key.removeprefix(MAPPED_KEY), data, broker.now)
-            self.mapping = Reader(context, self.settings.mapping, context.take_rows("mapping "))
+            self.mapping = MappingReader(context, self.settings.mapping, context.take_rows("mapping "))
             self.mapping.stream.dead_letter = functools.partial(self.dead_letter, "mapping")
 
     def step(self):
@@ -65,7 +65,7 @@ class HistoryWorld(World):
         host = host or self.random.choice([self.central, self.direct])
         self.commit()
         queues = [self.pumps[host.name].stream.client_id]
-        resend = job.Job(self.decoding.context, 1, queues, 0, self.utc(), self.first_offset)
+        resend = job.ResendJob(self.decoding.context, 1, queues, 0, self.utc(), self.first_offset)
         with mock.patch.object(waiting, "POLL_S", 0):
             finish(resend.run())
         assert not resend.state["error"]

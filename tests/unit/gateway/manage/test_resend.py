@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.records import Gap
 from gateway.broker.report.state import Destination, pack
 from gateway.common.auth.tokens import OPERATOR
@@ -22,7 +22,7 @@ SETTINGS = SimpleNamespace(destinations=[], uplink=[], collector=[])
 
 @pytest.fixture(autouse=True)
 def without_records(monkeypatch):
-    monkeypatch.setattr(resend, "read_stored", lambda _: Stored({}, 1, []))
+    monkeypatch.setattr(resend, "read_stored", lambda _: StoredReport({}, 1, []))
     monkeypatch.setattr(resend, "_RESTART_S", 0)
     monkeypatch.setattr(resend, "traffic_rows", lambda _: [])
     monkeypatch.setattr(resend, "read_facts", lambda _: NO_FACTS)
@@ -83,7 +83,7 @@ def test_resend_covers_only_gaps_whose_messages_entered_the_log(monkeypatch, cau
     monkeypatch.setattr(resend, "close_gaps", lambda _, entries, filled: closed.extend(entries))
     monkeypatch.setattr(resend.summary, "to_fill", lambda *_: [("db", gap)])
     broker = SimpleNamespace(ask=lambda *_, id: [("db", "a/b", 1)], settings=SETTINGS)
-    resend._result(broker, WHOLE | {"id": 1, "queues": ["db"], "fills": 0, "not_stored": []}, Stored({}, 1, []))
+    resend._result(broker, WHOLE | {"id": 1, "queues": ["db"], "fills": 0, "not_stored": []}, StoredReport({}, 1, []))
     assert bool(closed) is covered
 
 
@@ -93,7 +93,7 @@ def test_resend_covers_only_gaps_whose_messages_entered_the_log(monkeypatch, cau
 )
 def test_new_destination_is_told_of_holes_but_its_own_newness_is_none(tmp_path, monkeypatch, start, holes):
     rows = {row.key: pack(row) for row in (Destination(1, "historian", start), Destination(2, "other", 0))}
-    monkeypatch.setattr(resend, "read_stored", lambda _: Stored(rows, 1, []))
+    monkeypatch.setattr(resend, "read_stored", lambda _: StoredReport(rows, 1, []))
     found = resend.resend.run(gateway(tmp_path, True), ARGUMENTS)
     assert [(hole["from"], hole["to"]) for hole in found["not_stored"]] == holes
 
@@ -190,7 +190,7 @@ def test_folder_closes_the_gap_of_a_restore_only_as_far_as_it_is_complete(monkey
     monkeypatch.setattr(resend, "close_gaps", lambda _, entries, filled: closed.extend(entries))
     monkeypatch.setattr(resend.summary, "restore_gaps", lambda *_: [("historian", EVICTED._replace(cause="restore"))])
     state = WHOLE | {"queues": ["historian"], "fills": 0, "to": 3000, "covered": {"from": 1000, "to": 3000}} | result
-    assert resend._result_of_folder(None, state, Stored({}, 1, []))["fills"] == len(closed_until)
+    assert resend._result_of_folder(None, state, StoredReport({}, 1, []))["fills"] == len(closed_until)
     assert [entry.last for entry in closed] == closed_until
 
 
@@ -253,7 +253,7 @@ def test_unnamed_copies_replace_only_their_originals_also_near_a_hole(monkeypatc
     state = WHOLE | {"id": 1, "queues": ["db"], "fills": 0, "unnamed": 3, "unnamed_as_gaps": 3}
     state["not_stored"] = [{"from": hole_from, "to": 3000}]
     broker = SimpleNamespace(ask=lambda command, id: answers[command], settings=SETTINGS)
-    resend._result(broker, state, Stored({}, 1, []))
+    resend._result(broker, state, StoredReport({}, 1, []))
     assert [entry.messages for entry in closed] == replaced
 
 
@@ -277,7 +277,7 @@ def test_a_crash_with_its_own_gap_does_not_keep_an_uncollected_period_open(monke
     state = WHOLE | {"id": 1, "queues": ["db"], "fills": 0, "to": 400_000}
     state["not_stored"] = [{"from": 110_000, "to": 160_000}]
     broker = SimpleNamespace(ask=lambda *_, id: [("db", "a/b", copies)], settings=SETTINGS)
-    resend._result(broker, state, Stored({}, 1, []))
+    resend._result(broker, state, StoredReport({}, 1, []))
     assert [entry.messages for entry in closed] == filled
     assert len(state["not_stored"]) == 1, "the user is still told of the hole"
 

@@ -39,7 +39,7 @@ class CursorTaken(EngineError):
     """Another gateway reads for this application now."""
 
 
-class Record(NamedTuple):
+class EngineRecord(NamedTuple):
     """The stored form of a PUBLISH."""
 
     topic: str
@@ -50,11 +50,11 @@ class Record(NamedTuple):
     expires_ms: int  # UTC, 0 = never
 
 
-class Entry(NamedTuple):
+class EngineEntry(NamedTuple):
     """A record with its position, which increases along the cursor."""
 
     position: int
-    record: Record
+    record: EngineRecord
 
 
 class OnStored(Protocol):
@@ -73,7 +73,7 @@ class Cursor(Protocol):
     def before(self) -> Sequence[str]:
         """The filters in effect before the cursor was opened. They apply until narrow()."""
 
-    async def read(self, most: int, wait_s: float) -> list[Entry]:
+    async def read(self, most: int, wait_s: float) -> list[EngineEntry]:
         """Read up to about the given number of entries, in order and without duplicates; [] on timeout.
 
         Some may match no filter. Raises EngineDown and CursorTaken.
@@ -111,7 +111,7 @@ class Engine(Protocol):
     async def connect(self) -> None:
         """Connect, check the server and create missing resources. Raises EngineDown and EngineRefused."""
 
-    async def append(self, number: int, records: Sequence[Record], on_stored: OnStored) -> None:
+    async def append(self, number: int, records: Sequence[EngineRecord], on_stored: OnStored) -> None:
         """Store the records in order, with the engine's durability guarantee.
 
         ``number`` identifies the first record and stays the same on retry. ``on_stored(n)`` says that the first n are
@@ -120,10 +120,10 @@ class Engine(Protocol):
         neither.
         """
 
-    def can_witness(self, record: Record) -> bool:
+    def can_witness(self, record: EngineRecord) -> bool:
         """Return whether storing this record would show that the last failed append was not the engine's fault."""
 
-    async def append_ahead(self, number: int, record: Record, on_stored: OnStored) -> None:
+    async def append_ahead(self, number: int, record: EngineRecord, on_stored: OnStored) -> None:
         """Like append(), for one record that overtakes others with lower numbers."""
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:

@@ -11,7 +11,7 @@ from typing import Final, final
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from aiokafka.errors import KafkaError
 
-from gateway.broker.services.engine.base.protocol import EngineDown, EngineRefused, Entry
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineEntry, EngineRefused
 from gateway.broker.services.engine.kafka.options import KafkaOptions
 from gateway.broker.services.engine.kafka.producer import Lane, fault
 from gateway.broker.services.engine.kafka.record import unpack
@@ -164,7 +164,7 @@ class KafkaCursor:
             await self._leave()
             raise EngineDown(f"topic {partition.topic}: {str(e) or 'no answer'}") from e
 
-    async def read(self, most: int, wait_s: float) -> list[Entry]:
+    async def read(self, most: int, wait_s: float) -> list[EngineEntry]:
         """Read as ``Cursor.read`` does, within the limit of uncommitted records."""
         consumer = self._consumer
         if consumer is None:
@@ -188,7 +188,7 @@ class KafkaCursor:
                 await self._skip_deleted(consumer, wait_s)
         except KafkaError as e:
             raise EngineDown(f"topic {self._partition.topic}: {str(e) or type(e).__name__}") from e
-        entries: list[Entry] = []
+        entries: list[EngineEntry] = []
         for record in found.get(self._partition, ()):
             self._look(record.offset)
             position = self._given.add(record.offset)
@@ -200,7 +200,7 @@ class KafkaCursor:
                 )
                 self._given.settle(position)
             else:
-                entries.append(Entry(position, mine))
+                entries.append(EngineEntry(position, mine))
         end, records = consumer.highwater(self._partition), found.get(self._partition)
         self._at_end = not records or (end is not None and records[-1].offset + 1 >= end)
         return entries

@@ -13,9 +13,9 @@ from gateway.broker.services.engine.base.protocol import (
     Cursor,
     EngineDown,
     EngineError,
+    EngineRecord,
     EngineRefused,
     OnStored,
-    Record,
     Rejected,
     Unconfirmed,
     wanted,
@@ -66,13 +66,13 @@ class KafkaEngine:
 
     # to Kafka
 
-    async def append(self, number: int, records: Sequence[Record], on_stored: OnStored) -> None:
+    async def append(self, number: int, records: Sequence[EngineRecord], on_stored: OnStored) -> None:
         await self._append(number, records, on_stored, False)
 
-    async def append_ahead(self, number: int, record: Record, on_stored: OnStored) -> None:
+    async def append_ahead(self, number: int, record: EngineRecord, on_stored: OnStored) -> None:
         await self._append(number, [record], on_stored, True)
 
-    def can_witness(self, record: Record) -> bool:
+    def can_witness(self, record: EngineRecord) -> bool:
         """Return whether this record can test that the engine works. After a timeout it must go to the same topics as
         the failed record, and their replicas must be healthy.
         """
@@ -81,7 +81,7 @@ class KafkaEngine:
             return all(place in readers and not place.degraded for place in self._silent)
         return any(not place.refusal for place in readers)
 
-    async def _append(self, number: int, records: Sequence[Record], on_stored: OnStored, ahead: bool) -> None:
+    async def _append(self, number: int, records: Sequence[EngineRecord], on_stored: OnStored, ahead: bool) -> None:
         """Write the records in chunks, each record to the topic of every application that wants it."""
         done = 0
         while done < len(records):

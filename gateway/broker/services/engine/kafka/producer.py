@@ -25,7 +25,7 @@ from aiokafka.errors import (
     UnknownError,
 )
 
-from gateway.broker.services.engine.base.protocol import EngineDown, EngineRefused, Record, Rejected, Unconfirmed
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineRecord, EngineRefused, Rejected, Unconfirmed
 from gateway.broker.services.engine.kafka.options import KafkaOptions
 from gateway.broker.services.engine.kafka.record import pack
 
@@ -33,10 +33,10 @@ REBOOTSTRAP_AFTER: Final = 10  # failed checks before all bootstrap addresses ar
 STOP_S: Final = 2.0
 RECORD_BYTES: Final = 128  # upper bound of the overhead of a record and its batch
 
-Numbered = tuple[int, Record]
+Numbered = tuple[int, EngineRecord]
 
 
-class Pending(NamedTuple):
+class PendingBatch(NamedTuple):
     """An inflight batch; ``last`` is the number of its last record."""
 
     sent: "asyncio.Future[object]"
@@ -55,7 +55,7 @@ class Lane:
         self.ahead: set[int] = set()  # numbers of later records that are stored already
         self.largest = 0  # bytes per batch, 0 = unknown
         self.end = -1  # the offset after it, -1 = unknown
-        self.pending: Pending | None = None
+        self.pending: PendingBatch | None = None
 
     def awaits_only(self, number: int) -> bool:
         """Return whether this record is the only one inflight, or nothing is inflight."""
@@ -187,7 +187,7 @@ class Writer:
             last = number
         sent = await producer.send_batch(batch, lane.topic, partition=0)
         sent.add_done_callback(_retrieve_exception)
-        lane.pending = Pending(sent, last, batch.record_count(), ahead)
+        lane.pending = PendingBatch(sent, last, batch.record_count(), ahead)
 
     async def close(self) -> None:
         await self._discard()

@@ -7,7 +7,7 @@ flags, the optional expiry in UTC ms, and the properties.
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.broker.services.engine.base.protocol import Record
+from gateway.broker.services.engine.base.protocol import EngineRecord
 
 HEADER: Final = "mqtt"
 # The flags of the header. The two lowest bits are the QoS.
@@ -17,7 +17,7 @@ _EXPIRES: Final = 8
 Headers = Sequence[tuple[str, bytes]]
 
 
-def pack(record: Record) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:
+def pack(record: EngineRecord) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:
     """Encode a record as key, value and headers."""
     flags = record.qos | (_RETAIN if record.retain else 0) | (_EXPIRES if record.expires_ms else 0)
     head = bytes((flags,))
@@ -26,7 +26,7 @@ def pack(record: Record) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:
     return record.topic.encode(), record.payload, [(HEADER, head + record.props)]
 
 
-def unpack(key: bytes | None, value: bytes | None, headers: Headers) -> Record | None:
+def unpack(key: bytes | None, value: bytes | None, headers: Headers) -> EngineRecord | None:
     """Decode a record, or return None if no gateway wrote it."""
     head = next((data for name, data in headers if name == HEADER), b"")
     if not head or key is None:
@@ -42,4 +42,4 @@ def unpack(key: bytes | None, value: bytes | None, headers: Headers) -> Record |
     if not topic or "\0" in topic or "+" in topic or "#" in topic:
         return None
     expires_ms = int.from_bytes(head[1:at], "big")
-    return Record(topic, value or b"", flags & 3, flags & _RETAIN != 0, head[at:], expires_ms)
+    return EngineRecord(topic, value or b"", flags & 3, flags & _RETAIN != 0, head[at:], expires_ms)

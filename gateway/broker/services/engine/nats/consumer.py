@@ -22,10 +22,10 @@ from nats.aio.subscription import Subscription
 from gateway.broker.services.engine.base.protocol import (
     CursorTaken,
     EngineDown,
+    EngineEntry,
     EngineError,
+    EngineRecord,
     EngineRefused,
-    Entry,
-    Record,
 )
 from gateway.broker.services.engine.nats.subjects import cover
 
@@ -306,7 +306,7 @@ class NatsCursor:
         filters: Sequence[str],
         earliest: bool,
         fresh: bool,
-        record: Callable[[Msg], Record],
+        record: Callable[[Msg], EngineRecord],
     ) -> None:
         self.before: Sequence[str] = ()
         self._consumers = consumers
@@ -426,7 +426,7 @@ class NatsCursor:
         self._trouble = EngineDown("the connection was lost")
         self._event.set()
 
-    async def read(self, most: int, wait_s: float) -> list[Entry]:
+    async def read(self, most: int, wait_s: float) -> list[EngineEntry]:
         loop = asyncio.get_running_loop()
         end = loop.time() + wait_s
         while True:
@@ -472,8 +472,8 @@ class NatsCursor:
         except (OSError, nats.errors.Error) as e:
             raise EngineDown(str(e)) from e
 
-    def _entries(self) -> list[Entry]:
-        entries: list[Entry] = []
+    def _entries(self) -> list[EngineEntry]:
+        entries: list[EngineEntry] = []
         while self._came:
             message = self._came.popleft()
             # The reply subject is $JS.ACK.STREAM.CONSUMER.DELIVERIES.STREAM_SEQ.CONSUMER_SEQ.TIME.PENDING. Its longer
@@ -494,7 +494,7 @@ class NatsCursor:
             else:
                 self._last = position
                 self._handed[position] = message.reply
-                entries.append(Entry(position, self._record(message)))
+                entries.append(EngineEntry(position, self._record(message)))
         return entries
 
     # acknowledging

@@ -23,9 +23,9 @@ from gateway.broker.services.engine.base.protocol import (
     Cursor,
     EngineDown,
     EngineError,
+    EngineRecord,
     EngineRefused,
     OnStored,
-    Record,
     Rejected,
     Unconfirmed,
 )
@@ -218,7 +218,7 @@ class NatsEngine:
 
     # appending
 
-    async def append(self, number: int, records: Sequence[Record], on_stored: OnStored) -> None:
+    async def append(self, number: int, records: Sequence[EngineRecord], on_stored: OnStored) -> None:
         done = 0
         while done < len(records):
             n, conflict = await self._send(number + done, records[done : done + self._size])
@@ -232,13 +232,13 @@ class NatsEngine:
             elif self._size < BURST:
                 self._size = min(BURST, self._size + 8)
 
-    def can_witness(self, record: Record) -> bool:
+    def can_witness(self, record: EngineRecord) -> bool:
         return True
 
-    async def append_ahead(self, number: int, record: Record, on_stored: OnStored) -> None:
+    async def append_ahead(self, number: int, record: EngineRecord, on_stored: OnStored) -> None:
         await self.append(number, [record], on_stored)
 
-    async def _send(self, number: int, records: Sequence[Record]) -> tuple[int, bool]:
+    async def _send(self, number: int, records: Sequence[EngineRecord]) -> tuple[int, bool]:
         """Send a burst of records. Return how many leading records were stored, and whether another gateway wrote in
         between.
 
@@ -269,7 +269,7 @@ class NatsEngine:
             self._all = None
         return self._judge()
 
-    async def _publish(self, connection: Connection, number: int, at: int, record: Record) -> bool:
+    async def _publish(self, connection: Connection, number: int, at: int, record: EngineRecord) -> bool:
         """Send a record. If it is oversized, raise Rejected if it is the first of the burst, otherwise return False."""
         stream = self._options.stream
         to = subject(stream, record.topic)
@@ -344,7 +344,7 @@ class NatsEngine:
         await self._consumers.forget(application, wherever)
         await self._stream.release(application)
 
-    def _record(self, message: Msg) -> Record:
+    def _record(self, message: Msg) -> EngineRecord:
         headers = message.headers or {}
         stream = self._options.stream
         name = headers.get(TOPIC)
@@ -393,7 +393,7 @@ def _fault(stream: str, error: ApiError) -> EngineError:
     )
 
 
-def describe(record: Record) -> str:
+def describe(record: EngineRecord) -> str:
     """Encode a record's metadata as a header value; "" = plain QoS 1."""
     parts: list[str] = []
     if not record.qos:
@@ -407,7 +407,7 @@ def describe(record: Record) -> str:
     return ";".join(parts)
 
 
-def described(topic: str, payload: bytes, text: str) -> Record:
+def described(topic: str, payload: bytes, text: str) -> EngineRecord:
     """Decode the metadata header written by ``describe``, skipping invalid parts. Messages from other programs do not
     have it.
     """
@@ -425,4 +425,4 @@ def described(topic: str, payload: bytes, text: str) -> Record:
                 props = base64.b64decode(value, validate=True)
         except ValueError:
             continue
-    return Record(topic, payload, qos, retain, props, expires_ms)
+    return EngineRecord(topic, payload, qos, retain, props, expires_ms)

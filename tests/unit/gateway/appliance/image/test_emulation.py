@@ -4,13 +4,13 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.image.emulation import allow
-from gateway.appliance.image.plan import ARCHITECTURES, BuildError, Plan, read_plan
+from gateway.appliance.image.plan import ARCHITECTURES, BuildError, ImagePlan, read_plan
 
 IMAGES = Path(__file__).parents[5] / "images"
 RULE = b":qemu-test:M::\\x7fELF:\\xff:/usr/bin/qemu:OPF"
 
 
-def plans() -> tuple[Plan, Plan]:
+def plans() -> tuple[ImagePlan, ImagePlan]:
     """Return one plan for this machine's architecture and one for another."""
     found = [read_plan(IMAGES, "x86-64"), read_plan(IMAGES, "arm64")]
     found.sort(key=lambda plan: ARCHITECTURES[plan.arch] != os.uname().machine)

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
-from gateway.broker.core.model.history_record import Record, birth_records, pack_sids
+from gateway.broker.core.model.history_record import HistoryRecord, birth_records, pack_sids
 from gateway.broker.core.model.message import Message
 from gateway.broker.history.file_reader import FileReader
 from gateway.broker.history.file_writer import Block, FileWriter
@@ -24,7 +24,7 @@ def test_bounds_include_times_out_of_order():
 
 def test_priority_queue_counts_as_its_session_among_the_common_queues():
     records = [
-        Record(Message(b"a", b"", 1, False), pack_sids(sids), pack_sids([9]), ())
+        HistoryRecord(Message(b"a", b"", 1, False), pack_sids(sids), pack_sids([9]), ())
         for sids in ([1, 2], [3, 2 + PRIORITY_SID_STEP])
     ]
     assert Block(0, 2, records).common_queues() == [2]

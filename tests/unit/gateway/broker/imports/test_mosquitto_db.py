@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.imports.mosquitto_db import Queued, Session, parse
+from gateway.broker.imports.mosquitto_db import QueuedDelivery, Session, parse
 from gateway.broker.imports.table import ImportFileError
 from gateway.manage.imports import mosquitto
 from tests.support.mqtt.mosquitto_db import Writer, sample
@@ -17,7 +17,7 @@ def test_each_format_byte_order_and_padding_is_parsed(version: int, order: str, 
     database = parse(sample(version, order, padding))
     session, message = database.sessions["historian"], database.messages[3]
     assert database.is_final and database.retained == [5]
-    assert session.queue == [Queued(2, 2, False, None, 2), Queued(3, 1, False, None, 0)]
+    assert session.queue == [QueuedDelivery(2, 2, False, None, 2), QueuedDelivery(3, 1, False, None, 0)]
     assert (session.released, session.received, session.last_packet_id) == ([1], {4: 4}, 7)
     assert [(wanted.filter, wanted.qos) for wanted, _ in session.subscriptions] == [("line/#", 1)]
     assert session.user == ("ann" if version == 6 else None)
@@ -73,7 +73,7 @@ def test_delivery_keeps_its_packet_id_only_if_it_may_have_been_sent_at_qos_2(qos
     writer = Writer()
     writer.message(1, "t", b"v")
     body = struct.pack("<Q", 1) + struct.pack(">HHBBBB", 9, 1, qos, state, flags, 1) + b"a\x02\x0b\x07"
-    assert parse(writer.data + chunk(3, body)).sessions["a"].queue == [Queued(1, qos, retain, [7], packet_id)]
+    assert parse(writer.data + chunk(3, body)).sessions["a"].queue == [QueuedDelivery(1, qos, retain, [7], packet_id)]
 
 
 def test_missing_messages_are_counted_and_an_overflowed_time_means_never():

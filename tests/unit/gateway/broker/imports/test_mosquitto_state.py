@@ -9,7 +9,7 @@ from gateway.broker.core.router import Router
 from gateway.broker.features.builtin import FEATURES
 from gateway.broker.features.import_port import ImportPort
 from gateway.broker.imports import mosquitto_state
-from gateway.broker.imports.mosquitto_db import Database, Queued, Session, Stored
+from gateway.broker.imports.mosquitto_db import Database, MosquittoMessage, QueuedDelivery, Session
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
 from gateway.broker.server.realms import UserFiles
@@ -26,11 +26,11 @@ NOW, UTC_S = 7000, 1_800_000_000
 
 
 def stored(topic=b"t", expires=0, payload=b"v"):
-    return Stored(topic, memoryview(payload), 1, False, b"", expires)
+    return MosquittoMessage(topic, memoryview(payload), 1, False, b"", expires)
 
 
 def queued(number, qos=1, packet_id=0):
-    return Queued(number, qos, False, None, packet_id)
+    return QueuedDelivery(number, qos, False, None, packet_id)
 
 
 def copied(sessions, messages=(), retained=(), **answers):

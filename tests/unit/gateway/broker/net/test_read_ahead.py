@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.core.session.takeover import WAIT_MS
-from gateway.broker.net.spool import BLOCK_BYTES, Job, Spool
+from gateway.broker.net.spool import BLOCK_BYTES, Spool, SpoolJob
 from gateway.broker.services.replay.link import Link
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.broker.net.slow_loop import SlowLoop, buffer_of
@@ -238,10 +238,10 @@ async def test_the_thread_of_the_spool_returns_the_blocks_and_keeps_none(tmp_pat
         return await done
 
     slot = spool.take_slot()
-    await run(Job([(slot, block)], []))
-    assert await run(Job([], [slot])) == [block]
+    await run(SpoolJob([(slot, block)], []))
+    assert await run(SpoolJob([], [slot])) == [block]
     spool.release_slot(slot)
-    await run(Job([], []))
+    await run(SpoolJob([], []))
     assert results == [(True, [])] * 3 and not spool.needs_clearing()
 
 

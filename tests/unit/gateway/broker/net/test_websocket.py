@@ -12,7 +12,13 @@ import trustme
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request
 
-from gateway.broker.net.websocket import ClientWebSocket, ServerWebSocket, Stream, WebSocketError, origin_allowed
+from gateway.broker.net.websocket import (
+    ClientWebSocket,
+    ServerWebSocket,
+    WebSocketError,
+    WebSocketStream,
+    origin_allowed,
+)
 from tests.unit.gateway.broker.net.stepped_loop import Transport
 from tests.unit.gateway.broker.net.websocket_client import dial
 
@@ -36,13 +42,13 @@ class Side(asyncio.Protocol):
     """A stand-in for the MQTT protocol that records its input."""
 
     def __init__(self) -> None:
-        self.stream: Stream | None = None
+        self.stream: WebSocketStream | None = None
         self.data = bytearray()
         self.lost = False
         self.changed = asyncio.Event()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, Stream)
+        assert isinstance(transport, WebSocketStream)
         self.stream = transport
         self.changed.set()
 

@@ -8,7 +8,7 @@ from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, LOST, UNCERTA
 from gateway.broker.machines import sources
 from gateway.broker.report import archive as module
 from gateway.broker.report.archive import Archive, row_of, stored_rows
-from gateway.broker.report.query import Query, Stored
+from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.records import Records
 from gateway.broker.report.state import Destination, State, pack, state_rows
 from gateway.broker.report.summary import summarize
@@ -27,7 +27,7 @@ def apply(archive, rows):
 def report(rows, **query):
     destinations = [Destination(id, f"d{id}", 1, topics=["#"]) for id in (1, 2)]
     rows = rows | state_rows(State()) | {one.key: pack(one) for one in destinations}
-    return summarize(Stored(rows, YEAR_2026_MS + 500 * DAY_MS, []), Query(**{"first": 0, **query}))
+    return summarize(StoredReport(rows, YEAR_2026_MS + 500 * DAY_MS, []), Query(**{"first": 0, **query}))
 
 
 @pytest.mark.parametrize("most_bytes", [10**6, 2500, 600])

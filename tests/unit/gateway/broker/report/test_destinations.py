@@ -7,7 +7,7 @@ import pytest
 from gateway.broker.core.model.outcomes import LATE_MS, Ended
 from gateway.broker.features.outcome_port import Subscriber
 from gateway.broker.report.destinations import CAUGHT_UP_MS, REMOVAL_MS, TAKEN_MAX, Destinations
-from gateway.broker.report.records import Step
+from gateway.broker.report.records import RecordedStep
 from gateway.broker.report.state import Destination, OpenGap, Taken, pack, stored_destinations
 from gateway.common.base.store_batch import ORPHAN_PREFIX
 
@@ -144,7 +144,7 @@ def test_a_step_moves_only_the_lifetimes_of_its_own_clock(hour, step_hours, move
         return Destination(1, "a", at, at + 9, taken=[Taken("#", (), at + 1, at + 2)])
 
     tracked = Tracked(living(hour * HOUR)).all
-    tracked.step(Step(step_hours * HOUR, 100 * HOUR, 120 * HOUR, 0, 0))
+    tracked.step(RecordedStep(step_hours * HOUR, 100 * HOUR, 120 * HOUR, 0, 0))
     assert stored_destinations(tracked.rows()) == {1: living(moved * HOUR)}
 
 
@@ -217,7 +217,7 @@ def test_a_destination_that_ends_under_the_name_of_an_ended_one_replaces_it():
 def test_an_open_gap_and_an_engines_backlog_follow_a_step_of_the_clock(since, step, moved, gaps):
     known = Destination(1, "a", 1, behind=since * HOUR, missing={"#": OpenGap("acl", since * HOUR)})
     rig = Tracked(known)
-    rig.all.step(Step(step * HOUR, 100 * HOUR, 120 * HOUR, 0, 0))
+    rig.all.step(RecordedStep(step * HOUR, 100 * HOUR, 120 * HOUR, 0, 0))
     assert (known.missing["#"].since, known.behind, rig.gaps) == (moved * HOUR, moved * HOUR, gaps)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.broker.core.model.unset_clock import WAIT_MS
 from gateway.broker.features.arrival_port import ArrivalPort
-from gateway.broker.report.closures import Entry
+from gateway.broker.report.closures import ClosedGap
 from gateway.broker.report.misdated import record_deliveries
 from gateway.broker.report.query import Query
 from gateway.broker.report.state import ERRORS_MAX, ClockError, Destination, State
@@ -226,7 +226,7 @@ def test_a_restore_that_brings_misdated_rows_back_repeats_their_problem(site, ba
     set_clock(site, WEEKEND)
     (original,) = gaps.check(site.report()["gaps"], [], True)
     backups["with the rows"] = site.utc
-    site.recorder.close_gaps([Entry(1, "line/#", "misdated", at, at, 0)], "owner", "deleted", False)
+    site.recorder.close_gaps([ClosedGap(1, "line/#", "misdated", at, at, 0)], "owner", "deleted", False)
     site.wait(600_000)
     backups["after their deletion"] = site.utc
     site.recorder.lost_rows.restored("historian", backups[backup])
@@ -289,7 +289,7 @@ def test_many_restores_of_one_backup_do_not_displace_its_clock_error(site):
     assert times(collector)
     set_clock(site, WEEKEND)
     backup_at = site.utc
-    site.recorder.close_gaps([Entry(1, "line/#", "misdated", at, at, 0)], "owner", "deleted", False)
+    site.recorder.close_gaps([ClosedGap(1, "line/#", "misdated", at, at, 0)], "owner", "deleted", False)
     for _ in range(ERRORS_MAX + 2):
         site.wait(300_000)
         site.recorder.lost_rows.restored("historian", backup_at)

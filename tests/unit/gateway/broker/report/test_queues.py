@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.report.queues import QueueReader
-from gateway.broker.report.state import Destination, Queued
+from gateway.broker.report.state import Destination, QueuedRanges
 from gateway.common.base.destinations import HOST_STREAM_ID
 
 
@@ -28,7 +28,7 @@ def host(handled_to, unsent, available=True):
 )
 def test_only_the_unsent_messages_of_a_replay_wait(unsent, waiting, handled):
     reader = reader_of(HOST_STREAM_ID, host(0, unsent, available=False))
-    assert list(reader.describe([6, 7], True)) == [Queued(1, False, bool(waiting), waiting, handled)]
+    assert list(reader.describe([6, 7], True)) == [QueuedRanges(1, False, bool(waiting), waiting, handled)]
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from gateway.broker.report.records import (
     INTERRUPTIONS,
     WITHOUT_DESTINATIONS,
     Interval,
+    RecordedStep,
     Records,
-    Step,
 )
 from gateway.common.status.report import GATEWAY_DOWN
 
@@ -68,7 +68,7 @@ def test_an_old_interruption_does_not_become_a_gap_of_all_destinations():
     ],
 )
 def test_a_step_moves_the_times_of_its_clock_and_widens_those_in_doubt(hours, earlier_last, moved):
-    step, records = Step(*(hour * HOUR_MS for hour in (100, 10, 20, 1, earlier_last))), Records()
+    step, records = RecordedStep(*(hour * HOUR_MS for hour in (100, 10, 20, 1, earlier_last))), Records()
     records.add(KEY, *(hour * HOUR_MS for hour in hours))
     assert records.stepped(step).span() == tuple(hour * HOUR_MS for hour in moved)
 
@@ -78,7 +78,7 @@ def test_newest_drop_counters_outlast_every_rewrite(newer_drops, drops):
     records, newer = Records(), Records()
     records.drops, newer.drops = {"evicted": 1}, newer_drops
     records.update(newer)
-    rewritten = records.coarser(DETAILS[-1]).thinned({1}, 0).stepped(Step(5, 1, 2, 0, 0))
+    rewritten = records.coarser(DETAILS[-1]).thinned({1}, 0).stepped(RecordedStep(5, 1, 2, 0, 0))
     assert Records.decode(rewritten.encode()).drops == drops
 
 
@@ -120,7 +120,7 @@ def test_totals_merge_into_whole_days_and_never_become_finer():
     ],
 )
 def test_a_step_moves_the_hourly_totals_that_only_its_clock_can_have_counted(hour, hours, earlier_last, moved):
-    step, records = Step(*(at * HOUR_MS for at in (100, 10, 20, 1, earlier_last))), Records()
+    step, records = RecordedStep(*(at * HOUR_MS for at in (100, 10, 20, 1, earlier_last))), Records()
     records.add_totals((1, hour, hours), [1, 2, 3, 4])
     assert records.stepped(step).totals == {(1, moved, hours): [1, 2, 3, 4]}
 
@@ -129,7 +129,7 @@ def test_a_step_moves_the_hourly_totals_that_only_its_clock_can_have_counted(hou
     ("ms", "first", "moved"), [(500, 10, (10, 520)), (-500, 10, (-490, 20)), (900_000, -1000, (899_000, 900_020))]
 )
 def test_a_small_step_widens_a_gap_and_a_large_one_moves_it_with_its_padding(ms, first, moved):
-    found = Step(ms, HOUR_MS, 2 * HOUR_MS, 0, 0).range(HOUR_MS + first, HOUR_MS + 20)
+    found = RecordedStep(ms, HOUR_MS, 2 * HOUR_MS, 0, 0).range(HOUR_MS + first, HOUR_MS + 20)
     assert tuple(time - HOUR_MS for time in found) == moved
 
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.outcomes import HOUR_MS
-from gateway.broker.report.records import Records, Step
+from gateway.broker.report.records import RecordedStep, Records
 from gateway.broker.report.replays import Unconfirmed
 
 
@@ -18,7 +18,7 @@ def test_each_batch_is_confirmed_once_after_its_own_window(host):
     unconfirmed, records, counts = Unconfirmed(), Records(), []
     for utc, now in ((20, 0), (10, 1000), (30, 1001)):
         unconfirmed.add(1, host, "g/n", "evicted", utc, now)
-    unconfirmed.step(Step(HOUR_MS, 0, 99, 0, 0))
+    unconfirmed.step(RecordedStep(HOUR_MS, 0, 99, 0, 0))
     for now in (5999, 6000, 7001, 9000):
         assert unconfirmed.settle(records, now) == []
         counts.append(records.totals.get((1, 1, 1)))

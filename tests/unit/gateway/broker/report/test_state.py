@@ -10,7 +10,7 @@ from gateway.broker.report.state import (
     Destination,
     OpenGap,
     Previous,
-    Queued,
+    QueuedRanges,
     State,
     Taken,
     pack,
@@ -46,7 +46,7 @@ def test_a_crash_is_dated_by_a_plausible_last_write(meta, written_ms, ended_ms):
 
 
 def test_a_power_cut_reaches_back_to_the_last_saved_records_and_the_oldest_queued_message():
-    state = State(exposed=[3], queues=[Queued(3, True, True, [(0, 0, 1), (90 * HOUR_MS + 5, ALIVE, 1)], [])])
+    state = State(exposed=[3], queues=[QueuedRanges(3, True, True, [(0, 0, 1), (90 * HOUR_MS + 5, ALIVE, 1)], [])])
     assert found_after(state, CRASHED | {KEY_UNSAVED_MS: 4000}, unsynced=True) == {
         (INTERRUPTIONS, GATEWAY_DOWN): (ALIVE, NOW, 0),
         (3, CRASH): (ALIVE - 5000, NOW, 0),

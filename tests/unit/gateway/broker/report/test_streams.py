@@ -9,7 +9,7 @@ from gateway.broker.core.log import retention
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.report.traffic_summary import seen_in
 from gateway.broker.services.base import Context
-from gateway.broker.services.mapping.reader import Reader
+from gateway.broker.services.mapping.reader import MappingReader
 from gateway.broker.services.replay.pump import Options, Pump
 from gateway.common.settings.groups.mapping import mapping_of
 from tests.property.sparkplug.model.world import Log, finish
@@ -102,7 +102,7 @@ def test_history_that_is_dropped_after_it_was_read_is_either_sent_or_a_gap():
 def test_messages_that_are_dropped_while_they_are_mapped_are_either_mapped_or_a_gap(monkeypatch):
     monkeypatch.setattr("gateway.broker.services.mapping.reader.SLICE_S", -1)  # it pauses after each message
     site = ReportRig()
-    reader = Reader(context_of(site), [mapping_of(ROW)], {})
+    reader = MappingReader(context_of(site), [mapping_of(ROW)], {})
     site.put(count=200)
     step = reader.step()
     while not reader.view()["mapped"]:
@@ -116,7 +116,7 @@ def test_messages_that_are_dropped_while_they_are_mapped_are_either_mapped_or_a_
 
 def test_a_gap_of_the_mappings_concerns_only_what_they_read_or_may_publish():
     site = ReportRig()
-    Reader(context_of(site), [mapping_of(ROW)], {})
+    MappingReader(context_of(site), [mapping_of(ROW)], {})
     site.put(count=10)
     limit(site, "mapping", ["line/+"], 1)
     concerned = {"line/t": True, "g/n": True, "spBv1.0/g/DDATA/n/t": True, "hall/press/#": False, "hall/a/b": False}
@@ -126,7 +126,7 @@ def test_a_gap_of_the_mappings_concerns_only_what_they_read_or_may_publish():
 @pytest.mark.parametrize("max_bytes", [0, 300])
 def test_messages_that_are_mapped_late_count_in_the_hour_of_their_arrival(max_bytes):
     site = ReportRig()
-    host, reader = Host(site), Reader(context_of(site), [mapping_of(ROW)], {})
+    host, reader = Host(site), MappingReader(context_of(site), [mapping_of(ROW)], {})
     hours = []
     for count in (5, 3):
         hours.append(site.put(payload=json.dumps({"count": 1}).encode(), count=count) // HOUR)
@@ -184,7 +184,7 @@ def test_refused_messages_are_not_lost_after_a_crash():
 
 def test_a_mapped_node_counts_the_messages_of_its_machine_and_not_the_births_of_the_gateway():
     site = ReportRig()
-    reader = Reader(context_of(site), [mapping_of(ROW)], {})
+    reader = MappingReader(context_of(site), [mapping_of(ROW)], {})
     site.put(count=3)
     finish(reader.step())
     [node] = reader.mapper.nodes.values()

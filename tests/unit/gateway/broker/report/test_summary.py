@@ -6,10 +6,10 @@ import pytest
 
 from gateway.broker.core.model.outcomes import CONFIRMED, DEAD, LOST, REQUEUED, UNCERTAIN, UNCONFIRMED
 from gateway.broker.report.archive import row_of
-from gateway.broker.report.closures import Closure, Closures, Entry
-from gateway.broker.report.query import Declared, Query, Stored
+from gateway.broker.report.closures import ClosedGap, Closure, Closures
+from gateway.broker.report.query import Declared, Query, StoredReport
 from gateway.broker.report.records import ALL, INTERRUPTIONS, Records
-from gateway.broker.report.state import RESTART_MS, Destination, Queued, State, pack, state_rows
+from gateway.broker.report.state import RESTART_MS, Destination, QueuedRanges, State, pack, state_rows
 from gateway.broker.report.summary import restore_gaps, summarize, to_acknowledge, to_fill
 from gateway.broker.report.witness import MARK_KEY
 from gateway.common.base.destinations import STREAM_PREFIX, UPLINK_PREFIX, replay_id
@@ -25,7 +25,7 @@ def open_gaps(stored, query):
 def verdict(topics, **query):
     made = [Destination(id, name, 1, topics=[topic]) for id, (name, topic) in enumerate(topics.items(), 10)]
     rows = state_rows(State(began=1)) | {one.key: pack(one) for one in made}
-    return summarize(Stored(rows, NOW, []), Query(0, **query))["verdict"]
+    return summarize(StoredReport(rows, NOW, []), Query(0, **query))["verdict"]
 
 
 def test_service_that_feeds_no_destination_is_not_complete():
@@ -63,14 +63,14 @@ def stored_with(*gaps, destinations=(HISTORIAN,), totals=(), queues=(), closures
     closed = Closures({})
     for closure in closures:
         closed.add_finished(closure)
-    return Stored(rows | closed.rows(), NOW, list(queues))
+    return StoredReport(rows | closed.rows(), NOW, list(queues))
 
 
 EVICTED = (1, "line/a", "evicted", LOST)
 
 
 def test_a_destination_has_the_totals_of_the_hours_of_the_period():
-    queue = Queued(1, True, False, [(AT + HOUR, AT + 2 * HOUR, 16), (AT, AT, 999)], [(AT, AT + HOUR, 32)])
+    queue = QueuedRanges(1, True, False, [(AT + HOUR, AT + 2 * HOUR, 16), (AT, AT, 999)], [(AT, AT + HOUR, 32)])
     stored = stored_with(totals=[[999] * 4, [1, 2, 4, 8], [999] * 4], queues=[queue])
     [row] = summarize(stored, Query(AT + HOUR, AT + 2 * HOUR - 1, hours=True))["destinations"]
     totals = {"received": 63, "acknowledged": 33, "sent": 2, "dropped": 4, "dead_lettered": 8, "queued": 16}
@@ -91,7 +91,7 @@ def test_a_gap_that_continues_in_rows_outside_the_period_is_shown_whole():
 
 @pytest.mark.parametrize(("kind", "total"), [(LOST, "dropped"), (DEAD, "dead_lettered")])
 def test_a_partial_resend_leaves_the_rest_in_the_gap_and_in_the_totals(kind, total):
-    resend = Closure([Entry(*EVICTED[:3], AT, AT + HOUR, 5)], "ann", NOW - 7, copies_end=9)
+    resend = Closure([ClosedGap(*EVICTED[:3], AT, AT + HOUR, 5)], "ann", NOW - 7, copies_end=9)
     stored = stored_with(((*EVICTED[:3], kind), 0, HOUR, 7), totals=[[0, 0, 3, 3], [0, 0, 4, 4]], closures=[resend])
     report = summarize(stored, Query(0, hours=True))
     assert [gap["messages"] for gap in report["gaps"]] == [2]
@@ -118,7 +118,7 @@ def test_a_rescue_closes_a_restore_only_for_its_destination():
         Destination(5, MAPPING, 1),
         Destination(6, "laptop", 1, qos=1),
     ]
-    rescue = Closure([Entry(1, "#", "restore", AT, AT + 5000, 0)], "ann", NOW, copies_end=9)
+    rescue = Closure([ClosedGap(1, "#", "restore", AT, AT + 5000, 0)], "ann", NOW, copies_end=9)
     stored = stored_with(
         ((ALL, "#", "restore", UNCERTAIN), 0, 9000, 0), destinations=[HISTORIAN, *others], closures=[rescue]
     )
@@ -232,7 +232,9 @@ def test_an_engines_backlog_is_pending_only_for_its_present_readers():
         Destination(3, "b", 1, local=True),
         Destination(4, "c", 1, end=NOW),
     ]
-    report = summarize(stored_with(destinations=known, queues=[Queued(1, True, True, [(AT, AT, 1)], [])]), Query(0))
+    report = summarize(
+        stored_with(destinations=known, queues=[QueuedRanges(1, True, True, [(AT, AT, 1)], [])]), Query(0)
+    )
     assert [row["verdict"] for row in report["destinations"]] == ["pending", "pending", "complete", "complete"]
 
 
@@ -244,14 +246,14 @@ def test_resend_is_offered_only_the_counted_messages_that_no_other_is_filling():
         ((1, "line/b", "acl", UNCERTAIN), 0, 9, 1),
     )
     filling = Closures({})
-    filling.add(Closure([Entry(*EVICTED[:3], at, at, 2) for at in (AT, AT + HOUR)], "ann", NOW, copies_end=9))
+    filling.add(Closure([ClosedGap(*EVICTED[:3], at, at, 2) for at in (AT, AT + HOUR)], "ann", NOW, copies_end=9))
     found = to_fill(stored._replace(rows=stored.rows | filling.rows()), Query(0))
     assert [(name, gap.first, gap.messages) for name, gap in found] == [("historian", AT, 3)]
 
 
 def test_second_acknowledgement_lists_only_the_new_messages():
-    stored = stored_with((EVICTED, 0, 9, 5), closures=[Closure([Entry(*EVICTED[:3], AT, AT, 2)], "ann", NOW)])
-    assert to_acknowledge(stored, Query(0)) == [Entry(*EVICTED[:3], AT, AT + 9, 3)]
+    stored = stored_with((EVICTED, 0, 9, 5), closures=[Closure([ClosedGap(*EVICTED[:3], AT, AT, 2)], "ann", NOW)])
+    assert to_acknowledge(stored, Query(0)) == [ClosedGap(*EVICTED[:3], AT, AT + 9, 3)]
 
 
 @pytest.mark.parametrize(
@@ -365,7 +367,7 @@ def test_loss_before_or_in_a_service_concerns_the_readers_of_its_output(id, sour
 def test_backlog_of_a_service_is_pending_for_the_readers_of_its_output(id, names):
     assert (
         sessions_with(
-            "pending", stored_with(destinations=WITH_MAPPING, queues=[Queued(id, True, True, [(AT, AT, 1)], [])])
+            "pending", stored_with(destinations=WITH_MAPPING, queues=[QueuedRanges(id, True, True, [(AT, AT, 1)], [])])
         )
         == names
     )
@@ -389,8 +391,8 @@ def test_gap_of_a_service_is_listed_for_the_sources_that_it_may_publish(id, lost
 
 
 def test_stopped_gateway_shows_its_saved_queue_as_a_backlog_without_a_connection():
-    rows = stored_with().rows | state_rows(State(queues=[Queued(1, True, False, [(AT, AT, 4)], [])]))
-    [row] = summarize(Stored(rows, NOW), Query(0))["destinations"]
+    rows = stored_with().rows | state_rows(State(queues=[QueuedRanges(1, True, False, [(AT, AT, 4)], [])]))
+    [row] = summarize(StoredReport(rows, NOW), Query(0))["destinations"]
     assert (row["verdict"], row["connected"], row["queued"]) == ("pending", False, 4)
 
 
@@ -420,7 +422,7 @@ def test_totals_that_have_lost_their_destination_prove_no_more_than_they_did(cou
 
 
 def test_resend_to_one_destination_is_not_listed_for_another():
-    resend = Closure([Entry(*EVICTED[:3], AT, AT + 9, 5)], "ann", NOW, copies_end=9)
+    resend = Closure([ClosedGap(*EVICTED[:3], AT, AT + 9, 5)], "ann", NOW, copies_end=9)
     stored = stored_with((EVICTED, 0, 9, 5), destinations=[HISTORIAN, Destination(2, "mes", 1)], closures=[resend])
     assert [len(summarize(stored, Query(0, destination=name))["filled"]) for name in ("historian", "mes")] == [1, 0]
 

@@ -11,7 +11,7 @@ from gateway.broker.machines.sources import of_node
 from gateway.broker.report import traffic
 from gateway.broker.report.coverage import Coverage, as_declared
 from gateway.broker.report.destinations import FORMER_MAX
-from gateway.broker.report.records import Step
+from gateway.broker.report.records import RecordedStep
 from gateway.broker.report.state import NEVER, Taken, stored_destinations
 from gateway.broker.report.traffic import Run, add_runs, row_of
 from gateway.broker.report.traffic_summary import seen_in, with_sources
@@ -321,7 +321,7 @@ def test_a_step_rewrites_the_stored_runs_of_its_own_clock(first, earlier_last, r
     row = traffic.row_of(1, {"a": [traffic.Run(100, 200, 2, 0)]})
     stored = {row.key: row.pack()}
     records = traffic.TrafficRecords(tallies.Traffic(), stored)
-    records.step(Step(1000, first, 300, 0, earlier_last))
+    records.step(RecordedStep(1000, first, 300, 0, earlier_last))
     assert [row.runs() for row in traffic.stored_rows(stored | records.save(0, 0, 0, NEVER, True))] == [{"a": [run]}]
 
 

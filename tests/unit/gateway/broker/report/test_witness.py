@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.features.outcome_port import OutcomePort
-from gateway.broker.report.records import Records, Step
+from gateway.broker.report.records import RecordedStep, Records
 from gateway.broker.report.witness import (
     FILE,
     MARK_KEY,
@@ -118,7 +118,7 @@ def test_run_that_ends_before_its_first_save_leaves_its_gaps_in_the_witness():
 def test_step_of_the_clock_moves_the_first_time_with_the_next_save():
     marks, _ = resumed(None)
     marks.saving(False, 0, 100)
-    marks.step(Step(1000, 40, 200, 0, 0))
+    marks.step(RecordedStep(1000, 40, 200, 0, 0))
     assert stored_mark(marks.saving(False, 1, 1200)) == Mark(7, first=1050)
 
 

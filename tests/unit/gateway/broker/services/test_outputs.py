@@ -13,7 +13,7 @@ from gateway.broker.features.state_port import StatePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import SAVE_MS
 from gateway.broker.services.outputs import service
-from gateway.broker.services.outputs.record import Record, unpack_record
+from gateway.broker.services.outputs.record import OutputRecord, unpack_record
 from gateway.broker.services.outputs.repair import RETRY_MS
 from gateway.broker.services.outputs.service import Outputs
 from gateway.broker.services.supervisor import HUNG_MS, SILENT_MS, START_MS
@@ -246,7 +246,7 @@ async def test_what_the_database_should_have_adds_up_and_is_saved_on_request_and
 )
 async def test_the_first_crash_is_remembered_until_the_database_is_compared(outputs, crashed, earlier, expected):
     outputs.context.take_rows.return_value = {
-        "output db": Record("elsewhere", crashed_at=earlier, is_failing=True).pack()
+        "output db": OutputRecord("elsewhere", crashed_at=earlier, is_failing=True).pack()
     }
     outputs.context.recorder.configure_mock(follows_crash=crashed, previous_end=900)
     restarted, answers = Outputs(outputs.context, outputs.settings), []

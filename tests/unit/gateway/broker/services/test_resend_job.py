@@ -17,7 +17,7 @@ from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend import job as module
 from gateway.broker.services.resend.copies import as_historical
-from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, Job, periods
+from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, ResendJob, periods
 from gateway.broker.services.resend.waiting import SLICE
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.source import SourceRules
@@ -34,7 +34,7 @@ HOUR = 3_600_000
 async def resend(site, since=0, start=1, each_step=None, keeper=None, **choices):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
-    job = Job(
+    job = ResendJob(
         SimpleNamespace(turn=turn, history=None, recorder=None, revisions=keeper, note_resent=lambda *_: None),
         1,
         ["historian"],
@@ -162,7 +162,7 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
         site.put(payload=b"%04d" % number)
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
-    job = Job(
+    job = ResendJob(
         SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
         1,
         ["historian"],
@@ -178,7 +178,7 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
 def job_for(site, since=0, until=None, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
-    return Job(
+    return ResendJob(
         SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
         1,
         ["historian"],
@@ -308,7 +308,7 @@ async def test_a_repair_selects_by_offset_and_counts_its_copies_by_source():
         site.put(topic, b"0001")
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
-    job = Job(Context(turn, Mock(spec=Log)), 1, ["historian"], 5, 9, 1)
+    job = ResendJob(Context(turn, Mock(spec=Log)), 1, ["historian"], 5, 9, 1)
     job.state["first_offset"] = first_offset
     await job.run()
     assert job.copies == {("historian", "a"): 2, ("historian", "b"): 1}
@@ -344,7 +344,7 @@ async def resend_on_a_mock(since, **state):
     replace_ports(context.turn.router, {ResendPort: port, StreamPort: Mock(committed=int, last_commit=int)})
     port.coverage.lacks.return_value = [SimpleNamespace(first=6 * HOUR, last=7 * HOUR)]
     context.history.manifest.store_id, context.history.unwritten_since.return_value = "ours", 8 * HOUR
-    job = Job(context, 1, ["db"], since, 9 * HOUR, 1)
+    job = ResendJob(context, 1, ["db"], since, 9 * HOUR, 1)
     job.state |= state
     await job.run()
     context.log.defect.assert_not_called()
@@ -426,7 +426,7 @@ def port(reading, monkeypatch):
                 yield stored
 
         monkeypatch.setattr(module, "messages_of", read)
-        job = Job(context, 1, ["db"], 3, HOUR, 1)
+        job = ResendJob(context, 1, ["db"], 3, HOUR, 1)
         job.state |= state
         await job.run()
         context.log.defect.assert_not_called()

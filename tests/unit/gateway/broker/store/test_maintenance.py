@@ -13,7 +13,7 @@ from gateway.broker.store.db.connection import DATABASE, connect
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.journal import JournalContent, Position, Replay, read_position
 from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.broker.store.disk_space import DiskSpace
 from gateway.broker.store.failure import Failure, Fatal
@@ -29,7 +29,7 @@ from tests.unit.gateway.broker.store.small_log import small_log
 def rig(tmp_path):
     path = tmp_path / DATABASE
     with small_log(path, {KEY_MIN_READER: JOURNALED}) as database:
-        committer = Committer(path, False, Replay(Pending(), Position(), []))
+        committer = Committer(path, False, Replay(PendingCommits(), Position(), []))
         db = WriteConnection(database, lambda: connect(path, "os", 0), path, committer)
         space = DiskSpace(db, 0, ReserveFile(tmp_path / "spare"))
         commits = Commits(db, space)

@@ -12,7 +12,7 @@ from gateway.broker.store import damage, startup
 from gateway.broker.store.db.compression import needs_dictionary
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.dictionaries import LiveDictionaries
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.broker.store.reader import SegmentReader, WriterLink
 from gateway.broker.store.sqlite import Store
 from gateway.broker.upgrade.steps import bring_forward
@@ -154,7 +154,7 @@ def test_damaged_row_is_counted_and_quarantined_once(tmp_path):
     with small_log(tmp_path / DATABASE) as database:
         database.execute("UPDATE segment SET records = zeroblob(30) WHERE id = 2")
         reading = SegmentReader(
-            lambda: database, Mock(), Pending, WriterLink(tmp_path, Mock(), LiveDictionaries(), Mock())
+            lambda: database, Mock(), PendingCommits, WriterLink(tmp_path, Mock(), LiveDictionaries(), Mock())
         )
         assert reading.fetch([2]) == reading.fetch([2]) == [(2, b"")]
     assert (reading.damaged, [file.read_bytes() for file in (tmp_path / "quarantine").iterdir()]) == (1, [bytes(30)])

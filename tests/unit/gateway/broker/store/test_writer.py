@@ -17,7 +17,7 @@ from gateway.broker.store.db import write_batch
 from gateway.broker.store.db.connection import connect
 from gateway.broker.store.db.damage.read_errors import ReadError
 from gateway.broker.store.db.journal import Position, Replay
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.broker.store.reserve_file import ReserveFile
 from gateway.broker.store.writer import Writer
 from gateway.common.base.store_batch import Batch
@@ -99,7 +99,7 @@ def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) 
 
     connection = connect(path, "fsync", 1 << 20)
     answers: queue.Queue[tuple[int, str | None]] = queue.Queue()
-    committer = Committer(path, True, Replay(Pending(), Position(), []))
+    committer = Committer(path, True, Replay(PendingCommits(), Position(), []))
     writer = Writer(
         connection,
         lambda: connect(path, "fsync", 1 << 20),

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.record_format import INGESTED, Corrupt, Reader, pack_message, read_message
+from gateway.broker.core.model.record_format import INGESTED, Corrupt, RecordReader, pack_message, read_message
 from gateway.common.base.ingest_properties import (
     TAILS,
     as_late,
@@ -40,7 +40,7 @@ def test_every_combination_of_ingest_flags_has_a_distinct_precomputed_suffix() -
 def test_record_keeps_the_ingest_fields() -> None:
     m = Message(b"t", b"p", 1, True, b"\x01\x00", 99)
     m.ingested_utc, m.ingest_flags = 1_700_000_000_123, 5
-    back = read_message(Reader(pack_message(m)))
+    back = read_message(RecordReader(pack_message(m)))
     assert (back.ingested_utc, back.ingest_flags, back.expires_at, back.props, back.payload) == (
         1_700_000_000_123,
         5,
@@ -49,7 +49,7 @@ def test_record_keeps_the_ingest_fields() -> None:
         b"p",
     )
     m.ingested_utc = 0
-    assert read_message(Reader(pack_message(m))).ingested_utc == 0
+    assert read_message(RecordReader(pack_message(m))).ingested_utc == 0
 
 
 def test_record_with_invalid_ingest_fields_is_corrupt() -> None:
@@ -58,7 +58,7 @@ def test_record_with_invalid_ingest_fields_is_corrupt() -> None:
     packed = pack_message(m)
     assert packed[0] & INGESTED
     with pytest.raises(Corrupt):
-        read_message(Reader(packed))
+        read_message(RecordReader(packed))
 
 
 def test_changing_one_flag_keeps_the_others():

@@ -20,10 +20,10 @@ from gateway.common.settings.kinds import (
     Expiries,
     FilePath,
     Integer,
-    Kind,
     Priorities,
     Ratio,
     Size,
+    ValueKind,
 )
 
 FOREVER = {"never": NEVER}
@@ -62,7 +62,7 @@ FOREVER = {"never": NEVER}
         (Expiries(), [{"client_id": "c-*", "seconds": "7d"}], [("c-*", 604_800)]),
     ],
 )
-def test_valid_values_are_parsed_to_the_expected_type(kind: Kind, value: object, parsed: object) -> None:
+def test_valid_values_are_parsed_to_the_expected_type(kind: ValueKind, value: object, parsed: object) -> None:
     assert kind.parse(value) == parsed
     assert type(kind.parse(value)) is type(parsed)
 
@@ -124,7 +124,7 @@ def test_valid_values_are_parsed_to_the_expected_type(kind: Kind, value: object,
         (Expiries(), ["a"]),
     ],
 )
-def test_invalid_values_raise_value_error(kind: Kind, value: object) -> None:
+def test_invalid_values_raise_value_error(kind: ValueKind, value: object) -> None:
     assert kind.allowed
     with pytest.raises(ValueError, match=r"^$"):
         kind.parse(value)
@@ -155,11 +155,11 @@ def test_invalid_values_raise_value_error(kind: Kind, value: object) -> None:
         (Expiries(), "", []),
     ],
 )
-def test_values_given_as_text_parse_to_the_same_value_as_toml(kind: Kind, text: str, value: object) -> None:
+def test_values_given_as_text_parse_to_the_same_value_as_toml(kind: ValueKind, text: str, value: object) -> None:
     assert kind.from_text(text) == value
 
 
-def _round_trip(kind: Kind, value: object) -> None:
+def _round_trip(kind: ValueKind, value: object) -> None:
     assert kind.parse(tomllib.loads("x = " + kind.show(value))["x"]) == value
 
 
@@ -201,7 +201,7 @@ def test_formatted_priorities_parse_back(rows: dict[str, int]) -> None:
         (Addresses(), [("::1", 0), ("host", 1883)]),
     ],
 )
-def test_formatted_values_parse_back(kind: Kind, value: object) -> None:
+def test_formatted_values_parse_back(kind: ValueKind, value: object) -> None:
     _round_trip(kind, value)
 
 
@@ -239,7 +239,7 @@ def test_a_decimal_fraction_of_a_unit_is_exact():
 @pytest.mark.parametrize(
     ("kind", "value"), [(Duration(), True), (Priorities(), ["a"]), (Expiries(), [{"client_id": 5, "seconds": 1}])]
 )
-def test_value_of_another_toml_type_is_refused(kind: Kind, value: object) -> None:
+def test_value_of_another_toml_type_is_refused(kind: ValueKind, value: object) -> None:
     with pytest.raises(ValueError, match=r"^$"):
         kind.parse(value)
 

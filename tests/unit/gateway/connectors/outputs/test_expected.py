@@ -3,7 +3,7 @@
 import json
 
 from gateway.connectors.outputs.database import Mark
-from gateway.connectors.outputs.expected import Expected, Sample
+from gateway.connectors.outputs.expected import Expected, ExpectedRow
 
 
 def test_every_mark_is_restored_and_unknown_keys_are_ignored():
@@ -11,8 +11,8 @@ def test_every_mark_is_restored_and_unknown_keys_are_ignored():
     saved = Expected(
         start=marks[0],
         last=marks[1],
-        samples=[Sample("a", marks[2])],
-        deleted=[Sample("b", marks[3])],
+        samples=[ExpectedRow("a", marks[2])],
+        deleted=[ExpectedRow("b", marks[3])],
         resends=marks[4:],
     )
     assert repr(Expected.from_json(json.loads(json.dumps(vars(saved))) | {"later": 1})) == repr(saved)

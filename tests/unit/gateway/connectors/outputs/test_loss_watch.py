@@ -192,7 +192,7 @@ def test_failing_queries_do_not_stop_the_writes(output):
 def test_samples_and_resends_are_bounded_and_keep_their_reach():
     known = expected.Expected()
     for number in range(1, 1000):
-        known.add_sample(expected.Sample(str(number), Mark(number, number, 5000 * number)))
+        known.add_sample(expected.ExpectedRow(str(number), Mark(number, number, 5000 * number)))
         known.add_resend(Mark(number + number // 100 * 1000, number, number))
     assert (len(known.samples), len(known.resends)) == (expected.SAMPLES_MAX, expected.RESENDS_MAX)
     assert [known.samples[at].point for at in (0, -2, -1)] == ["1", "998", "999"]

@@ -7,14 +7,14 @@ import pytest
 
 from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
-from gateway.manage.editing.desired import Plan, exported
+from gateway.manage.editing.desired import SettingsPlan, exported
 from gateway.manage.editing.difference_lines import difference_lines
 from gateway.manage.operations import acl, desired_state, users
 from tests.unit.gateway.manage.prepared import REMOTE, prepared, uplink_table
 
 
 def plan(gateway, prune=False, **access):
-    return Plan(gateway, {"access": access}, "file", prune)
+    return SettingsPlan(gateway, {"access": access}, "file", prune)
 
 
 def test_rules_change_only_if_the_file_has_others_or_prunes(tmp_path):
@@ -91,7 +91,7 @@ def test_pruning_spares_management_and_secret_files(tmp_path):
 def test_mask_without_a_stored_secret_is_refused(tmp_path):
     wanted = tomllib.loads(uplink_table('user = "u"\npassword = "***"'))
     with pytest.raises(RefusedError, match=r"uplink\.hq\.password"):
-        Plan(prepared(tmp_path), wanted, "file", False).check()
+        SettingsPlan(prepared(tmp_path), wanted, "file", False).check()
 
 
 @pytest.mark.parametrize("key", ["ca", "password_file"])

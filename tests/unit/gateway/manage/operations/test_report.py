@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from gateway.broker.report.query import Declared, Stored
+from gateway.broker.report.query import Declared, StoredReport
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.delivery.stored_report import query_of
 from gateway.manage.operations import report
@@ -19,7 +19,7 @@ NOW = 1_790_000_000_000
     [("7d", 604_800_000, True, False), ("2h", 7_200_000, False, False), (str(NOW - 90_000), 90_000, False, True)],
 )
 def test_period_counts_from_the_time_of_the_records(tmp_path, since, age, clip, fixed):
-    query = query_of(prepared(tmp_path), Stored({}, NOW, []), since, "1m", strict=True)
+    query = query_of(prepared(tmp_path), StoredReport({}, NOW, []), since, "1m", strict=True)
     assert (query.first, query.last, query.clip, query.fixed_start) == (NOW - age, NOW - 60_000, clip, fixed)
     assert query.strict and not query.hours
 
@@ -27,7 +27,7 @@ def test_period_counts_from_the_time_of_the_records(tmp_path, since, age, clip, 
 @pytest.mark.parametrize(("host", "topics"), [("", ["a", "spBv1.0/#"]), ('primary_host.id = "h"', ["a"])])
 def test_no_session_is_expected_for_the_topics_of_a_group_or_a_primary_host(tmp_path, host, topics):
     gateway = prepared(tmp_path, host + '\ncollector = [{name = "mes", topics = ["a", "$share/g/b", "spBv1.0/#"]}]')
-    assert query_of(gateway, Stored({}, NOW, [])).collectors == (Declared("mes", "mes", topics),)
+    assert query_of(gateway, StoredReport({}, NOW, [])).collectors == (Declared("mes", "mes", topics),)
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_no_session_is_expected_for_the_topics_of_a_group_or_a_primary_host(tmp_
 def test_a_declared_filter_is_selected_only_if_it_has_all_topics(tmp_path, monkeypatch, topics, selection):
     monkeypatch.setattr("gateway.manage.delivery.stored_report.topics_of", lambda *_: topics)
     gateway = prepared(tmp_path, 'source = [{name = "plug", topic = "tele/a/#", also = [{topic = "stat/a/#"}]}]')
-    query = query_of(gateway, Stored({}, NOW, []), source="client")
+    query = query_of(gateway, StoredReport({}, NOW, []), source="client")
     assert (query.source, query.topics) == selection
 
 
@@ -105,4 +105,4 @@ def test_table_has_every_kind_of_row_with_its_note():
 @pytest.mark.parametrize(("since", "until"), [("1h", "2h"), ("soon", "")])
 def test_reversed_or_unreadable_period_is_refused(tmp_path, since, until):
     with pytest.raises(UsageError):
-        query_of(prepared(tmp_path), Stored({}, NOW, []), since, until)
+        query_of(prepared(tmp_path), StoredReport({}, NOW, []), since, until)

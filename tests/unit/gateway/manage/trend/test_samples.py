@@ -5,7 +5,7 @@ from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.common.base.value_options import DEFAULTS
-from gateway.manage.trend.samples import Sample, TagReader
+from gateway.manage.trend.samples import TagReader, TrendSample
 from gateway.values.model import BAD, GOOD
 from tests.support.history_files import BIRTH, DATA_TOPIC, T0
 from tests.support.sparkplug import spb_bytes as spb
@@ -21,6 +21,6 @@ def test_tag_is_named_by_its_birth_and_ends_with_its_own_node():
         message.offset, message.ingested_utc = offset, T0 + offset
         samples += reader.samples_in(StoredMessage(message, T0 + offset, "synchronised", births, [], []))
     assert (samples, reader.unread) == (
-        [Sample(T0, 7, GOOD, "", "g/press"), Sample(T0 + 5, None, BAD, "", "g/press")],
+        [TrendSample(T0, 7, GOOD, "", "g/press"), TrendSample(T0 + 5, None, BAD, "", "g/press")],
         0,
     )

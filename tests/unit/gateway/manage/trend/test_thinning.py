@@ -1,6 +1,6 @@
 """What a chart keeps of its samples."""
 
-from gateway.manage.trend.samples import Sample
+from gateway.manage.trend.samples import TrendSample
 from gateway.manage.trend.thinning import Thinning
 
 
@@ -16,7 +16,7 @@ def test_column_keeps_its_good_extremes_a_bad_value_and_the_latest_one_in_any_or
         (5, "on", 192),
         (6, -3, 192),
     ]:
-        thinning.add(Sample(time, value, quality, "", "a"))
+        thinning.add(TrendSample(time, value, quality, "", "a"))
     assert [(point.time, point.value, point.is_good) for point in thinning.points()] == [
         (2, -9, True),
         (3, 99, False),
@@ -30,5 +30,5 @@ def test_column_keeps_its_good_extremes_a_bad_value_and_the_latest_one_in_any_or
 def test_first_missing_value_of_a_column_breaks_the_line():
     thinning = Thinning(0, 120_000)
     for time, value in enumerate([None, None, 7]):
-        thinning.add(Sample(time, value, 192, "", "a"))
+        thinning.add(TrendSample(time, value, 192, "", "a"))
     assert [(point.time, point.value, point.is_good) for point in thinning.points()] == [(0, None, False), (2, 7, True)]

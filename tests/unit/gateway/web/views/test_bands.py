@@ -1,7 +1,7 @@
 """The bands of machines, on Sources and in the report."""
 
 from gateway.web.views import bands, timeline
-from gateway.web.views.bands import DAY_MS, Period, Span
+from gateway.web.views.bands import DAY_MS, BandSpan, Period
 from tests.unit.gateway.web.views.plants import NOW, groups, source
 
 DAY = Period(NOW - DAY_MS, NOW)
@@ -22,9 +22,9 @@ def test_a_machine_has_its_own_interruptions_and_those_of_the_gateway():
 
 
 def test_a_second_is_visible_and_any_number_of_interruptions_gives_few_pieces():
-    assert len(bands.band([Span("past", NOW - 5000, NOW - 4000)], DAY).pieces) == 1
-    assert bands.band([Span("past", 0, DAY.since - 1)], DAY).pieces == []
-    flapping = [Span("past", at, at + 1) for at in range(DAY.since, NOW, HOUR // 3)]
+    assert len(bands.band([BandSpan("past", NOW - 5000, NOW - 4000)], DAY).pieces) == 1
+    assert bands.band([BandSpan("past", 0, DAY.since - 1)], DAY).pieces == []
+    flapping = [BandSpan("past", at, at + 1) for at in range(DAY.since, NOW, HOUR // 3)]
     assert 0 < len(bands.band(flapping, DAY).pieces) <= bands.PIECES_MAX
 
 

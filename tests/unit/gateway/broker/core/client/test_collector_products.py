@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.features.dead_letter_port import DeadLetterPort
-from gateway.broker.services.resend.job import Job
+from gateway.broker.services.resend.job import ResendJob
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import LINE_VALUES, NO_STAMP, PAYLOAD, Stamp, with_values
 from gateway.common.base.value_options import DEFAULTS
@@ -260,7 +260,7 @@ async def resend_all(b):
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=lambda: b.advance(10))
     (session,) = core_of(b).collectors
     context = SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None)
-    await Job(context, 1, [session.client_id], 0, T0 + 10**8, 1).run()
+    await ResendJob(context, 1, [session.client_id], 0, T0 + 10**8, 1).run()
 
 
 @pytest.mark.parametrize(("memory_points", "lost"), [(20 * 5000, 100), (10, 10)])

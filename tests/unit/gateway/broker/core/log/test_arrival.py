@@ -10,7 +10,7 @@ from gateway.broker.core.log.checksums import intact_records, record_checksums
 from gateway.broker.core.model import message
 from gateway.broker.core.model.arrival_clock import Correction
 from gateway.broker.core.model.message import PROVISIONAL, Message
-from gateway.broker.core.model.record_format import Reader, pack_message, read_message
+from gateway.broker.core.model.record_format import RecordReader, pack_message, read_message
 from gateway.broker.core.model.unset_clock import UnsetClock
 from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.dead_letter_port import DeadLetterPort
@@ -333,7 +333,7 @@ def test_every_time_survives_serialization_and_has_a_checksum(clock, arrived, pr
     m = Message(b"t", b"21.5", 1, False, props, 77)
     m.arrived_utc, m.clock_state, m.ingested_utc = arrived, clock, received
     packed = pack_message(m)
-    back = read_message(Reader(packed))
+    back = read_message(RecordReader(packed))
     assert (back.arrived_utc, back.clock_state, back.props, back.payload, back.expires_at) == (
         arrived,
         clock,

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.broker.core.log.retained_saves import COMMIT_BYTES, retain_unsaved, save_due
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.record_format import Reader, read_message
+from gateway.broker.core.model.record_format import RecordReader, read_message
 from tests.support.core.memory import MemoryBroker, entries
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -91,7 +91,9 @@ def test_steady_updates_do_not_postpone_the_save():
     for ms in (0, 9000):
         retain_unsaved(core, "t", dated_message(START_UTC + ms, expires_at=77), START + ms)
     save_due(core, START + 10_000)
-    assert_fields(read_message(Reader(core.open_commit.retained["t"])), arrived_utc=START_UTC + 9000, expires_at=77)
+    assert_fields(
+        read_message(RecordReader(core.open_commit.retained["t"])), arrived_utc=START_UTC + 9000, expires_at=77
+    )
     assert core.retained.unsaved == {}
 
 

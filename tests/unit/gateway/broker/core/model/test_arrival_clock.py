@@ -1,6 +1,6 @@
 """The ranges to which corrections of the clock apply, and the clock's stored state."""
 
-from gateway.broker.core.model.arrival_clock import META_KEY, ArrivalClock, Correction, Step
+from gateway.broker.core.model.arrival_clock import META_KEY, ArrivalClock, ClockStep, Correction
 from gateway.broker.core.model.message import PROVISIONAL, SYNCHRONISED, UNSYNCHRONISED, Segment
 from tests.unit.gateway.broker.core.known_state import assert_fields, dated_message, with_fields
 
@@ -36,5 +36,5 @@ def test_segment_that_spans_a_boot_is_dated_by_both_clocks():
 
 
 def test_step_corrects_only_the_times_that_the_clock_has_given():
-    assert [Step(10, 20, 100).corrected(ms) for ms in (9, 10, 20, 21)] == [9, 110, 120, 21]
-    assert Step(0, 20, 100).corrected(0) == 0
+    assert [ClockStep(10, 20, 100).corrected(ms) for ms in (9, 10, 20, 21)] == [9, 110, 120, 21]
+    assert ClockStep(0, 20, 100).corrected(0) == 0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.core.model.arrival_clock import Step
+from gateway.broker.core.model.arrival_clock import ClockStep
 from gateway.broker.core.model.history_coverage import HOLES_MAX, Coverage
 
 
@@ -41,5 +41,5 @@ def test_holes_beyond_the_limit_stay_covered(order):
 def test_hole_also_stays_where_it_was_after_a_large_step():
     coverage = Coverage()
     coverage.add_hole(10, 20, "write")
-    coverage.follow(Step(0, 99, 900_000))
+    coverage.follow(ClockStep(0, 99, 900_000))
     assert lacking(coverage) == [(10, 20, "write"), (900_010, 900_020, "write")]

@@ -7,7 +7,7 @@ import pytest
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.record_format import (
     Corrupt,
-    Reader,
+    RecordReader,
     SessionState,
     TargetSet,
     delayed_publisher,
@@ -60,23 +60,23 @@ def delayed() -> bytes:
 
 @pytest.mark.parametrize("n", [0, 127, 128, 16_383, 16_384, 1 << 35, (1 << 56) - 1])
 def test_numbers_of_any_size_survive_a_round_trip(n: int) -> None:
-    assert Reader(number(n)).number() == n
+    assert RecordReader(number(n)).number() == n
 
 
 def test_unterminated_number_is_corrupt() -> None:
     with pytest.raises(Corrupt):
-        Reader(b"\xff" * 12).number()
+        RecordReader(b"\xff" * 12).number()
 
 
 def test_fixed_width_numbers_are_read_correctly() -> None:
-    r = Reader(u64(1 << 50) + b"\x01\x02")
+    r = RecordReader(u64(1 << 50) + b"\x01\x02")
     assert r.u64() == 1 << 50
     assert r.u16() == 258
     assert not r.more()
 
 
 def test_message_survives_a_round_trip() -> None:
-    m = read_message(Reader(message()))
+    m = read_message(RecordReader(message()))
     assert (m.topic, m.payload, m.qos, m.retain, m.props, m.expires_at) == (
         b"a/b",
         b"payload",
@@ -88,7 +88,7 @@ def test_message_survives_a_round_trip() -> None:
 
 
 def test_a_message_that_never_expires_has_no_deadline() -> None:
-    assert read_message(Reader(pack_message(Message(b"t", b"", 0, False)))).expires_at == 0
+    assert read_message(RecordReader(pack_message(Message(b"t", b"", 0, False)))).expires_at == 0
 
 
 def test_session_state_survives_a_round_trip() -> None:
@@ -128,7 +128,7 @@ def test_delayed_message_survives_a_round_trip() -> None:
 @pytest.mark.parametrize(
     ("data", "unpack"),
     [
-        (message(), lambda data: read_message(Reader(data))),
+        (message(), lambda data: read_message(RecordReader(data))),
         (state(), unpack_state),
         (targets(), unpack_segment_targets),
         (will(), unpack_will),

@@ -7,7 +7,7 @@ import pytest
 from gateway.broker.core.model.sparkplug_nodes import EARLY
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.services.resend.job import Job
+from gateway.broker.services.resend.job import ResendJob
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS, WANTS_DEFINITIONS
 from gateway.common.base.stamp import REQUEST
@@ -100,7 +100,7 @@ async def test_each_resend_gives_the_points_of_the_first_delivery():
     turn.touch = lambda: (tiers.wait(10), settle(link))
     for number in (1, 2):
         tiers.wait(5000)
-        await Job(
+        await ResendJob(
             SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
             number,
             ["$uplink/up"],

@@ -12,7 +12,7 @@ from gateway.broker.core.sparkplug import births
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded.decoder import Shape
-from gateway.broker.services.resend.job import Job
+from gateway.broker.services.resend.job import ResendJob
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, Stamp, with_values
@@ -97,7 +97,7 @@ class NamedValuesRig:
 
     async def resend(self, since=0):
         turn = SimpleNamespace(router=self.b.router, now=lambda: self.b.now, touch=lambda: self.b.advance(10))
-        job = Job(
+        job = ResendJob(
             SimpleNamespace(turn=turn, history=None, recorder=None, revisions=None, note_resent=lambda *_: None),
             1,
             ["historian"],

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.broker.features.uplink import isolation
 from gateway.broker.features.uplink.port import UplinkPort
-from gateway.broker.features.uplink.progress import Progress
+from gateway.broker.features.uplink.progress import UplinkProgress
 from gateway.common.base.uplink_config import HEARTBEAT, OUT, STATUS, UNWELCOME, Rule, TopicLimits
 from gateway.mqtt.packets import Publish
 from tests.support.core.core_rig import connect, fill, session_of
@@ -319,7 +319,7 @@ def test_one_refusal_in_a_hundred_causes_no_pause(code: int, qos: int, burst: in
 
 @pytest.mark.parametrize(("size", "most"), [(1, 1000), (131_072, 32), (300_000, 16)])
 def test_suspects_are_limited_by_count_and_size_and_give_their_room_back(size, most):
-    progress = Progress()
+    progress = UplinkProgress()
     for offset in range(most):
         assert not isolation.is_full(progress)
         delivery = suspect_of(offset, size=size).delivery

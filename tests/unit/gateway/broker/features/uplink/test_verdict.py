@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.broker.features.uplink.peer import Remote
-from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress
+from gateway.broker.features.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, UplinkProgress
 from gateway.broker.features.uplink.verdict import (
     is_backpressure,
     is_poison,
@@ -18,7 +18,7 @@ from tests.unit.gateway.broker.features.uplink.connected_uplink import suspect_o
 
 def among(count, suspect, **fields):
     others = {offset: suspect_of(offset, b"new") for offset in range(2, count + 1)}
-    return changed(Progress(), suspects={1: suspect, **others}, **fields)
+    return changed(UplinkProgress(), suspects={1: suspect, **others}, **fields)
 
 
 @pytest.mark.parametrize(

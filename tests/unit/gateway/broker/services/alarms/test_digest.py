@@ -1,11 +1,15 @@
 """The text of a message to a person."""
 
-from gateway.broker.services.alarms.digest import Digest, Entry
+from gateway.broker.services.alarms.digest import Digest, DigestEntry
 
 
 def test_the_subject_names_an_alarm_and_the_text_keeps_the_order_of_time():
-    entries = [Entry(1000, "recovered", "a", ""), Entry(2000, "recovered", "b", ""), Entry(3000, "alarm", "c", "look")]
-    digest = Digest("line-4", entries, 4, 9, [Entry(0, "alarm", "d", "wait")])
+    entries = [
+        DigestEntry(1000, "recovered", "a", ""),
+        DigestEntry(2000, "recovered", "b", ""),
+        DigestEntry(3000, "alarm", "c", "look"),
+    ]
+    digest = Digest("line-4", entries, 4, 9, [DigestEntry(0, "alarm", "d", "wait")])
     assert digest.subject() == "line-4: alarm: c (and 6 more)"
     assert digest.paragraphs(2) == [
         "1970-01-01 00:00:01 UTC, recovered: a",

@@ -9,12 +9,19 @@ from unittest.mock import Mock, create_autospec
 import pytest
 
 from gateway.broker.services.alarms import mail
-from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX, Digest, Entry, one_line, slack_body, teams_body
+from gateway.broker.services.alarms.digest import (
+    STILL_ACTIVE_MAX,
+    Digest,
+    DigestEntry,
+    one_line,
+    slack_body,
+    teams_body,
+)
 from gateway.common.settings.table import Settings
 from tests.support.peers.mail_server import PASSWORD, UNKNOWN, USER, MailServer
 
 NAME = "Öfen\r\nBcc: x@y.example =?utf-8?q?=0ACc:_z?= <!channel> ``` [a](http://b)"
-DIGEST = Digest("line-4", [Entry(0, "alarm", one_line(NAME), "look")] * 200, 7, 3)
+DIGEST = Digest("line-4", [DigestEntry(0, "alarm", one_line(NAME), "look")] * 200, 7, 3)
 
 
 def send(server, **changes):
@@ -67,12 +74,14 @@ def test_chat_messages_are_short_and_have_no_markup():
     assert text.count("```") == 2 and "<" not in text and "199 more changes" in text
     card = json.loads(teams_body(DIGEST))["attachments"][0]["content"]
     assert {run["type"] for block in card["body"] for run in block["inlines"]} == {"TextRun"}
-    longest = [Entry(0, "alarm", "ö" * 600, "x" * 600)]
+    longest = [DigestEntry(0, "alarm", "ö" * 600, "x" * 600)]
     assert len(teams_body(DIGEST._replace(entries=longest * 200, newest=longest * STILL_ACTIVE_MAX))) < 28_000
 
 
 def test_recoveries_do_not_crowd_an_alarm_out_of_a_chat_message():
-    entries = [Entry(0, "recovered", "it is back", "")] * 20 + [Entry(1, "alarm", "the store is full", "make room")]
+    entries = [DigestEntry(0, "recovered", "it is back", "")] * 20 + [
+        DigestEntry(1, "alarm", "the store is full", "make room")
+    ]
     assert b"Next step: make room" in slack_body(DIGEST._replace(entries=entries))
 
 

@@ -11,7 +11,13 @@ import pytest
 from gateway.broker.core.client.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
 from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.services.engine import application, driver
-from gateway.broker.services.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Entry, Record
+from gateway.broker.services.engine.base.protocol import (
+    CursorTaken,
+    EngineDown,
+    EngineEntry,
+    EngineRecord,
+    EngineRefused,
+)
 from gateway.common.util.log import Log
 from tests.conformance.client import Client
 from tests.support.core.core_rig import connect, session_of
@@ -32,7 +38,9 @@ async def gateway(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EngineGatewa
 
 def put(gateway: EngineGateway, count: int, topic: str = "plant/a", expires_ms: int = 0) -> None:
     first = len(gateway.engine.log)
-    gateway.engine.log += [Record(topic, b"%d" % n, 1, False, b"", expires_ms) for n in range(first, first + count)]
+    gateway.engine.log += [
+        EngineRecord(topic, b"%d" % n, 1, False, b"", expires_ms) for n in range(first, first + count)
+    ]
     gateway.engine.came.set()
 
 
@@ -207,7 +215,7 @@ async def test_subscribing_while_another_consumer_opens_loses_no_message(
         await go.wait()
         return await opened(*given)
 
-    async def noted(number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
+    async def noted(number: int, records: Sequence[EngineRecord], kept: Callable[[int], None]) -> None:
         calls.append(("append",))
         kept(len(records))
 
@@ -271,7 +279,7 @@ async def mocked():
 async def test_backlog_is_read_at_the_drain_rate_with_monotonic_deadlines(mocked, monkeypatch, at_end):
     monkeypatch.setattr(application, "read_clocks", lambda: SimpleNamespace(wall_ms=90_000))
     mocked.port.drain_rate.return_value, mocked.cursor.at_end.return_value = 100, at_end
-    mocked.batches.put_nowait([Entry(4, Record("x", b"v", 0, True, b"p", 95_000))])
+    mocked.batches.put_nowait([EngineEntry(4, EngineRecord("x", b"v", 0, True, b"p", 95_000))])
     await mocked.client.settle()
     await asyncio.sleep(0)
     mocked.cursor.read.assert_called_once_with(2, application.READ_S)

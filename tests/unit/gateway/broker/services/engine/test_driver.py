@@ -10,7 +10,7 @@ import pytest
 from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.services.engine import driver
-from gateway.broker.services.engine.base.protocol import EngineDown, Record, Rejected
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineRecord, Rejected
 from gateway.common.base.destinations import ENGINE_ID
 from tests.support.core.engine_rig import application
 from tests.support.core.memory_engine import MemoryCursor
@@ -112,7 +112,7 @@ async def test_qos_0_message_is_appended_to_the_engine(gateway: EngineGateway) -
     await gateway.until(lambda: gateway.state == "up")
     publisher(gateway).publish("plant/a", b"0", qos=0)
     await gateway.until(lambda: gateway.engine.log)
-    assert gateway.engine.log == [Record("plant/a", b"0", 0, False, b"", 0)]
+    assert gateway.engine.log == [EngineRecord("plant/a", b"0", 0, False, b"", 0)]
 
 
 def drops(gateway: EngineGateway) -> dict[str, int]:
@@ -164,7 +164,7 @@ async def test_rejected_qos_0_is_not_counted_again_at_shutdown(gateway: EngineGa
 async def test_a_qos_0_witness_is_counted_once_unless_it_is_stored(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch, stored: int, dropped: dict[str, int]
 ) -> None:
-    async def append_ahead(number: int, record: Record, kept: Callable[[int], None]) -> None:
+    async def append_ahead(number: int, record: EngineRecord, kept: Callable[[int], None]) -> None:
         kept(stored)
         raise EngineDown("lost")
 
@@ -204,7 +204,7 @@ async def test_append_waits_until_the_consumers_of_all_subscribers_are_open(
             await go.wait()
         return await open_(client_id, filters, earliest, fresh)
 
-    async def telling(number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
+    async def telling(number: int, records: Sequence[EngineRecord], kept: Callable[[int], None]) -> None:
         engine.calls.append(("append",))
         await append(number, records, kept)
 
@@ -286,7 +286,7 @@ async def test_record_has_its_expiry_in_utc_and_at_most_qos_1(gateway, monkeypat
     await spin(gateway)
     publisher(gateway).publish("plant/a", b"1", qos=2, props=[(mqtt.MESSAGE_EXPIRY, 60)])
     await spin(gateway)
-    assert gateway.engine.log == [Record("plant/a", b"1", 1, False, b"", 10**12 + 60_000)]
+    assert gateway.engine.log == [EngineRecord("plant/a", b"1", 1, False, b"", 10**12 + 60_000)]
 
 
 async def test_each_outage_raises_one_alarm_after_five_seconds_and_records_keep_their_numbers(gateway, monkeypatch):

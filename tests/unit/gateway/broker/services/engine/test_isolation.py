@@ -7,7 +7,7 @@ import pytest
 
 from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.services.engine import application, driver
-from gateway.broker.services.engine.base.protocol import EngineDown, Entry, Record, Rejected, Unconfirmed
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineEntry, EngineRecord, Rejected, Unconfirmed
 from gateway.common.base.destinations import ENGINE_ID
 from tests.support.core import engine_rig
 from tests.support.core.timed_client import TimedClient
@@ -70,9 +70,9 @@ async def test_only_poison_messages_are_dead_lettered_and_the_rest_keep_their_or
 async def test_backlog_is_kept_if_the_engine_rejects_every_message(
     gateway: EngineGateway, fault: Exception, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    attempts: list[Record] = []
+    attempts: list[EngineRecord] = []
 
-    def reject(record: Record) -> Exception:
+    def reject(record: EngineRecord) -> Exception:
         attempts.append(record)
         assert len(attempts) < 4 or gateway.state != "up"
         return fault
@@ -131,7 +131,7 @@ async def test_consumer_that_cannot_read_is_reported_as_an_engine_error(
     await until(gateway, lambda: gateway.engine.cursors)
     cursor = gateway.engine.cursors["app-1"]
 
-    def nothing(most: int) -> list[Entry]:
+    def nothing(most: int) -> list[EngineEntry]:
         if error is not None:
             raise error
         return []

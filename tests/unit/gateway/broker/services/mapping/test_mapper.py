@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.broker.services.mapping.mapper import Mapper
-from gateway.broker.services.mapping.nodes import Metric, Node, Source
+from gateway.broker.services.mapping.nodes import MappedNode, Metric, Source
 from gateway.broker.services.mapping.steps import finish
 from gateway.common.settings.groups.mapping import Mappings, mapping_of
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
@@ -444,7 +444,7 @@ def test_settings_survive_their_text_form():
 
 
 def test_birth_that_a_replay_sends_as_data_keeps_its_datatypes():
-    source = Source(Node(NodeId("g", "n"), "m", 0), "a", "line/a/data", mapping_of(ROW))
+    source = Source(MappedNode(NodeId("g", "n"), "m", 0), "a", "line/a/data", mapping_of(ROW))
     source.metrics["x"] = Metric(DataType.Int64, -1, T, "m")
     message = Pb.FromString(finish(source.node.birth(source, T))[1])
     nulls = as_offline(Birth(message, 1, False), T)

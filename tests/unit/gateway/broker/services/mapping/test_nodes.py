@@ -2,7 +2,7 @@
 
 import json
 
-from gateway.broker.services.mapping.nodes import Metric, Node, Source
+from gateway.broker.services.mapping.nodes import MappedNode, Metric, Source
 from gateway.broker.services.mapping.steps import finish
 from gateway.values.model import BAD
 from sparkplug.datatypes import DataType
@@ -11,7 +11,7 @@ from sparkplug.topic import NodeId
 
 
 def device():
-    return Source(Node(NodeId("g", "n"), "m", 255), "d", "t", None)
+    return Source(MappedNode(NodeId("g", "n"), "m", 255), "d", "t", None)
 
 
 def test_every_stored_field_of_a_source_is_restored():

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import NODES_MAX
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.report.records import Step
+from gateway.broker.report.records import RecordedStep
 from gateway.broker.services.nodes import bridge as module
 from gateway.broker.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, Bridge
 from gateway.broker.services.nodes.facts import NodeFacts
@@ -251,7 +251,7 @@ def test_a_node_that_was_connected_is_interrupted_from_the_restart_by_the_correc
     plant.broker.crash()
     bridge = Bridge(plant.broker.router.port(BridgePort), plant.broker.store.bridge.items(), 9000, recorder)
     recorder.node_away.assert_called_once_with("g/e", 8000)
-    recorder.on_step(Step(500, 0, 9000, 0, 0))
+    recorder.on_step(RecordedStep(500, 0, 9000, 0, 0))
     assert next(bridge.nodes())["loss_open"] == {"from_ms": 8500, "why": "restart"}
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.outputs.reach import Reach
-from gateway.broker.services.outputs.record import Loss, Record, unpack_record
+from gateway.broker.services.outputs.record import Loss, OutputRecord, unpack_record
 from gateway.broker.services.outputs.repair import NOTICE_MS, RETRY_MS, Repair
 
 
@@ -23,7 +23,7 @@ def context():
 
 
 def repair_of(context, loss=None):
-    return Repair(context, "db", Record("place", loss=loss), Reach("", "", []), Mock())
+    return Repair(context, "db", OutputRecord("place", loss=loss), Reach("", "", []), Mock())
 
 
 def job_with(**result):

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.services.uplink.former_addresses import KEPT_MAX, FormerSessions, Target
+from gateway.broker.services.uplink.former_addresses import KEPT_MAX, DialTarget, FormerSessions
 from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.common.base.uplink_config import Login
 from gateway.common.settings.groups.uplink import parsed
@@ -25,7 +25,7 @@ ROW = parsed(
 def subscribe(former, client_id, remote=ROW.addresses[0]):
     login = Login("u", "127.0.0.1:1", client_id)
     former.ask(login.remote, client_id, {"r/a"})
-    former.note(Target(ROW, remote, client_id), login)
+    former.note(DialTarget(ROW, remote, client_id), login)
     return login
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.store.db.pending import Pending
+from gateway.broker.store.db.pending import PendingCommits
 from gateway.common.base.store_batch import Batch, Snapshot
 from tests.support.core.memory import DictStore
 from tests.unit.gateway.broker.store.segments import plain_row, segment
@@ -53,7 +53,7 @@ def state_of(snapshot):
 @pytest.mark.parametrize("first", CHANGES)
 def test_each_change_takes_effect_alone_and_before_any_other(first):
     for second in [{}, *CHANGES.values()]:
-        store, pending = DictStore(), Pending()
+        store, pending = DictStore(), PendingCommits()
         store.apply(batch_of(1, STORED))
         snapshot = store.snapshot()
         for number, fields in enumerate([CHANGES[first], second], 2):
@@ -67,14 +67,14 @@ def test_each_change_takes_effect_alone_and_before_any_other(first):
     ("table", "key"), [("retained", "a"), ("wills", "press"), ("bridge", "node"), ("delayed", 1), ("cursors", 1)]
 )
 def test_a_replaced_value_counts_once_against_the_disk(table, key):
-    pending = Pending()
+    pending = PendingCommits()
     for number in range(10):
         pending.add(batch_of(number, {table: {key: bytes(1000)}}), [])
     assert 1000 <= pending.bytes < 1100
 
 
 def test_row_that_never_reaches_sqlite_takes_and_frees_nothing():
-    pending, row = Pending(), plain_row(7, 7, b"", segment(7, [b"x"]).records)
+    pending, row = PendingCommits(), plain_row(7, 7, b"", segment(7, [b"x"]).records)
     pending.add(batch_of(1, {"spans": [(1, 5)]}), [row])
     deleting = batch_of(2, {"dead_segments": [6, 7]})
     deleting.freed = row.stored_bytes() + 500
@@ -83,7 +83,7 @@ def test_row_that_never_reaches_sqlite_takes_and_frees_nothing():
 
 
 def test_span_stays_until_both_of_its_ends_are_deleted():
-    pending, snapshot = Pending(), Snapshot()
+    pending, snapshot = PendingCommits(), Snapshot()
     snapshot.segments, snapshot.stored = [(id, id, b"") for id in (1, 3, 5)], [10, 30, 50]
     snapshot.spans = {1: (2, 0), 3: (4, 0), 5: (6, 0)}
     pending.add(batch_of(1, {"dead_segments": [1, 2, 3, 6]}), [])

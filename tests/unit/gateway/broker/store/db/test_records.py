@@ -6,7 +6,7 @@ import pytest
 
 from gateway.broker.store.db import records
 from gateway.broker.store.db.damage.read_errors import ReadError
-from gateway.broker.store.db.records import Stored, read_records
+from gateway.broker.store.db.records import StoredSegment, read_records
 
 
 def test_row_that_reads_differently_each_time_is_kept(monkeypatch):
@@ -14,9 +14,15 @@ def test_row_that_reads_differently_each_time_is_kept(monkeypatch):
         records,
         "_read",
         create_autospec(
-            records._read, side_effect=[Stored(b"", b"a"), Stored(b"", b"b"), Stored(b"", b"a"), Stored(b"good")]
+            records._read,
+            side_effect=[
+                StoredSegment(b"", b"a"),
+                StoredSegment(b"", b"b"),
+                StoredSegment(b"", b"a"),
+                StoredSegment(b"good"),
+            ],
         ),
     )
     with pytest.raises(ReadError):
         read_records(Mock(), 1)
-    assert read_records(Mock(), 1) == Stored(b"good")
+    assert read_records(Mock(), 1) == StoredSegment(b"good")

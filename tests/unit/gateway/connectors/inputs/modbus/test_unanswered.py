@@ -2,12 +2,12 @@
 
 import pytest
 
-from gateway.common.settings.plc.modbus_tags import COIL, HOLDING, INPUT, Span
+from gateway.common.settings.plc.modbus_tags import COIL, HOLDING, INPUT, RegisterSpan
 from gateway.connectors.inputs.modbus.unanswered import FUNCTIONS, Unanswered, markers_for, shape_of
 
 
 def span(length, table=HOLDING):
-    return Span(unit_id=1, table=table, start=0, length=length)
+    return RegisterSpan(unit_id=1, table=table, start=0, length=length)
 
 
 @pytest.mark.parametrize("table", FUNCTIONS)

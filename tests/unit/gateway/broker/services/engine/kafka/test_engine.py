@@ -8,19 +8,19 @@ import pytest
 from gateway.broker.services.engine.base.protocol import (
     EngineDown,
     EngineError,
+    EngineRecord,
     EngineRefused,
-    Record,
     Rejected,
     Unconfirmed,
 )
 from gateway.broker.services.engine.kafka import consumer, topics
 from gateway.broker.services.engine.kafka.engine import CHUNK_BYTES, RETRY_S, KafkaEngine
 from gateway.broker.services.engine.kafka.options import KafkaOptions
-from gateway.broker.services.engine.kafka.producer import Pending, Writer
+from gateway.broker.services.engine.kafka.producer import PendingBatch, Writer
 
 
 def record(topic="both"):
-    return Record(topic, b"", 1, False, b"", 0)
+    return EngineRecord(topic, b"", 1, False, b"", 0)
 
 
 class Rig:
@@ -151,7 +151,10 @@ async def test_rejected_record_is_not_blamed_on_its_topic(rig):
 async def test_record_that_waited_behind_another_batch_gets_its_own_attempt(rig, monkeypatch):
     monkeypatch.setattr(Writer, "restart", AsyncMock(side_effect=lambda abandon: abandon and rig.errors.clear()))
     for records, result in [(1, Unconfirmed), (2, (1,))]:
-        rig.errors, rig.places["a"].lane.pending = {"a": Unconfirmed("")}, Pending(asyncio.Future(), 1, records, False)
+        rig.errors, rig.places["a"].lane.pending = (
+            {"a": Unconfirmed("")},
+            PendingBatch(asyncio.Future(), 1, records, False),
+        )
         assert await rig.append(1) == result
 
 

@@ -15,7 +15,7 @@ from aiokafka.errors import (
 )
 
 from gateway.broker.services.engine.base.credentials import Login
-from gateway.broker.services.engine.base.protocol import EngineDown, EngineRefused, Record, Rejected, Unconfirmed
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineRecord, EngineRefused, Rejected, Unconfirmed
 from gateway.broker.services.engine.kafka import producer
 from gateway.broker.services.engine.kafka.options import KafkaOptions
 from gateway.broker.services.engine.kafka.producer import Writer, fault
@@ -51,7 +51,7 @@ class Rig:
 
     async def put(self, *numbers, ahead=False):
         return await self.writer.put(
-            self.lane, [(n, Record("a", bytes([n]), 1, False, b"", 0)) for n in numbers], ahead
+            self.lane, [(n, EngineRecord("a", bytes([n]), 1, False, b"", 0)) for n in numbers], ahead
         )
 
     async def time_out(self, *numbers):

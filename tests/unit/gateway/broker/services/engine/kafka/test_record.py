@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.broker.services.engine.base.protocol import Record
+from gateway.broker.services.engine.base.protocol import EngineRecord
 from gateway.broker.services.engine.kafka.record import HEADER, pack, unpack
 
 TOPICS = st.text(st.characters(exclude_characters="+#\0", exclude_categories=["Cs"]), min_size=1)
@@ -12,16 +12,22 @@ TOPICS = st.text(st.characters(exclude_characters="+#\0", exclude_categories=["C
 
 @given(
     st.builds(
-        Record, TOPICS, st.binary(), st.integers(0, 2), st.booleans(), st.binary(), st.just(0) | st.integers(1, 2**63)
+        EngineRecord,
+        TOPICS,
+        st.binary(),
+        st.integers(0, 2),
+        st.booleans(),
+        st.binary(),
+        st.just(0) | st.integers(1, 2**63),
     )
 )
-def test_record_survives_packing_and_unpacking(record: Record) -> None:
+def test_record_survives_packing_and_unpacking(record: EngineRecord) -> None:
     key, value, headers = pack(record)
     assert unpack(key, value, headers) == record
 
 
 def test_kafka_key_and_value_are_the_unchanged_mqtt_topic_and_payload() -> None:
-    key, value, headers = pack(Record("line/ü", b"\x00payload", 1, False, b"", 0))
+    key, value, headers = pack(EngineRecord("line/ü", b"\x00payload", 1, False, b"", 0))
     assert (key, value) == ("line/ü".encode(), b"\x00payload")
     assert headers == [(HEADER, b"\x01")]
 

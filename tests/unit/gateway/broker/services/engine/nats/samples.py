@@ -2,15 +2,15 @@
 
 import secrets
 
-from gateway.broker.services.engine.base.protocol import Record
+from gateway.broker.services.engine.base.protocol import EngineRecord
 from gateway.broker.services.engine.nats.engine import NatsOptions
 from tests.support.peers.engines import NatsServer
 
 WAIT_S = 60
 
 
-def record(n: int, topic: str = "plant/a") -> Record:
-    return Record(topic, b"%d" % n, 1, False, b"", 0)
+def record(n: int, topic: str = "plant/a") -> EngineRecord:
+    return EngineRecord(topic, b"%d" % n, 1, False, b"", 0)
 
 
 def options(server: NatsServer, **more: object) -> NatsOptions:

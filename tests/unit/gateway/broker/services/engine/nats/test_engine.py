@@ -12,7 +12,7 @@ import nats.errors
 import pytest
 
 from gateway.broker.services.engine.base.credentials import Files
-from gateway.broker.services.engine.base.protocol import EngineDown, EngineRefused, Record, Rejected, Unconfirmed
+from gateway.broker.services.engine.base.protocol import EngineDown, EngineRecord, EngineRefused, Rejected, Unconfirmed
 from gateway.broker.services.engine.nats.engine import BEHIND, ID, NatsEngine, describe, described
 from tests.support.peers.engines import NatsServer, nats_binary, nats_version
 from tests.support.peers.nats_keys import ACCOUNT, OPERATOR, Key, credentials, server_lines
@@ -39,9 +39,9 @@ async def connected(server: NatsServer, **more: object) -> AsyncIterator[NatsEng
         await engine.close()
 
 
-async def read_all(engine: NatsEngine, count: int, filters: list[str], application: str = "a") -> list[Record]:
+async def read_all(engine: NatsEngine, count: int, filters: list[str], application: str = "a") -> list[EngineRecord]:
     cursor = await engine.open(application, filters, True, False)
-    found: list[Record] = []
+    found: list[EngineRecord] = []
     async with asyncio.timeout(WAIT_S):
         while len(found) < count:
             found += [entry.record for entry in await cursor.read(1000, 1)]
@@ -53,8 +53,8 @@ async def test_appended_records_are_stored_in_order_unchanged(server: NatsServer
     long = "x/" + "é" * 2000
     records = [
         record(1),
-        Record("$a/./ x", b"", 0, True, b"\x26\x00\x01a\x00\x01b", 1_900_000_000_000),
-        Record(long, b"long", 1, False, b"", 0),
+        EngineRecord("$a/./ x", b"", 0, True, b"\x26\x00\x01a\x00\x01b", 1_900_000_000_000),
+        EngineRecord(long, b"long", 1, False, b"", 0),
         *(record(n, f"plant/{n % 7}") for n in range(1200)),
     ]
     with server:
@@ -91,7 +91,7 @@ async def test_full_stream_refuses_records_and_reports_how_many_were_stored(serv
         async with connected(server, max_bytes=20_000) as engine:
             kept: list[int] = []
             with pytest.raises(EngineDown, match="maximum bytes"):
-                await engine.append(1, [Record("a", b"x" * 1000, 1, False, b"", 0)] * 50, kept.append)
+                await engine.append(1, [EngineRecord("a", b"x" * 1000, 1, False, b"", 0)] * 50, kept.append)
             assert 0 < kept[-1] < 50
             assert (await engine.stats())["messages"] == kept[-1]
 
@@ -174,18 +174,18 @@ async def test_credentials_file_is_read_at_each_connection(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     "one",
     [
-        Record("t", b"p", 1, False, b"", 0),
-        Record("t", b"p", 0, True, b"\x01\x01", 0),
-        Record("t", b"", 1, True, b"", 7),
+        EngineRecord("t", b"p", 1, False, b"", 0),
+        EngineRecord("t", b"p", 0, True, b"\x01\x01", 0),
+        EngineRecord("t", b"", 1, True, b"", 7),
     ],
 )
-def test_record_metadata_survives_encoding_and_decoding(one: Record) -> None:
+def test_record_metadata_survives_encoding_and_decoding(one: EngineRecord) -> None:
     assert described("t", one.payload, describe(one)) == one
 
 
 def test_message_with_missing_or_invalid_metadata_is_read_with_defaults() -> None:
-    assert described("t", b"p", "q=x;e=soon;p=###;z") == Record("t", b"p", 0, False, b"", 0)
-    assert described("t", b"p", "") == Record("t", b"p", 1, False, b"", 0)
+    assert described("t", b"p", "q=x;e=soon;p=###;z") == EngineRecord("t", b"p", 0, False, b"", 0)
+    assert described("t", b"p", "") == EngineRecord("t", b"p", 1, False, b"", 0)
 
 
 async def test_offline_application_gets_new_records_after_the_stream_is_lost(server: NatsServer) -> None:
