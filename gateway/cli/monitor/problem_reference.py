@@ -18,40 +18,15 @@ own message gives the names and figures that stand here in capitals. A problem o
 the health counts its gap. Causes that stand together share the lines below them. An alarm marked with \\* can come
 [five minutes later](monitoring.md#when-the-gateway-checks).
 """
-_GUIDES: Final = {  # a section of the user's guide, and the codes that it explains
-    "what-happens.md#the-database-is-down": ("collector_offline", "uplink_offline"),
-    "what-happens.md#the-gateway-loses-power": ("gateway_was_down",),
-    "what-happens.md#the-disk-is-full": ("buffer_filling", "store_full", "disk_budget"),
-    "fix/troubleshoot.md#a-machine-or-a-line-is-silent": ("source_silent", "line_silent"),
-    "what-happens.md#a-devices-clock-is-wrong": ("device_clock", "device_clock_stopped", "input_clock"),
-    "what-happens.md#the-gateways-clock-is-wrong": ("clock_was_wrong",),
-    "what-happens.md#the-database-loses-rows": ("output_repaired", "output_paused"),
-    "every-day/report.md#what-to-do-about-a-gap": ("gap", "messages_dropped"),
-    "connect/check-values.md": ("values_uncertain", "payload_unreadable", "payload_lost", "number_became_text"),
-    "connect/mqtt-device.md#a-hub-that-publishes-for-other-machines": ("foreign_sender",),
-    "fix/resend.md#resend-refused-values": ("dead_letters",),
-    "fix/replace-gateway.md": ("flash_ending", "flash_failing", "store_read_errors"),
-    "fix/troubleshoot.md#a-device-cannot-connect": ("login_refused",),
-    "fix/troubleshoot.md#a-device-keeps-reconnecting": ("duplicate_client_id",),
-    "fix/troubleshoot.md#the-database-cannot-store-values": ("output_failing",),
-    "fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read": ("input_offline", "input_tags_failing"),
-    "fix/troubleshoot.md#a-full-or-read-only-disk": ("store_fails", "read_only"),
-    "change/destinations.md#change-the-topics-of-a-destination": (
-        "source_uncollected",
-        "topic_uncollected",
-        "nothing_collected",
-    ),
-}
 
 
 def page() -> str:
     parts = [_HEAD]
     for code in sorted({problem.code for problem in PROBLEMS.values()}):
         parts.append(f"## `{code}`\n")
-        for section, codes in _GUIDES.items():
-            if code in codes:
-                parts.append(f"See the [guide](../{section}).\n")
-        for facts, alike in groupby((problem for problem in PROBLEMS.values() if problem.code == code), _facts):
+        rows = [problem for problem in PROBLEMS.values() if problem.code == code]
+        parts += [f"See the [guide](../{problem.guide}).\n" for problem in rows if problem.guide]
+        for facts, alike in groupby(rows, _facts):
             parts += [f"{problem.begins[0].upper()}{problem.begins[1:]}.\n" for problem in alike]
             parts.append(facts)
     return "\n".join(parts)

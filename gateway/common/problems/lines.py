@@ -13,10 +13,10 @@ from typing import Final, NamedTuple, final
 
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, UPLINK, DestinationId
 from gateway.common.base.wording import first_few, natural_order
-from gateway.common.problems import findings, short_faults, states
+from gateway.common.problems import findings, states
 from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
 from gateway.common.problems.causes import OF_SUBJECT
-from gateway.common.problems.short_faults import Fault
+from gateway.common.problems.problem import Fault
 from gateway.common.status.health import VERDICTS, Reason, headline_of, more_text
 
 # What a line is about
@@ -36,7 +36,12 @@ _NOUNS: Final = {
     SPARKPLUG_HOST: "the Sparkplug host",
     COLLECTOR: "the destination",
 }
-_FAULT_ORDER: Final = list(dict.fromkeys(short_faults.OF_MACHINES.values()))
+_FAULTS: Final = {name: row.machine_fault for name, row in PROBLEMS.items() if row.machine_fault}
+_FAULT_RANKS: Final = {  # within a level: outages first, and then as the states are ranked
+    fault: (not fault.is_outage, states.rank(row.source_state or row.destination_state, states.OF_SOURCES), fault)
+    for row in PROBLEMS.values()
+    if (fault := row.machine_fault)
+}
 
 
 class Machine(NamedTuple):
@@ -89,7 +94,7 @@ class Line:
     @property
     def explanation(self) -> str:
         """The cause, or else what the first machine's full text says beyond the fault, such as a topic."""
-        fault = short_faults.OF_MACHINES.get(self.reason["problem"])
+        fault = _FAULTS.get(self.reason["problem"])
         if self.about != MACHINES or fault is None or fault.is_outage:
             return self.detail
         text = self.reason["text"].removesuffix(more_text(self.reason.get("more", 0)))
@@ -115,10 +120,10 @@ def lines_of(
 
     by_fault: dict[tuple[Fault, str], dict[str, _Case]] = {}  # by fault and level, and then by machine
     for case in _cases(of_machines, machines):
-        fault = short_faults.OF_MACHINES[case.reason["problem"]]
+        fault = _FAULTS[case.reason["problem"]]
         by_fault.setdefault((fault, case.reason["level"]), {}).setdefault(case.machine.name, case)
     sizes = Counter(machine.group for machine in machines if not machine.is_paused)
-    for fault, level in sorted(by_fault, key=lambda key: _FAULT_ORDER.index(key[0])):
+    for fault, level in sorted(by_fault, key=lambda key: _FAULT_RANKS[key[0]]):
         cases = sorted(by_fault[fault, level].values(), key=lambda case: natural_order(case.machine.title))
         lines += _lines_of_fault(fault, cases, sizes)
 
@@ -129,7 +134,7 @@ def lines_of(
 def is_of_machine(reason: Reason) -> bool:
     """Tell whether a problem may share a line with the same problem of other machines."""
     is_about_a_name = bool(reason["subject"]) and "destination" not in reason
-    return is_about_a_name and reason["problem"] in short_faults.OF_MACHINES and not _is_refused_destination(reason)
+    return is_about_a_name and reason["problem"] in _FAULTS and not _is_refused_destination(reason)
 
 
 def _is_refused_destination(reason: Reason) -> bool:
@@ -141,12 +146,13 @@ def _is_refused_destination(reason: Reason) -> bool:
 
 def _line_of(reason: Reason, down_since: Mapping[DestinationId, int]) -> Line:
     subject, fault, since = "", headline_of(reason).replace(f" {NOTHING_LOST}", ""), None
+    problem = PROBLEMS.get(reason["problem"])
     if "destination" in reason:
         destination = DestinationId(**reason["destination"])
         since = down_since.get(destination)
-        if reason["problem"] in short_faults.OF_DESTINATIONS and destination.kind in _NOUNS:
+        if problem is not None and problem.destination_fault and destination.kind in _NOUNS:
             subject = f"{_NOUNS[destination.kind]} {destination.name}"
-            fault = short_faults.OF_DESTINATIONS[reason["problem"]]
+            fault = problem.destination_fault
             if "more" in reason:
                 fault += more_text(reason["more"])
     return Line(
@@ -163,9 +169,9 @@ def _line_of(reason: Reason, down_since: Mapping[DestinationId, int]) -> Line:
 
 
 def _is_of_destination(reason: Reason) -> bool:
-    if "destination" in reason or reason["problem"] in states.OF_DESTINATIONS:
-        return True
     problem = PROBLEMS.get(reason["problem"])
+    if "destination" in reason or (problem is not None and problem.destination_state):
+        return True
     return problem is not None and problem.diagnosis is not None and problem.diagnosis.where == findings.COLLECTOR
 
 
@@ -261,7 +267,7 @@ def _shared_line(subject: str, fault: str, cases: list[_Case]) -> Line:
 
 
 def _since(case: _Case) -> int | None:
-    if not short_faults.OF_MACHINES[case.reason["problem"]].is_outage:
+    if not _FAULTS[case.reason["problem"]].is_outage:
         return None
     with contextlib.suppress(KeyError, ValueError):  # only a silence says when it began
         return int(1000 * datetime.fromisoformat(case.reason["fields"]["since"]).timestamp())

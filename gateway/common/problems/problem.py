@@ -50,6 +50,14 @@ class Diagnosis(NamedTuple):
     step: str = ""  # if doctor's goes further than the row's
 
 
+class Fault(NamedTuple):
+    """The few words with which a line names the problem of a machine; see ``lines``."""
+
+    of_one: str  # it follows the name of a machine or a group
+    of_several: str
+    is_outage: bool = False  # nothing arrives, so machines that have it together probably share its cause
+
+
 class Key(NamedTuple):
     """Identifies an alarm. Problems with the same key share one."""
 
@@ -72,6 +80,12 @@ class Problem:
     alarm_message: str = ""  # replaces the message after the delay; ``{lasted}`` is the time so far
     recovery: str = ""  # the text of the recovery notice. It can use only ``{subject}``.
     only_delays: bool = False  # values wait in a queue, and none is lost
+    spares_data: bool = False  # like ``only_delays``, it leaves what the gateway has received whole
+    source_state: str = ""  # the state that it gives to its source; see ``states``
+    destination_state: str = ""
+    machine_fault: Fault | None = None  # without a fault, a line names the problem by its headline
+    destination_fault: str = ""  # what follows the name of a destination in a line
+    guide: str = ""  # the section of the user's guide that explains its code
     about: str = ""  # the kind of destination whose name is the subject; a case's field ``about`` replaces it
     link: Link = EXPLAIN
     diagnosis: Diagnosis | None = None  # if doctor shows it

@@ -40,7 +40,7 @@ from gateway.manage.delivery.link_security import link_of_clients, link_of_outpu
 CONNECTED: Final = "connected"
 NOT_RUNNING: Final = "not running"
 WORKING: Final = (*UPLINK_UP, "live", "replaying")  # the states in which values get through
-_ORDER: Final = {name: position for position, name in enumerate(states.OF_DESTINATIONS)}
+_ORDER: Final = {name: states.rank(row.destination_state, states.OF_DESTINATIONS) for name, row in PROBLEMS.items()}
 
 
 class DestinationState(TypedDict):
@@ -99,12 +99,12 @@ def _is_about(reason: Reason, destination: Destination) -> bool:
         return destination.includes(DestinationId(**reason["destination"]))
     if client_ids := reason.get("fields", {}).get("destinations"):  # one event has cost several of them messages
         return any(destination.includes(destination_of(client_id)) for client_id in client_ids)
-    is_of_source = PROBLEMS[reason["problem"]].alarm in states.OF_SOURCES  # which may have the name of a client
+    is_of_source = PROBLEMS[reason["problem"]].source_state != ""  # which may have the name of a client
     return not is_of_source and destination.includes(DestinationId(SUBSCRIBER, reason["subject"]))
 
 
 def _word(reason: Reason, activity: str) -> str:
-    return states.OF_DESTINATIONS.get(reason["problem"], states.AT_RISK if activity in WORKING else activity)
+    return PROBLEMS[reason["problem"]].destination_state or (states.AT_RISK if activity in WORKING else activity)
 
 
 def is_reader(session: SessionRow) -> bool:

@@ -395,7 +395,7 @@ class _Directory:
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
         problems: dict[str | None, list[Found]] = {}
         for found in map(catalogue.from_row, self._facts["alarms"]):
-            if found is not None and found.problem.alarm in states.OF_SOURCES:
+            if found is not None and found.problem.source_state:
                 problems.setdefault(found.subject, []).append(found)
         for source in self.sources:
             source["uncollected"] = [topic for topic in source["topics"] if topic in uncollected]
@@ -442,7 +442,7 @@ class _Directory:
 
 
 def _rank(found: Found) -> tuple[int, str]:
-    return list(states.OF_SOURCES).index(found.problem.alarm), found.text
+    return states.rank(found.problem.source_state, states.OF_SOURCES), found.text
 
 
 def _refused(source: SourceSummary, now: int) -> list[Found]:
@@ -465,7 +465,7 @@ def _judge(source: SourceSummary, problems: list[Found]) -> None:
     """The first problem gives a source its state, its cause and its next step."""
     if problems:
         first = problems[0]
-        source["state"] = states.OF_SOURCES.get(first.problem.alarm, REFUSED)
+        source["state"] = first.problem.source_state or REFUSED
         source["level"] = min((found.problem.level for found in problems), key=VERDICTS.index)
         source["cause"], source["next_step"] = first.text, first.step
         source["reasons"] = [found.as_reason() for found in problems]

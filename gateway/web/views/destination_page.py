@@ -86,7 +86,7 @@ def _uplink_facts(uplink: UplinkStatus) -> list[tuple[str, str]]:
 def _headline(state: DestinationState, reasons: list[Reason], has_delivered: bool) -> str:
     """Say what happens to the values."""
     problems = [reason["problem"] for reason in reasons if reason["problem"] not in _NOT_YET_FULL]
-    if problems and all(states.OF_DESTINATIONS.get(problem) in _ONLY_DELAYS for problem in problems):
+    if problems and all(catalogue.PROBLEMS[problem].destination_state in _ONLY_DELAYS for problem in problems):
         return "No values arrive. They wait on the gateway, and none is lost"
     if advice.is_past_loss(reasons):
         return advice.PAST_LOSS

@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 from gateway.common.base.wording import first_few, plural
 from gateway.common.problems import catalogue
 from gateway.common.problems.lines import MACHINES, Line
-from gateway.common.problems.short_faults import OF_MACHINES
 from gateway.common.status.health import FAILING, Reason
 from gateway.common.util.times import parse_time, utc_ms
 from gateway.common.util.units import count
@@ -27,16 +26,7 @@ LINES_MAX: Final = 30
 NAMED_MAX: Final = 2  # destinations in the headline
 PAUSED_BY_NAME_MAX: Final = 20  # machines that fit into a link
 
-# These problems leave what the gateway has received whole and on its way. Any problem that is not listed may not.
-_HARMLESS: Final = frozenset(
-    {
-        *(name for name, problem in catalogue.PROBLEMS.items() if problem.only_delays),
-        *("source_silent", "line_silent", "input_silent", "input_offline", "input_halted", "login_refused"),
-        *("input_tags_failing", "input_shortfall"),
-        *("certificate_expiring", "client_certificate_expiring", "input_certificate_expiring", "restart_pending"),
-        *("webhook_fails", "notification_fails", "syslog_fails", "history_short"),
-    }
-)
+_HARMLESS: Final = {name for name, row in catalogue.PROBLEMS.items() if row.only_delays or row.spares_data}
 _FILLING: Final = catalogue.STORE_BUFFER_FILLING.code
 _GAP: Final = catalogue.GAP.code
 
@@ -184,7 +174,8 @@ def _first_clause(text: str) -> str:
 
 
 def _pause_link(line: Line) -> str:
-    if not OF_MACHINES[line.reason["problem"]].is_outage:
+    fault = catalogue.PROBLEMS[line.reason["problem"]].machine_fault
+    if fault is None or not fault.is_outage:
         return ""
     if line.count == 1:
         return link("/sources/pause", name=line.machines[0])

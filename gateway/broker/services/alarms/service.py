@@ -41,7 +41,6 @@ from gateway.common.control import commands
 from gateway.common.problems import catalogue
 from gateway.common.problems.lines import Machine
 from gateway.common.problems.problem import Found, Key
-from gateway.common.problems.states import OF_SOURCES
 from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
 from gateway.common.status.broker import Status
@@ -251,8 +250,8 @@ class Alarms(Service):
         rows: list[AlarmRow] = [
             {"alarm": key.alarm, "subject": key.subject, "text": found.text} for key, found in active.items()
         ]
-        for row in rows:
-            if row["alarm"] in OF_SOURCES:
+        for row, found in zip(rows, active.values(), strict=True):
+            if found.problem.source_state:
                 row["common_name"] = self._common_names.get(row["subject"], row["subject"])
         return rows
 
@@ -372,7 +371,7 @@ class Alarms(Service):
 
     def _source_names(self, found: list[Found]) -> dict[str, str]:
         """The records of all machines are made only while a machine has a problem."""
-        is_needed = any(one.problem.alarm in OF_SOURCES for one in (*found, *self._conditions.active.values()))
+        is_needed = any(one.problem.source_state for one in (*found, *self._conditions.active.values()))
         self._common_names = self._added.names(is_needed) if self._added else {}
         return self._common_names | self._labels
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from gateway.common.problems import catalogue, states
+from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.input import USER_PREFIX
 
@@ -30,7 +30,7 @@ def label_of(found: Found, names: Mapping[str, str]) -> str:
     name = None
     if found.problem in _OF_INPUTS:
         name = names.get(USER_PREFIX + found.subject)
-    elif found.problem in _OF_LOGINS or found.problem.alarm in states.OF_SOURCES:
+    elif found.problem in _OF_LOGINS or found.problem.source_state:
         name = names.get(found.subject)
     return found.subject if name in (None, found.subject) else f"{name} ({found.subject})"
 

@@ -1,7 +1,7 @@
 """The short lines of problems."""
 
 from gateway.common.base.destinations import OUTPUT, DestinationId
-from gateway.common.problems import catalogue, short_faults
+from gateway.common.problems import catalogue
 from gateway.common.problems.lines import SHARED_CAUSE, Machine, lines_of
 from gateway.manage.doctor.health import judge
 
@@ -82,7 +82,3 @@ def test_an_offline_plc_is_not_also_silent():
     quiet = catalogue.INPUT_SILENT.found("input:oven", name="oven", silence="5 min", since="2027-01-04T09:04:00Z")
     (line,) = lines_of([], [Machine("oven", "Ofen", reasons=[offline.as_reason(), quiet.as_reason()], off_since=5)])
     assert (line.text, line.detail, line.since) == ("Ofen is offline", "timeout", 5)
-
-
-def test_each_short_fault_belongs_to_a_problem():
-    assert {*short_faults.OF_MACHINES, *short_faults.OF_DESTINATIONS} <= catalogue.PROBLEMS.keys()

@@ -71,8 +71,8 @@ def test_a_problem_that_only_an_outage_would_show_is_a_risk(activity, state):
 
 
 def test_the_states_are_those_of_known_problems():
-    assert states.OF_DESTINATIONS.keys() <= catalogue.PROBLEMS.keys()
-    assert states.OF_SOURCES.keys() <= {problem.alarm for problem in catalogue.PROBLEMS.values()}
+    assert {row.destination_state for row in catalogue.PROBLEMS.values()} == {"", *states.OF_DESTINATIONS}
+    assert {row.source_state for row in catalogue.PROBLEMS.values()} == {"", *states.OF_SOURCES}
 
 
 @pytest.mark.parametrize(("further", "reads"), [("spBv1.0/+/NCMD/#", False), ("orders/#", True)])

@@ -1,0 +1,399 @@
+"""The MQTT clients that take values, and their sessions."""
+
+import functools
+from typing import Final
+
+from gateway.common.base import destinations
+from gateway.common.problems.catalogue.parts import (
+    CLIENT_CORRECTED,
+    LENGTHEN_SESSION,
+    NOTHING_LOST,
+    SETTING_CHANGED,
+    WHILE_AWAY,
+    surveyed,
+    to_destination,
+    to_destinations,
+    to_doctor,
+)
+from gateway.common.problems.findings import (
+    ALWAYS,
+    COLLECTOR,
+    COLLECTOR_AWAY,
+)
+from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.status.health import FAILING
+
+COLLECTOR_OFFLINE: Final = Problem(
+    name="collector_offline",
+    about=destinations.COLLECTOR,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
+    step="start the program {subject} on its computer, or restore its connection to the gateway",
+    general_step="start the destination's program on its computer, or restore its connection to the gateway",
+    ends="when it connects",
+    begins="a [collector](../deliver/collector.md) or a Sparkplug primary host is offline; before "
+    "the alarm, the health counts that only while messages wait",
+    alarm_message="{subject} has been offline for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST,
+    recovery="{subject} is no longer offline",
+    link=to_destination(
+        "Start the program of this destination on its computer, or restore its connection to the gateway. The program "
+        "then catches up by itself."
+    ),
+    destination_state="offline",
+    destination_fault="is offline",
+    guide="what-happens.md#the-database-is-down",
+)
+COLLECTOR_UNDRAINED: Final = Problem(
+    name="collector_undrained",
+    about=destinations.COLLECTOR,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
+    + NOTHING_LOST,
+    step="set its client id to {queue}; or, if it must keep its own: `forebay collector set --client-id {client_id} "
+    "{arg}`",
+    begins="nobody reads a collector's queue, although its login is connected under another client id",
+    ends="when a client takes the queue",
+    recovery="the queue of {subject} is no longer passed over",
+    link=Link(
+        "Change the destination",
+        "/collectors/edit?name={subject}",
+        "Set its client ID to {queue}, or enter its own here.",
+        True,
+    ),
+    general_step="set the client id that `forebay collector show NAME` prints; or accept its own with `forebay "
+    "collector set NAME --client-id ID`",
+    destination_state="not fetching",
+    destination_fault="does not fetch its queue",
+)
+COLLECTOR_REPLACED: Final = Problem(
+    name="collector_replaced",
+    about=destinations.COLLECTOR,
+    quiet_s=900,
+    message="the client {client_id} from {host} has replaced {former} as the destination {subject}, and gets its "
+    "{count} queued messages",
+    step="nothing if you reinstalled it; otherwise change its password, then `forebay resend --since {start} {arg}`",
+    begins="a new client has taken over a collector's queue",
+    ends="after 15 minutes",
+    recovery="the client of the destination {subject} has not changed again",
+    link=Link(
+        "Change its password",
+        "/users/edit?name={subject}",
+        "Nothing, if you have reinstalled it. Otherwise change its password, and resend the period.",
+        True,
+    ),
+)
+COLLECTOR_STALLED: Final = Problem(
+    name="collector_stalled",
+    about=destinations.COLLECTOR,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
+    + NOTHING_LOST
+    + ": {cause}",
+    step="read the log of the program {subject}, and check its database; if the database works, restart {subject}",
+    general_step="read the log of the destination's program, and check its database; if the database works, restart "
+    "the program",
+    ends="at its next acknowledgement",
+    begins="a connected collector acknowledges none of its inflight messages; the health waits for the alarm",
+    recovery="{subject} acknowledges messages again",
+    link=to_destination(
+        "Read the log of this destination's program, and check its database. If the database works, restart the "
+        "program."
+    ),
+    destination_state="stalled",
+    destination_fault="has acknowledged nothing",
+)
+COLLECTOR_SKIPS: Final = Problem(
+    name="collector_skips",
+    about=destinations.COLLECTOR,
+    delay_s=60,
+    message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
+    step="read the log of the destination's program, since its database may reject these values",
+    ends="when it acknowledges them, or they become dead letters",
+    begins="the gateway has closed a collector's connection to [send skipped messages again]"
+    "(collectors.md#skipped-messages)",
+    recovery="the destination {subject} has no more skipped messages",
+    link=to_destinations("Read its log, since its database may reject these values."),
+    destination_state="refuses values",
+)
+COLLECTOR_UNDATED: Final = Problem(
+    name="collector_undated",
+    about=destinations.COLLECTOR,
+    message="the destination {subject} got {count} messages late and without a time, so their rows may have the time "
+    "of delivery",
+    step="add the arrival time: `forebay collector set {arg} --timestamp`; or, if that is not needed: `forebay "
+    "collector set {arg} --accept-undated`",
+    ends="when the collector gets times, or `accept_undated` is set",
+    begins="a Factry collector that gets no times takes a payload without a `timestamp` field over a minute late",
+    recovery="the times of the destination {subject} need no more attention",
+    link=Link(
+        "Change the destination",
+        "/collectors/edit?name={subject}",
+        "Choose payloads with times, or accept payloads without one.",
+        True,
+    ),
+)
+_behind: Final = functools.partial(
+    Problem,
+    health_code="collector_behind",
+    quiet_s=60,
+    ends="when the backlog no longer grows",
+    recovery="the queue of {subject} no longer grows",
+    link=to_destinations("Check the load of the destination, and the link to it."),
+)
+COLLECTOR_BEHIND: Final = _behind(
+    name="collector_behind",
+    about=destinations.COLLECTOR,
+    message="the destination {subject} falls further and further behind, with {queued} messages queued: {cause}",
+    step="check the load of the destination's program and its database, its drain rate and its max_inflight",
+    begins="a connected collector's backlog has kept growing for `alarms.offline_after`",
+    destination_state="falling behind",
+    destination_fault="falls further and further behind",
+)
+SUBSCRIBER_BEHIND: Final = _behind(
+    name="subscriber_behind",
+    message="the queue of {names} keeps growing behind a full inflight window of {window}; reconnect it after: "
+    "forebay config set mqtt.max_inflight={wider}",
+    step="`forebay config set mqtt.max_inflight={wider}`, then reconnect it",
+    begins="the queue of any other persistent subscriber has grown for 30 s behind a full inflight window",
+)
+REPUBLISH_BEHIND: Final = _behind(
+    name="republish_behind",
+    message="the queue of {names} keeps growing: it is sent when the destination and its primary host are "
+    "online; if they are, the link or mqtt.max_inflight limits it",
+    step="check the destination, its primary host and the link to them",
+    begins="the same, for `sparkplug republish`",
+)
+MESSAGES_WAITING: Final = Problem(
+    name="messages_waiting",
+    about=destinations.COLLECTOR,
+    health_code="subscription_missing",
+    alarm_name="messages_waiting",
+    message="{count} messages wait for the destination {subject}, but its subscriptions or ACL rules do not match "
+    "them: subscribe it to {topics}",
+    step="{fix}",
+    general_step="subscribe it to the topics that `forebay collector list` shows, and allow them in the ACL",
+    ends="when they are delivered or dropped",
+    begins="messages in a [kept queue](collectors.md#what-is-queued) match none of the collector's "
+    "subscriptions, or its ACL denies them",
+    recovery="no more messages wait for a subscription of the destination {subject}",
+    link=Link(
+        "Change the destination",
+        "/collectors/edit?name={subject}",
+        "Let it subscribe to its topics, or change them.",
+        True,
+    ),
+    diagnosis=Diagnosis(
+        "they stay queued until it subscribes to {topics}, and its ACL rules allow that", where=COLLECTOR
+    ),
+    destination_state="not subscribed",
+)
+ENGINE_AWAITS_SUBSCRIPTION: Final = Problem(
+    name="engine_awaits_subscription",
+    about=destinations.COLLECTOR,
+    health_code="subscription_missing",
+    alarm_name="messages_waiting",
+    message="the destination {subject} gets nothing from NATS or Kafka until it subscribes to all its topics: "
+    "subscribe it to {topics}",
+    step="subscribe it to {topics}",
+    general_step="subscribe it to the topics that `forebay collector list` shows",
+    ends="when it subscribes to them, or disconnects",
+    begins="a collector with `keep_queue` reads from NATS or Kafka, and is not subscribed to all its topics",
+    recovery=MESSAGES_WAITING.recovery,
+    link=MESSAGES_WAITING.link,
+    destination_state="not subscribed",
+)
+SUBSCRIPTION_MISSING: Final = surveyed(
+    name="subscription_missing",
+    level=FAILING,
+    message="{subject} is not subscribed to {topics}",
+    step="{fix}",
+    general_step="subscribe it to the topics that `forebay collector list` shows",
+    begins="a collector is not subscribed to all its topics",
+    ends="when it subscribes to them",
+    diagnosis=Diagnosis(
+        "the settings list these topics for it, but only subscribed topics are queued",
+        where=COLLECTOR,
+        loses=(ALWAYS,),
+    ),
+    destination_state="not subscribed",
+)
+SUBSCRIPTION_REFUSED: Final = surveyed(
+    name="subscription_refused",
+    level=FAILING,
+    message="{subject} may not subscribe to {topics}, so it misses these values",
+    step="{fix}",
+    general_step="correct its filter, or allow it: `forebay acl allow read FILTER --user NAME`; if it has too many, "
+    "raise `mqtt.max_subscriptions`",
+    begins="a collector's subscription was refused",
+    ends="when it subscribes again with success",
+    link=to_doctor("Correct its topic filters, or the ACL rule or limit that refuses them."),
+    diagnosis=Diagnosis(
+        "SUBACK returned 0x{code:02X}, which many clients ignore. An ACL rule that denies a topic overrides one "
+        "that allows it, and must be removed",
+        loses=(ALWAYS,),
+    ),
+    destination_state="not subscribed",
+)
+SUBSCRIPTION_QOS0: Final = surveyed(
+    name="subscription_qos0",
+    message="{subject} subscribes to {topics} at QoS 0",
+    step="{fix}",
+    general_step="in the destination's program, set the QoS of its subscriptions to 1",
+    begins="a collector subscribes at QoS 0, so nothing is queued for it",
+    ends="when it subscribes at QoS 1",
+    diagnosis=Diagnosis(
+        "delivery uses the lower of publish and subscription QoS, and QoS 0 is not queued for offline clients",
+        where=COLLECTOR,
+        loses=WHILE_AWAY,
+    ),
+)
+COLLECTOR_MISSING: Final = surveyed(
+    name="collector_missing",
+    about=destinations.COLLECTOR,
+    level=FAILING,
+    message="the destination {subject} has never connected, so nothing is queued for it",
+    step="connect it as {client_id}",
+    general_step="connect it with the settings that `forebay collector show NAME` prints",
+    begins="a collector has no session",
+    ends="when it connects",
+    diagnosis=Diagnosis(
+        "messages are not queued for it until it has connected and subscribed once",
+        where=COLLECTOR,
+        loses=(ALWAYS,),
+    ),
+    destination_state="never connected",
+    destination_fault="has never connected",
+)
+COLLECTOR_WRONG_USER: Final = surveyed(
+    name="collector_wrong_user",
+    message="{subject} does not log in as the user {user}",
+    step="the user name {user} and its password",
+    general_step="in the destination's program, enter its user name and password",
+    begins="a collector does not log in as its user",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "its settings apply only to that user, so QoS 0 is not queued and its queue is not kept",
+        where=COLLECTOR,
+        loses=(COLLECTOR_AWAY,),
+    ),
+)
+COLLECTOR_POISONED: Final = surveyed(
+    name="collector_poisoned",
+    level=FAILING,
+    message="{subject} is stuck on one message",
+    step="read the client's log, since its database may be down; if the log blames the message, `forebay "
+    "doctor` shows how to skip it",
+    begins="a collector is stuck on one message",
+    ends="when it acknowledges that message",
+    link=to_destinations("Read the client's log, and the first message of its queue."),
+    diagnosis=Diagnosis(
+        "its last {count} connections ended without acknowledging the message at position {position} on {topic}",
+        where=COLLECTOR,
+        step="the client's log; only if that blames the message: `forebay queue drop --position {position} -- "
+        "{quoted}`",
+    ),
+    destination_state="stalled",
+)
+COLLECTOR_CLEAN_SESSION: Final = surveyed(
+    name="collector_clean_session",
+    message="{subject} connects with {flag}",
+    step="{fix}",
+    general_step="in the destination's program, turn clean session off, or persistent session on",
+    begins="a collector's session ends with its connection",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "its subscriptions and queued messages are deleted on disconnect", where=COLLECTOR, loses=WHILE_AWAY
+    ),
+)
+COLLECTOR_CLEAN_START: Final = surveyed(
+    name="collector_clean_start",
+    message="{subject} connects with clean start = 1",
+    step="clean start = 0",
+    general_step="in the destination's program, turn clean start off",
+    begins="a collector discards its queue with a clean start",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "its queue is deleted whenever it reconnects, unless it is an added destination with keep_queue",
+        where=COLLECTOR,
+        loses=(COLLECTOR_AWAY,),
+    ),
+)
+COLLECTOR_NO_EXPIRY: Final = surveyed(
+    name="collector_no_expiry",
+    message="{subject} sets no session expiry interval",
+    step="{setting} = {outage_s} (s) or more",
+    general_step=LENGTHEN_SESSION,
+    begins="an MQTT 5 collector sets no session expiry interval",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "without one, its queue is deleted when it disconnects, even with clean start = 0; if the program "
+        "cannot set it, use min_session_expiry on the gateway",
+        where=COLLECTOR,
+        loses=WHILE_AWAY,
+    ),
+)
+COLLECTOR_RANDOM_ID: Final = surveyed(
+    name="collector_random_id",
+    message="the client id {subject} changes at every start",
+    step="{fix}",
+    general_step="give it a fixed client id, and delete its old queues with `forebay sessions remove CLIENT_ID`",
+    begins="a collector's client id changes at every start",
+    ends="when it has a fixed client id, and its old sessions are removed",
+    diagnosis=Diagnosis(
+        "a queue belongs to a client id, so a new id abandons the old queue",
+        where=COLLECTOR,
+        loses=(COLLECTOR_AWAY,),
+    ),
+)
+COLLECTOR_MAX_PACKET: Final = surveyed(
+    name="collector_max_packet",
+    level=FAILING,
+    message="{subject} accepts packets of at most {limit} bytes, {publisher} sends {size}",
+    step="maximum packet size = {needed} or more",
+    general_step="in the destination's program, raise the maximum packet size, or remove that limit",
+    begins="messages are larger than a collector accepts",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "larger messages are dropped for this client, as requested in its CONNECT", where=COLLECTOR, loses=(ALWAYS,)
+    ),
+)
+GROUP_NOT_PERSISTENT: Final = surveyed(
+    name="group_not_persistent",
+    message="no member of {subject} has a persistent session",
+    step="clean session = false for a member, with a fixed client id",
+    general_step="give one member a fixed client id, and turn its clean session off",
+    begins="no member of a shared subscription has a persistent session",
+    ends=CLIENT_CORRECTED,
+    diagnosis=Diagnosis(
+        "a shared subscription queues messages only if a member has a persistent session ({members})",
+        where=COLLECTOR,
+        loses=WHILE_AWAY,
+    ),
+)
+SESSION_USER_REMOVED: Final = surveyed(
+    name="session_user_removed",
+    level=FAILING,
+    message="the queue of {subject} receives no new messages: its user {user} was removed",
+    step="`forebay sessions reassign {arg} USER`; or, if nobody needs its queue, `forebay sessions ignore {arg}` and "
+    "then `forebay sessions remove {arg}`",
+    begins="a session receives no new messages, because its user was removed",
+    ends="when the session is reassigned, removed or ignored",
+    link=to_destinations("Add its account again, or delete its queue."),
+    diagnosis=Diagnosis("the queue stays, but a removed user has no permission to read any topic", loses=(ALWAYS,)),
+)
+DRAIN_SLOW: Final = surveyed(
+    name="drain_slow",
+    message="{subject} cannot catch up after an outage",
+    step="{setting}, well above {per_s}",
+    general_step="raise the destination's `drain_rate` or `max_rate` well above the rate of the traffic",
+    begins="a queue drains more slowly than its messages arrive",
+    ends=SETTING_CHANGED,
+    diagnosis=Diagnosis(
+        "{per_s} messages/s arrive, and its queue drains at {drain_rate}, so it grows until a limit drops messages",
+        loses=(COLLECTOR_AWAY,),
+    ),
+)

@@ -1,0 +1,109 @@
+"""The PLCs that the gateway reads."""
+
+from typing import Final
+
+from gateway.common.problems.catalogue.parts import (
+    EXPIRING_FAULT,
+    WRONG_CLOCK_FAULT,
+)
+from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
+
+INPUT_OFFLINE: Final = Problem(
+    name="input_offline",
+    delay_s=OFFLINE_AFTER,
+    message="the source {subject} is {state}, so no values are read: {cause}",
+    step="check the PLC and its network; `forebay input test {arg}` tries it again",
+    ends="when it is connected",
+    begins="an [input](inputs.md) cannot read its PLC",
+    recovery="the source {subject} is no longer offline, or no longer expected",
+    link=Link(
+        "Change the source",
+        "/inputs/edit?name={subject}",
+        "Check the PLC and its network, or correct its address.",
+        True,
+    ),
+    source_state="offline",
+    machine_fault=Fault("is offline", "are offline", is_outage=True),
+    spares_data=True,
+    guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
+)
+INPUT_HALTED: Final = Problem(
+    name="input_halted",
+    health_code="input_offline",
+    delay_s=OFFLINE_AFTER,
+    message=INPUT_OFFLINE.message,
+    step="the fault is on the gateway, not at the PLC: read the gateway's log, and check its memory, disk and load",
+    ends=INPUT_OFFLINE.ends,
+    begins="an input's [process](inputs.md#processes) has ended, hangs or cannot start, or the broker does not take "
+    "its messages",
+    recovery=INPUT_OFFLINE.recovery,
+    link=Link(
+        "Show the diagnostics",
+        "/diagnostics",
+        "The fault is on the gateway, not at the PLC. Read the log, and check the memory, the disk and the load.",
+    ),
+    source_state="offline",
+    machine_fault=Fault("is not read, for a fault on the gateway", "are not read, for a fault on the gateway"),
+    spares_data=True,
+)
+INPUT_TAGS_FAILING: Final = Problem(
+    name="input_tags_failing",
+    quiet_s=10,
+    message="the source {subject} cannot read {tags}",
+    step="`forebay input test {arg}` shows each tag; check a device that is busy or does not answer, and "
+    "correct wrong tags with `forebay input set --tags FILE {arg}`",
+    ends="when it reads all of them",
+    begins="a PLC keeps refusing some tags of an input, or their bytes are no value",
+    recovery="the source {subject} has no more failing tags",
+    link=Link(
+        "Change the source",
+        "/inputs/edit?name={subject}",
+        "Check a device that is busy or does not answer. Correct or remove wrong tags.",
+        True,
+    ),
+    source_state="tags failing",
+    machine_fault=Fault("has tags that cannot be read", "have tags that cannot be read"),
+    spares_data=True,
+    guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
+)
+INPUT_SHORTFALL: Final = Problem(
+    name="input_shortfall",
+    quiet_s=10,
+    message="the source {subject} delivers {percent}% of its values: {cause}",
+    step="{remedy}; `forebay input show {arg}` has the figures",
+    general_step="find the cause with `forebay input show NAME`; lengthen the interval if polls are slow, check the "
+    "wiring after timeouts or damaged frames, start a stopped CPU, or disconnect a second master",
+    ends="when it delivers them again, or with its working hours",
+    begins="an input keeps [delivering](inputs.md#shortfalls) under 90% of its values with good quality",
+    recovery="the source {subject} no longer delivers too few values",
+    link=Link(
+        "Change the source", "/inputs/edit?name={subject}", "Remove that cause, or adjust the source to it.", True
+    ),
+    source_state="values missing",
+    machine_fault=Fault("delivers too few values", "deliver too few values"),
+    spares_data=True,
+)
+INPUT_CERTIFICATE_EXPIRING: Final = Problem(
+    name="input_certificate_expiring",
+    message="the PLC of the source {subject} has a certificate that expires in {left}",
+    step="renew it on the PLC; `forebay input test {arg}` then shows the new fingerprint to trust",
+    begins="the certificate of an input's PLC expires soon",
+    ends="when it is renewed, or the input still works after that date",
+    recovery="the PLC of the source {subject} has a new certificate, or works with its expired one",
+    link=Link("Change the source", "/inputs/edit?name={subject}", "Renew it on the PLC, and trust the new one.", True),
+    source_state="at risk",
+    machine_fault=EXPIRING_FAULT,
+    spares_data=True,
+)
+INPUT_CLOCK: Final = Problem(
+    name="input_clock",
+    message="the times of the source {subject} are from a clock that is {difference} the gateway's",
+    step="set the clock and the time zone of the PLC, or the gateway's clock if that is wrong",
+    ends="when the wrong clock is set",
+    begins="an OPC UA server's clock, which gives its values their times, differs from the gateway's by over 5 minutes",
+    recovery="the clocks of the source {subject} and the gateway no longer differ",
+    link=Link("Show the values", "/values"),
+    source_state="wrong clock",
+    machine_fault=WRONG_CLOCK_FAULT,
+    guide="what-happens.md#a-devices-clock-is-wrong",
+)

@@ -1,0 +1,82 @@
+"""The databases that the gateway writes to."""
+
+from typing import Final
+
+from gateway.common.base import destinations
+from gateway.common.problems.catalogue.parts import NOTHING_LOST, SETTLE_S, to_destination
+from gateway.common.problems.findings import COLLECTOR, WARNING
+from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.status.health import OK
+
+OUTPUT_FAILING: Final = Problem(
+    name="output_failing",
+    about=destinations.OUTPUT,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="the database {subject} cannot store values, so they wait on the gateway " + NOTHING_LOST + ": {reason}",
+    step="{fix}{command}; `forebay output test {arg}` tries it again",
+    ends="when the database accepts its values",
+    begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
+    recovery="the database {subject} stores values again",
+    link=to_destination("{fix}. Forebay then catches up by itself."),
+    diagnosis=Diagnosis("the values wait with their original times", where=COLLECTOR, severity=WARNING),
+    general_step="check the database, its network and the login; `forebay output test NAME` tries it again",
+    destination_state="failing",
+    destination_fault="cannot store values",
+    guide="fix/troubleshoot.md#the-database-cannot-store-values",
+)
+OUTPUT_PAUSED: Final = Problem(
+    name="output_paused",
+    about=destinations.OUTPUT,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="the database {subject} is paused, so its values wait on the gateway " + NOTHING_LOST,
+    step="when the database is ready: `forebay output resume {arg}`",
+    begins="an output is paused, so its messages are queued",
+    ends="when it is resumed",
+    recovery="the database {subject} is no longer paused",
+    link=Link("Resume", "/outputs/resume?name={subject}", "Resume it when the database is ready.", True),
+    destination_state="paused",
+    destination_fault="is paused",
+    guide="what-happens.md#the-database-loses-rows",
+)
+OUTPUT_UPKEEP: Final = Problem(
+    name="output_upkeep",
+    about=destinations.OUTPUT,
+    delay_s=6 * 3600,  # a dump holds its locks for long
+    message="the database {subject} stores values, but {reason}",
+    step="end long transactions in the database, and let its administrator grant the rights that "
+    "`forebay output show {arg} --sql` prints",
+    ends="when that succeeds",
+    begins="an output cannot store the machines and gaps, create a partition or apply its retention; the health waits "
+    "for the alarm",
+    recovery="the database {subject} maintains its partitions again",
+    link=to_destination("End long transactions in the database, and let its administrator run the SQL from its page."),
+)
+OUTPUT_UNVERIFIED: Final = Problem(
+    name="output_unverified",
+    about=destinations.OUTPUT,
+    delay_s=SETTLE_S,
+    message="the database {subject} stores values, but {reason}",
+    step="let its login also read the database; or, to do without that check: `forebay output set {arg} "
+    "--no-auto-resend`",
+    general_step="let its login also read the database; or, to do without that check, turn its `auto_resend` off",
+    ends="when the progress mark can be read, or `auto_resend` is off",
+    begins="an output cannot check for [lost rows](outputs.md#lost-rows); the health waits for the alarm",
+    recovery="the check for lost rows of the database {subject} is no longer a problem",
+    link=to_destination(
+        "Let its login also read the database. To do without that check, turn its automatic resend off."
+    ),
+)
+OUTPUT_REPAIRED: Final = Problem(
+    name="output_repaired",
+    about=destinations.OUTPUT,
+    level=OK,
+    message="the database {subject} had lost rows, and the gateway has resent {resent}",
+    step="if nobody has restored the database or switched its server, find out why it lost them",
+    ends="after a minute",
+    begins="an output has [repaired its database](outputs.md#lost-rows)",
+    recovery="the database {subject} has lost no further rows",
+    link=Link("Show the report", "/report", "Find out why the database lost them."),
+    guide="what-happens.md#the-database-loses-rows",
+)

@@ -1,0 +1,40 @@
+"""What the rows of several subjects share."""
+
+import functools
+from typing import Final
+
+from gateway.common.problems.findings import (
+    COLLECTOR_AWAY,
+    GATEWAY_KILLED,
+)
+from gateway.common.problems.problem import Fault, Link, Problem
+
+SETTLE_S: Final = 300  # time to finish setting something up, or for a fault to pass
+surveyed: Final = functools.partial(Problem, surveyed=True, delay_s=SETTLE_S)
+
+
+def to_destinations(text: str) -> Link:
+    return Link("Show the destinations", "/destinations", text)
+
+
+def to_destination(text: str) -> Link:
+    return Link("Show the destination", "/destination?name={subject}", text)
+
+
+def to_setting(name: str, text: str = "") -> Link:
+    return Link("Change the setting", f"/settings#set.{name}", text)
+
+
+def to_doctor(text: str) -> Link:
+    return Link("Explain", "/flows", text)
+
+
+WHILE_AWAY: Final = (COLLECTOR_AWAY, GATEWAY_KILLED)
+SHORT_OUTAGE: Final = "the destination is offline for less than {lasts}"
+SETTING_CHANGED: Final = "when the setting is changed"
+CLIENT_CORRECTED: Final = "when the client connects with the corrected setting"
+LENGTHEN_SESSION: Final = "in the client, set a session expiry interval that is longer than the longest outage"
+# Said wherever values wait
+NOTHING_LOST: Final = "(nothing is lost until the queue is full; a separate alarm comes before that)"
+WRONG_CLOCK_FAULT: Final = Fault("has a wrong clock", "have a wrong clock")
+EXPIRING_FAULT: Final = Fault("has a certificate that expires soon", "have a certificate that expires soon")

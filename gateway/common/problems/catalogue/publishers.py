@@ -1,0 +1,160 @@
+"""The MQTT clients that send values."""
+
+from typing import Final
+
+from gateway.common.problems.catalogue.parts import SETTING_CHANGED, SHORT_OUTAGE, surveyed, to_doctor, to_setting
+from gateway.common.problems.findings import (
+    ALWAYS,
+    AWAY_TOO_LONG,
+    COLLECTOR_AWAY,
+    DEAD_LINK,
+    GATEWAY_DOWN,
+    GATEWAY_KILLED,
+    PUBLISHER,
+    WARNING,
+)
+from gateway.common.problems.problem import Diagnosis, Fault, Link
+from gateway.common.status.health import FAILING
+
+_USE_QOS1: Final = "let it publish at QoS 1, or queue QoS 0 too: `forebay config set mqtt.upgrade_qos=true`"
+_QOS0_FAULT: Final = Fault("publishes at QoS 0", "publish at QoS 0")
+PUBLISH_QOS0: Final = surveyed(
+    name="publish_qos0",
+    message="{subject} publishes {topics} at QoS 0",
+    step="{fix}",
+    general_step=_USE_QOS1,
+    begins="a client publishes at QoS 0, which is not queued for a collector",
+    ends="when the gateway queues QoS 0 for every collector, or the publisher has reconnected and sent those "
+    "topics at QoS 1",
+    diagnosis=Diagnosis(
+        "QoS 0 is neither retransmitted nor stored, regardless of the subscription's QoS; to deliver it at "
+        "QoS 1 from this gateway: {cure}",
+        where=PUBLISHER,
+        loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK),
+    ),
+    machine_fault=_QOS0_FAULT,
+)
+PUBLISH_QOS0_STORED: Final = surveyed(
+    name="publish_qos0_stored",
+    health_code="publish_qos0",
+    message="{subject} publishes {topics} at QoS 0",
+    step="{fix}",
+    general_step=_USE_QOS1,
+    begins="a client publishes at QoS 0, which is queued but delivered without confirmation",
+    ends="when the gateway queues QoS 0 at QoS 1, or the publisher has reconnected and sent those topics at QoS 1",
+    diagnosis=Diagnosis(
+        "QoS 0 is queued, but not retransmitted, regardless of the subscription's QoS; to deliver it at QoS 1"
+        " from this gateway: {cure}",
+        where=PUBLISHER,
+        loses=(GATEWAY_DOWN, DEAD_LINK),
+    ),
+    machine_fault=_QOS0_FAULT,
+)
+SPARKPLUG_NOT_RAISED: Final = surveyed(
+    name="sparkplug_not_raised",
+    message="{subject} publishes Sparkplug at QoS 0 and the bridge is off",
+    step="bridge.enabled = true",
+    general_step="run `forebay config set bridge.enabled=true`",
+    begins="Sparkplug data at QoS 0 is not stored, because the bridge is off",
+    ends=SETTING_CHANGED,
+    link=to_setting("bridge.enabled"),
+    diagnosis=Diagnosis(
+        "Sparkplug requires QoS 0; the bridge stores it on arrival as QoS 1",
+        loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK),
+    ),
+    machine_fault=Fault("publishes Sparkplug at QoS 0", "publish Sparkplug at QoS 0"),
+)
+PUBLISH_DENIED: Final = surveyed(
+    name="publish_denied",
+    message="{subject} may not publish on {topics}",
+    step="its topics, or the rules that `forebay acl list` shows",
+    general_step="correct the device's topics, or the rules that `forebay acl list` shows",
+    begins="the ACL discards everything that a device publishes",
+    ends="when one of its topics is accepted, or it has been offline for 15 minutes",
+    link=to_doctor("Correct the topics of the device, or the ACL rules that deny them."),
+    diagnosis=Diagnosis("these messages are discarded, and an MQTT 3.1.1 client is not told"),
+    source_state="refused",
+    machine_fault=Fault("may not publish on its topics", "may not publish on their topics"),
+)
+PUBLISHER_MESSAGE_EXPIRY: Final = surveyed(
+    name="publisher_message_expiry",
+    message="messages of {subject} expire after {lasts}",
+    step="message expiry interval = {outage_s} (s) or more, or none",
+    general_step="in the publisher, turn the message expiry off, or make it longer than the longest outage",
+    begins="a publisher's messages would expire during an outage",
+    ends="when the publisher has reconnected and sent those topics without such an expiry",
+    diagnosis=Diagnosis(
+        "messages queued for longer are dropped, as the publisher requested",
+        where=PUBLISHER,
+        loses=(AWAY_TOO_LONG,),
+        only_while=SHORT_OUTAGE,
+    ),
+    machine_fault=Fault("sends messages that expire early", "send messages that expire early"),
+)
+PUBLISHER_STUCK: Final = surveyed(
+    name="publisher_stuck",
+    level=FAILING,
+    message="{subject} is disconnected for the same packet again and again",
+    step="remove the message at the client, or raise the gateway's limit, such as mqtt.max_packet_size",
+    begins="a publisher is disconnected for the same packet again and again",
+    ends="five minutes after the last such disconnect",
+    link=to_setting("mqtt.max_packet_size"),
+    diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
+    source_state="refused",
+    machine_fault=Fault("keeps being disconnected", "keep being disconnected"),
+)
+NO_VALUES_ARRIVE: Final = "its values do not arrive, and may be lost unless the device has a buffer of its own"
+LOGIN_REFUSED: Final = surveyed(
+    name="login_refused",
+    message="the login of {subject} from {host} is refused, so {effect}: {cause}",
+    step="{fix}",
+    general_step="read the cause in `forebay source list`; then correct the client's password, client id or will",
+    begins="the login of an existing user is refused",
+    ends="when it logs in from that address, or 15 minutes after its last attempt",
+    link=Link("Show the accounts", "/users", needs_admin=True),
+    diagnosis=Diagnosis("it can neither send nor receive", where=PUBLISHER, severity=WARNING),
+    destination_state="refused",
+    machine_fault=Fault("is refused", "are refused"),
+    spares_data=True,
+    guide="fix/troubleshoot.md#a-device-cannot-connect",
+)
+GATEWAY_UNTRUSTED: Final = surveyed(
+    name="gateway_untrusted",
+    message="the times of the line gateway {subject} are not trusted (timestamp.trusted_users)",
+    step="{fix}",
+    general_step="run `forebay uplink admit NAME --topic FILTER`, and let that gateway use this login and MQTT 5",
+    begins="another gateway's uplink sends to a destination that gets this gateway's arrival times",
+    ends="when it is [admitted](values.md#chains-of-gateways), or disconnects",
+    link=Link("Admit it", "/uplinks/admit", "Admit the user of that gateway, which must use MQTT 5.", needs_admin=True),
+    diagnosis=Diagnosis("after an outage, its undated values are stored as uncertain, and repeats double rows"),
+)
+DUPLICATE_CLIENT_ID: Final = surveyed(
+    name="duplicate_client_id",
+    level=FAILING,
+    message="two clients use the client id {subject}, at {rival} and {peer}",
+    step="{fix}",
+    general_step="give each a client id of its own; `forebay doctor` shows their addresses",
+    begins="two clients use one client id, and keep disconnecting each other",
+    ends="15 minutes after the last takeover",
+    diagnosis=Diagnosis(
+        "they keep disconnecting each other ({count} times so far), and share one queue",
+        where=PUBLISHER,
+        loses=(ALWAYS,),
+    ),
+    guide="fix/troubleshoot.md#a-device-keeps-reconnecting",
+)
+DUPLICATE_NODE_ID: Final = surveyed(
+    name="duplicate_node_id",
+    level=FAILING,
+    delay_s=60,
+    message="the clients {first} and {second} both publish as the Sparkplug node {subject}",
+    step="a unique edge node id for each",
+    general_step="give each an edge node id of its own",
+    begins="two clients publish as the same Sparkplug node",
+    ends="when one of them disconnects",
+    diagnosis=Diagnosis(
+        "only the last birth is in force, so the other client's values have no names, or mix with those of the first",
+        where=PUBLISHER,
+        loses=(ALWAYS,),
+    ),
+)

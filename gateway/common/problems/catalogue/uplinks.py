@@ -1,0 +1,123 @@
+"""The brokers that the gateway sends to."""
+
+from typing import Final
+
+from gateway.common.base import destinations
+from gateway.common.problems.catalogue.parts import NOTHING_LOST, surveyed, to_destination, to_destinations
+from gateway.common.problems.findings import COLLECTOR
+from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.status.health import FAILING
+
+UPLINK_OFFLINE: Final = Problem(
+    name="uplink_offline",
+    about=destinations.UPLINK,
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
+    step="{fix}{command}; `forebay uplink test {arg}` names the step that fails",
+    general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
+    ends="at its next progress",
+    begins="an uplink makes no [progress](uplinks.md#progress), also if safe mode or a read-only disk holds it",
+    alarm_message="the broker {subject} has been offline for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST
+    + ": {cause}",
+    recovery="the broker {subject} is no longer offline",
+    link=Link("Test the connection", "/uplinks/test?name={subject}", "{fix}. Forebay then catches up by itself."),
+    destination_state="offline",
+    destination_fault="is offline",
+    guide="what-happens.md#the-database-is-down",
+)
+UPLINK_PAUSED: Final = Problem(
+    name="uplink_paused",
+    about=destinations.UPLINK,
+    health_code="uplink_offline",
+    alarm_name="uplink_paused",
+    delay_s=OFFLINE_AFTER,
+    only_delays=True,
+    message="the broker {subject} is paused, so its messages wait on the gateway " + NOTHING_LOST,
+    step="`forebay uplink resume {arg}`, before its queue is full",
+    ends="when it is resumed",
+    begins="an uplink is paused; that neither raises nor ends `uplink_offline`",
+    alarm_message="the broker {subject} has been paused for at least {lasted}, so its messages wait on the gateway "
+    + NOTHING_LOST,
+    recovery="the broker {subject} is no longer paused",
+    link=Link("Resume", "/uplinks/resume?name={subject}", "Resume it before its queue is full."),
+    destination_state="paused",
+    destination_fault="is paused",
+)
+UPLINK_TAKEN_OVER: Final = Problem(
+    name="uplink_taken_over",
+    about=destinations.UPLINK,
+    message="the destination {subject} keeps being disconnected as {client_id}: {cause}",
+    step="client_id here, and in gateways with a copy of these settings or this data folder",
+    general_step="give the destination a `client_id` of its own, also on gateways with a copy of these settings "
+    "or this "
+    "data folder",
+    ends="after 90 s without that",
+    begins="another client [uses an uplink's client id](uplinks.md#remote-sessions), or its connections keep "
+    "being closed",
+    recovery="the destination {subject} is no longer taken over",
+    link=Link("Change the destination", "/uplinks/edit?name={subject}", "Give this connection a client id of its own."),
+    diagnosis=Diagnosis("{cause}"),
+    destination_state="taken over",
+)
+UPLINK_ORPHANED: Final = Problem(
+    name="uplink_orphaned",
+    about=destinations.UPLINK,
+    alarm_name="queue_orphaned",
+    message="nothing sends the queue of the former destination {subject}: {cause}",
+    step="`forebay uplink list` shows how to move or drop it",
+    general_step="move the queue with `forebay uplink rename OLD NEW`, or drop it with `forebay uplink remove OLD "
+    "--discard`",
+    ends="when the backlog is moved or dropped",
+    begins="an uplink was renamed or deleted in the settings file while it had a backlog",
+    recovery="the queue of the former destination {subject} was moved or dropped",
+    link=to_destinations("Add that broker again under the same name, or remove it with its queue."),
+    diagnosis=Diagnosis("{cause}"),
+    destination_state="orphaned",
+)
+_PERMISSIONS: Final = "correct the user's publish and subscribe permissions on the remote broker"
+UPLINK_REJECTED: Final = surveyed(
+    name="uplink_rejected",
+    about=destinations.UPLINK,
+    level=FAILING,
+    only_delays=True,
+    message="the broker {subject} accepts no messages, so they wait on the gateway " + NOTHING_LOST + ": {cause}",
+    step="{fix}",
+    general_step="check the user's permissions and limits there, and the destination's `remote_prefix`, `qos` "
+    "and `preset`",
+    begins="the remote broker accepts no message from an uplink",
+    ends="when it accepts one",
+    link=to_destination("{fix}. Forebay then catches up by itself."),
+    diagnosis=Diagnosis("the messages wait in their order", where=COLLECTOR),
+    destination_state="refused",
+    destination_fault="accepts no messages",
+)
+UPLINK_DENIED: Final = surveyed(
+    name="uplink_denied",
+    about=destinations.UPLINK,
+    level=FAILING,
+    message="the broker {subject} denied the gateway a subscription to {topic}",
+    step=_PERMISSIONS,
+    general_step="on that broker, let the gateway's user subscribe to the topic",
+    begins="the remote broker denies an uplink a subscription",
+    ends="when it grants the subscription",
+    diagnosis=Diagnosis("SUBACK returned 0x{code:02X}: no messages are received on this topic", where=COLLECTOR),
+)
+UPLINK_HEARTBEAT: Final = surveyed(
+    name="uplink_heartbeat",
+    about=destinations.UPLINK,
+    message="the broker {subject} is connected, but the heartbeat does not come back",
+    step=_PERMISSIONS + " (`forebay uplink test {arg}` names the topic), and check that broker's own bridge; "
+    "a heartbeat interval of 0 turns the check off",
+    general_step="on the remote broker, let its user publish and subscribe to the heartbeat topic; or set `heartbeat "
+    "= 0`",
+    begins="an uplink is connected, but its heartbeat does not come back",
+    ends="when a heartbeat comes back",
+    link=EXPLAIN._replace(
+        text="On the remote broker, let this destination's user publish and subscribe to the heartbeat topic, and "
+        "check that broker's own bridge. A heartbeat interval of 0 turns the check off."
+    ),
+    diagnosis=Diagnosis("{cause}: the remote broker may not be forwarding the messages it receives", where=COLLECTOR),
+    destination_state="stalled",
+)

@@ -1,0 +1,160 @@
+"""Payloads, tags and clocks that give wrong values."""
+
+import functools
+from typing import Final
+
+from gateway.common.problems.catalogue.parts import (
+    SETTLE_S,
+    WRONG_CLOCK_FAULT,
+    surveyed,
+)
+from gateway.common.problems.problem import Fault, Link, Problem
+
+_SET_ANY_CLOCK: Final = (
+    "set the device's clock and time zone, or the gateway's; or date its values by arrival: `forebay source set NAME "
+    "--arrival-time`"
+)
+_UNREADABLE_FAULT: Final = Fault("sends unreadable messages", "send unreadable messages")
+_of_values: Final = functools.partial(Problem, delay_s=60, quiet_s=60)
+_READING: Final = (
+    "correct the device; or give the source the reading options that `forebay doctor` suggests, "
+    "and resend the period: `forebay resend DESTINATION --since TIME --reread SOURCE`"
+)
+_SHOW_VALUES: Final = Link("Show the values", "/values", "Correct the device, or the reading options of its source.")
+_SET_CLOCK: Final = "set the device's clock and time zone, or the gateway's; or date its values by arrival: `{command}`"
+_SHOW_TIMES: Final = Link(
+    "Show the values", "/values", "Set the device's clock and time zone, or let its source ignore the device's clock."
+)
+PAYLOAD_UNREADABLE: Final = _of_values(
+    name="payload_unreadable",
+    message="the payloads of {subject} no longer give values: on {topic}, {cause}",
+    step=_READING,
+    ends="at a readable message, after an hour without messages, or after seven days",
+    begins="three messages in a row are unreadable, on a topic that has given [values](values.md)",
+    recovery="{subject} no longer sends unreadable payloads, or has done so for seven days",
+    link=_SHOW_VALUES,
+    source_state="unreadable",
+    machine_fault=_UNREADABLE_FAULT,
+    guide="connect/check-values.md",
+)
+NEVER_READABLE: Final = _of_values(
+    name="never_readable",
+    health_code="payload_unreadable",
+    message="the messages of {subject} on {topic} cannot be read, such as {example}: {cause}",
+    step=_READING,
+    ends="at a readable message, after an hour without messages, or after seven days",
+    begins="a topic has only had unreadable messages, at least three. They begin like a JSON object, or no topic of "
+    "their machine has given a number",
+    recovery=PAYLOAD_UNREADABLE.recovery,
+    link=_SHOW_VALUES,
+    source_state="unreadable",
+    machine_fault=_UNREADABLE_FAULT,
+)
+PAYLOAD_LOST: Final = Problem(
+    name="payload_lost",
+    delay_s=SETTLE_S,
+    message="a payload of {subject} gave no values: on {topic} at {time}, {cause}",
+    step=_READING,
+    ends="15 minutes after the last such message",
+    begins="single messages are unreadable, on a topic that has given values; the health waits for the alarm",
+    recovery="{subject} has sent no more unreadable payloads",
+    link=_SHOW_VALUES,
+    source_state="unreadable",
+    machine_fault=Fault("has sent an unreadable message", "have sent an unreadable message"),
+    guide="connect/check-values.md",
+)
+NUMBER_BECAME_TEXT: Final = _of_values(
+    name="number_became_text",
+    message="{subject} sends text in place of a number, in the tag {name} on {topic}",
+    step=_READING,
+    ends="when it is a number again, after an hour without messages, or after seven days",
+    begins="a value that was a number is text in three samples in a row",
+    recovery="{subject} no longer sends text in place of a number, or has done so for seven days",
+    link=_SHOW_VALUES,
+    source_state="unreadable",
+    machine_fault=Fault("sends text in place of a number", "send text in place of a number"),
+    guide="connect/check-values.md",
+)
+VALUES_UNCERTAIN: Final = _of_values(
+    name="values_uncertain",
+    message="the values of {subject} on {topic} stay uncertain until you answer: {question}",
+    step="run `{command}` with {answers}",
+    general_step="give the source the reading option that answers the question",
+    ends="at a message without that doubt, or after an hour without messages",
+    begins="the gateway has [marked a topic's values as uncertain](values.md#what-the-gateway-decides) for 10 minutes",
+    recovery="the values of {subject} are no longer in doubt",
+    link=Link("Show the values", "/values", "Answer with a reading option of the source: {answers}."),
+    source_state="wrong values",
+    machine_fault=Fault("has values that stay uncertain", "have values that stay uncertain"),
+    guide="connect/check-values.md",
+)
+TABLE_COVERS_OTHER: Final = surveyed(
+    name="table_covers_other",
+    message="the tags of {subject} also apply to {other}, which sends on {topic}",
+    step="give each machine its own topics: `forebay source topics {machine}`; `forebay doctor` shows the rows",
+    general_step="give each machine its own topics with `forebay source topics NAME`",
+    ends="when the machine's topics no longer include the other's, or a day after the other's last message",
+    begins="another login sends within [the topics of a machine](values.md#the-topics-of-a-machine) that has tags",
+    recovery="the tags of {subject} no longer apply to another machine",
+    link=Link("Change the topics", "/sources/topics?name={name}", "Give each machine its own topics.", True),
+    source_state="wrong values",
+    machine_fault=Fault("has tags that apply to another machine", "have tags that apply to other machines"),
+)
+COUNT_RESTARTED: Final = surveyed(
+    name="count_restarted",
+    message="{subject} counts {names} from a lower value, as a new meter does, so the series runs backwards",
+    step="continue the count: `forebay source replace {arg} --counter {counter}`; "
+    "its result gives the resend that corrects the rows since the swap",
+    general_step="continue the count with `forebay source replace NAME --counter NAME`",
+    ends="when the count is continued, or a day after the swap",
+    begins="a [counter](../change/machines.md#continue-the-count-of-a-meter) falls to near zero, "
+    "or a meter that was replaced before the swap has a successor with a lower count",
+    recovery="the count of {subject} needs no further step",
+    link=Link(
+        "Continue the count",
+        "/sources/replace?name={subject}&counters={name}",
+        "Continue the count. The result then offers the resend that corrects the rows since the swap.",
+        True,
+    ),
+    source_state="wrong values",
+    machine_fault=Fault("has a counter that ran backwards", "have counters that ran backwards"),
+)
+NAMED_FIELD_STOPPED: Final = surveyed(
+    name="named_field_stopped",
+    message="{subject} no longer sends {names}, whose last value still counts as good",
+    step="if the device has renamed it, continue its series: `forebay source show {arg}` lists the new fields; "
+    "if it is gone for good, stop storing it in the tags",
+    general_step="continue its series with `forebay source replace NAME --field OLD=NEW`, or stop storing it",
+    ends="when the field is sent again, another continues its series, or it is no longer stored",
+    begins="a field with a row in a device's tags was in every message, and is in none of the last five",
+    recovery="{subject} no longer lacks a named field",
+    link=Link("Show the source", "/source?name={subject}", "Continue its series, or stop storing it in the tags."),
+    source_state="values missing",
+    machine_fault=Fault("no longer sends some values", "no longer send some values"),
+)
+DEVICE_CLOCK: Final = _of_values(
+    name="device_clock",
+    message="the clock of {subject} is {difference} the gateway's, as on {topic}",
+    step=_SET_CLOCK,
+    general_step=_SET_ANY_CLOCK,
+    ends="at a message with the right time or after that step, or after an hour without messages",
+    begins="device times are over 5 minutes ahead, or steadily that far behind; an upload of history is neither",
+    recovery="{subject} no longer sends wrong times",
+    link=_SHOW_TIMES,
+    source_state="wrong clock",
+    machine_fault=WRONG_CLOCK_FAULT,
+    guide="what-happens.md#a-devices-clock-is-wrong",
+)
+DEVICE_CLOCK_STOPPED: Final = _of_values(
+    name="device_clock_stopped",
+    message="the clock of {subject} has stopped at {time}, as on {topic}",
+    step=_SET_CLOCK,
+    general_step=_SET_ANY_CLOCK,
+    ends="at a message with another time or after that step, or after an hour without messages",
+    begins="values change under one device time for over 5 minutes",
+    recovery="{subject} no longer repeats one time",
+    link=_SHOW_TIMES,
+    source_state="wrong clock",
+    machine_fault=Fault("has a stopped clock", "have a stopped clock"),
+    guide="what-happens.md#a-devices-clock-is-wrong",
+)
