@@ -40,7 +40,7 @@ async def jobs_that_copy_nothing(monkeypatch):
     async def run(job):
         job.state["done"] = True
 
-    monkeypatch.setattr(service.Job, "run", run)
+    monkeypatch.setattr(service.ResendJob, "run", run)
     monkeypatch.setattr(service, "Access", lambda _: SimpleNamespace(role_of={"press": "device"}.get))
 
 
@@ -151,7 +151,7 @@ async def test_collector_may_store_the_copies_twice(product, risks):
 
 @pytest.mark.parametrize("first_offset", [0, 40])
 async def test_a_repair_gives_way_to_a_users_resend_and_waits_for_it(monkeypatch, first_offset):
-    monkeypatch.setattr(service.Job, "save", Mock())
+    monkeypatch.setattr(service.ResendJob, "save", Mock())
     resends = started()
     repair = resends.start_repair(output_id("db"), first_offset, 5, 9).state
     own = ask(resends)
@@ -180,11 +180,11 @@ async def test_correcting_the_times_applies_to_one_resend():
 
 @pytest.mark.parametrize("is_done", [True, False])
 async def test_a_stop_saves_only_an_unfinished_resend(monkeypatch, is_done):
-    monkeypatch.setattr(service.Job, "save", Mock())
+    monkeypatch.setattr(service.ResendJob, "save", Mock())
     resends = started()
     ask(resends)["done"] = is_done
     resends.stop()
-    assert service.Job.save.called != is_done
+    assert service.ResendJob.save.called != is_done
 
 
 @pytest.mark.parametrize(

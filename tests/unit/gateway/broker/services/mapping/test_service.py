@@ -16,7 +16,7 @@ from gateway.common.util.log import Log
 
 def test_device_is_kept_alive_only_by_its_own_input(monkeypatch):
     made = Mock()
-    monkeypatch.setattr(service, "Reader", lambda *_: made)
+    monkeypatch.setattr(service, "MappingReader", lambda *_: made)
     states = [{"name": "a", "state": "connected"}, {"name": "b", "state": DISCONNECTED}]
     settings = Mock(input=[SimpleNamespace(name=name, topic=f"plc/{name}", tags="xyz") for name in "ab"])
     Mappings(Context(Mock(), Mock(spec=Log), service_status=lambda _: states), settings).configure(settings)
