@@ -73,10 +73,11 @@ draft: .venv/.installed  ## compile the core without optimisation, only for the 
 manual: .venv/.dev  ## build the manual's site into build/manual; a broken link fails
 	$(MANUAL)
 
-docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settings, problems and metrics, and the screenshots
+docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settings, problems, findings and metrics, and the screenshots
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.command_reference > docs/reference/commands.md
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.monitor.problem_reference > docs/reference/problems.md
+	PYTHONPATH=. .venv/bin/python -m gateway.cli.monitor.finding_reference docs/reference/doctor.md
 	PYTHONPATH=. .venv/bin/python -m tests.unit.gateway.web.metrics_page > docs/reference/metrics.md
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py tests/browser/test_whole_plant.py::test_pictures
 

@@ -7,6 +7,7 @@ import json
 import os
 import posixpath
 import re
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
@@ -93,8 +94,17 @@ def on_files(files: Any, config: Any) -> None:
             files.remove(file)
 
 
+def with_current_findings(page: str) -> str:
+    sys.path.insert(0, str(ROOT))  # a wheel's build has not installed the package
+    from gateway.cli.monitor.finding_reference import with_table
+
+    return with_table(page)
+
+
 def on_page_markdown(markdown: str, page: Any, config: Any, files: Any) -> str:
     """Point the links to other pages at the repository. GitHub Actions gives its address; otherwise name the file."""
+    if page.file.src_uri == "reference/doctor.md":
+        markdown = with_current_findings(markdown)
     server, repository = os.environ.get("GITHUB_SERVER_URL"), os.environ.get("GITHUB_REPOSITORY")
 
     def served_link(link: re.Match[str]) -> str:

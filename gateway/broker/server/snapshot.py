@@ -8,6 +8,7 @@ from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.diagnostics import Client, Route, Session
 from gateway.common.status.engine import EngineStatus, LocalEngine
+from gateway.common.status.outputs import OutputStatus
 from gateway.common.status.pair import PairStatus
 from gateway.common.status.process import CertificateRow, SettingsFault
 from gateway.common.status.sessions import RefusedLogin
@@ -92,6 +93,10 @@ class Snapshot:
     timestamped: frozenset[str] = frozenset()
     paced: frozenset[str] = frozenset()  # the names of the collectors whose backlog follows the live traffic
     mapping: MappingStatus | None = None
+    outputs: tuple[OutputStatus, ...] = ()
+    unpartitioned_outputs: tuple[str, ...] = ()
+    sampled_topics_at_limit: int = 0  # 0 while the value checks have room for more
+    ties_guessed_topic: str = ""
     input_memory: str = ""  # why there is too little
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))
 
@@ -105,4 +110,4 @@ class Ask:
     unacked_s: float = 60  # a message without its acknowledgement
     keep_alive_s: int = 120
     with_qos0: bool = True  # also check the undeclared sessions that subscribe only at QoS 0
-    errors_only: bool = False  # for the health: the report has no flows, and its other findings may be imprecise
+    errors_only: bool = False  # for the health: the report has no flows, and only the findings that raise alarms

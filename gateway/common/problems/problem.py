@@ -8,6 +8,7 @@ A message may end with ``: {cause}`` or ``: {reason}``. That field is the detail
 server, which pages show apart from the headline. An empty detail is left out together with its colon.
 """
 
+import functools
 import re
 import shlex
 from collections.abc import Mapping
@@ -15,12 +16,12 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.destinations import COLLECTOR, SUBSCRIBER, DestinationId, destination_of, destination_of_user
-from gateway.common.problems.findings import ERROR, GATEWAY
+from gateway.common.problems.findings import ERROR, GATEWAY, HERE
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.health import ATTENTION, Reason
 
 OFFLINE_AFTER: Final = -1  # as a delay: the setting alarms.offline_after, whose value 0 turns the alarm off
-_WITH_DETAIL: Final = re.compile(r"(?P<headline>.* .*): \{(?P<field>cause|reason)\}")
+_split_message: Final = functools.cache(re.compile(r"(?P<headline>.* .*): \{(?P<field>cause|reason)\}").fullmatch)
 
 
 class Link(NamedTuple):
@@ -48,6 +49,19 @@ class Diagnosis(NamedTuple):
     severity: str = ERROR
     code: str = ""  # if doctor was released with another code than the health
     step: str = ""  # if doctor's goes further than the row's
+    variant: str = ""  # findings of one code are merged in a text only if they agree in it
+    stands_for: str = ""  # the name of the health's problem that this finding tells in its own way
+    is_about_id: bool = False  # its message has a client id, which the name of the machine must not replace
+
+
+class Place(NamedTuple):
+    """Where doctor has found a problem. The last three select the affected flows; "" = all."""
+
+    machine: str = HERE  # the name and address of the machine to change
+    where: str = ""  # its role, if that is not the row's
+    publisher: str = ""
+    topic: str = ""
+    collector: str = ""
 
 
 class Fault(NamedTuple):
@@ -71,7 +85,8 @@ class Problem:
     name: str  # unique, and stored with an active alarm
     message: str
     step: str  # what to do next
-    ends: str  # when it ends, for the reference
+    ends: str = ""  # when it ends, for the reference
+    has_alarm: bool = True  # otherwise it is a warning or a note of doctor, which the health ignores
     level: str = ATTENTION  # of the health while it lasts. A row with OK only announces something that is over.
     delay_s: int = 0  # how long it must last before its alarm is raised
     quiet_s: int = 0  # how long it must be absent before its alarm recovers
@@ -89,6 +104,7 @@ class Problem:
     about: str = ""  # the kind of destination whose name is the subject; a case's field ``about`` replaces it
     link: Link = EXPLAIN
     diagnosis: Diagnosis | None = None  # if doctor shows it
+    meaning: str = ""  # for the reference of doctor, if that says more than ``begins``
     surveyed: bool = False  # its check is too costly for the broker's event loop, and runs in the health survey
     # Only for rows that share a released code, or were released under two:
     health_code: str = ""
@@ -108,8 +124,9 @@ class Problem:
         """Describe one case. The fields are JSON values. If the subject is a destination's client id, ``label`` is the
         name that the message has in its place.
         """
-        step = filled(self.step, parameters(subject, fields))
-        return Found(self, subject, "", step, fields).worded(self.message, subject=label or subject)
+        values = parameters(subject, fields)
+        headline, detail = _headline_and_detail(self.message, values | {"subject": label or subject})
+        return Found(self, subject, headline, filled(self.step, values), fields, detail=detail)
 
 
 class Found(NamedTuple):
@@ -121,6 +138,8 @@ class Found(NamedTuple):
     lasted_ms: int | None = None  # if the check measures that; otherwise it counts from the first check that found it
     is_harmless: bool = False  # the health counts it only once its alarm is raised
     detail: str = ""
+    place: Place = Place()
+    is_lowered: bool = False  # this case is one severity milder than its row
 
     @property
     def text(self) -> str:
@@ -128,10 +147,8 @@ class Found(NamedTuple):
 
     def worded(self, message: str, **more: str) -> "Found":
         """Take the headline and the detail from this template."""
-        values = parameters(self.subject, self.fields) | more
-        if parts := _WITH_DETAIL.fullmatch(message):
-            return self._replace(headline=parts["headline"].format_map(values), detail=str(values[parts["field"]]))
-        return self.with_text(message.format_map(values))
+        headline, detail = _headline_and_detail(message, parameters(self.subject, self.fields) | more)
+        return self._replace(headline=headline, detail=detail)
 
     def with_text(self, text: str) -> "Found":
         return self._replace(headline=text, detail="")
@@ -155,9 +172,18 @@ class Found(NamedTuple):
     def harmless_if(self, condition: bool) -> "Found":
         return self._replace(is_harmless=condition)
 
-    def fill(self, template: str) -> str:
-        """Fill in another template of its row."""
-        return filled(template, parameters(self.subject, self.fields))
+    def at(
+        self, machine: str = HERE, *, where: str = "", publisher: str = "", topic: str = "", collector: str = ""
+    ) -> "Found":
+        return self._replace(place=Place(machine, where, publisher, topic, collector))
+
+    def lowered_if(self, condition: bool) -> "Found":
+        """Make an error a warning, or a warning a note."""
+        return self._replace(is_lowered=condition)
+
+    @property
+    def raises_alarm(self) -> bool:
+        return self.problem.has_alarm and not self.is_lowered
 
     def as_reason(self) -> Reason:
         reason: Reason = {
@@ -187,6 +213,12 @@ class Found(NamedTuple):
         if self.detail:
             row["headline"], row["detail"] = self.headline, self.detail
         return row
+
+
+def _headline_and_detail(message: str, values: Mapping[str, Any]) -> tuple[str, str]:
+    if parts := _split_message(message):
+        return parts["headline"].format_map(values), str(values[parts["field"]])
+    return message.format_map(values), ""
 
 
 def filled(template: str, values: Mapping[str, Any]) -> str:

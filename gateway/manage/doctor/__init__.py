@@ -1,7 +1,7 @@
 """``forebay doctor``: find what would lose data in an outage, from a snapshot of the broker.
 
-Start with ``doctor``, which runs the checks of the other modules. ``finding`` has their result. Each error is a row of
-``gateway.common.problems.catalogue``, and ``health`` sums up all problems.
+Start with ``checks``, the list of the checks in the other modules. Each yields rows of
+``gateway.common.problems.catalogue``. ``report`` makes doctor's report of them, and ``examination`` the health.
 
 Most checks take a ``snapshot_index.Case``: the indexed snapshot, with ``ask``, the outage to plan for and the
 thresholds. A collector is a subscriber that stores or forwards data. It is declared if it has a ``rule`` in the

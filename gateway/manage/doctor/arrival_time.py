@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from gateway.common.base.destinations import uplink_name
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import GATEWAY, HERE, NOTE
-from gateway.common.problems.problem import argument
+from gateway.common.problems.problem import Found, argument
 from gateway.common.settings.groups.collector import set_command
 from gateway.common.status.diagnostics import Client
-from gateway.manage.doctor.finding import Finding, finding_of
+from gateway.manage.doctor import checks
 from gateway.manage.doctor.snapshot_index import Case
 
 
-def check(case: Case) -> Iterator[Finding]:
+@checks.cheap
+def check(case: Case) -> Iterator[Found]:
     stamped = case.snapshot.timestamped
     yield from _untrusted_gateways(case, stamped)
     yield from _queues_without_times(case, stamped)
@@ -24,7 +24,7 @@ def _gets_times(case: Case, client_id: str, stamped: frozenset[str]) -> bool:
     return (client_id if rule is None else rule.client_id) in stamped
 
 
-def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Finding]:
+def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Found]:
     """Report each line gateway whose messages reach a destination with this gateway's times in place of its own."""
     publishers = {
         route.publisher
@@ -34,7 +34,7 @@ def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Finding
     for name in sorted(publishers):
         client = case.clients.get(name)
         if client is not None and client.connected and not client.times_trusted:
-            yield finding_of(catalogue.GATEWAY_UNTRUSTED.found(name, fix=_how_to_trust(client)), publisher=name)
+            yield catalogue.GATEWAY_UNTRUSTED.found(name, fix=_how_to_trust(client)).at(publisher=name)
 
 
 def _how_to_trust(client: Client) -> str:
@@ -45,7 +45,7 @@ def _how_to_trust(client: Client) -> str:
     return f"forebay uplink admit {argument(client.user)}"
 
 
-def _queues_without_times(case: Case, stamped: frozenset[str]) -> Iterator[Finding]:
+def _queues_without_times(case: Case, stamped: frozenset[str]) -> Iterator[Found]:
     """Report each queue that gets plain topics without their time. It is a note, since payloads may have their own."""
     topics: dict[str, str] = {}
     for route, targets in case.routes:
@@ -63,14 +63,4 @@ def _queues_without_times(case: Case, stamped: frozenset[str]) -> Iterator[Findi
             continue  # a shared subscription or a service; forebay collect requests the time itself
         else:
             fix = "add it as a destination with forebay collector add and --values or --timestamp"
-        yield Finding(
-            "arrival_time_missing",
-            NOTE,
-            f"{case.label(name)} gets messages such as {topic} without their arrival time",
-            "after an outage, queued values are dated by their delivery, unless the payload has its own time or the "
-            "client requests the arrival time, as forebay collect does",
-            fix,
-            GATEWAY,
-            HERE,
-            collector=name,
-        )
+        yield case.found(catalogue.ARRIVAL_TIME_MISSING, name, topic=topic, fix=fix).at(collector=name)

@@ -4,7 +4,6 @@
 name in the collector's own software.
 """
 
-import dataclasses
 import shlex
 from collections.abc import Iterator
 from typing import Final
@@ -16,12 +15,13 @@ from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import COLLECTOR, COLLECTOR_KILLED, GATEWAY, HERE, NETWORK, NOTE, WARNING
-from gateway.common.problems.problem import argument
+from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE
+from gateway.common.problems.problem import Found, argument
 from gateway.common.settings.groups.collector import CollectorRule, covers_sparkplug, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
 from gateway.common.util.units import figure, in_one_unit
-from gateway.manage.doctor.finding import Finding, Scope, finding_of
+from gateway.manage.doctor import checks
+from gateway.manage.doctor.finding import Scope
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.manage.doctor.snapshot_index import REFUSED, Case, replayed, setting_span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -33,7 +33,8 @@ WINDOWS_BEHIND: Final = 20  # a queue of more inflight windows than this is a ba
 UNLIMITED_S: Final = 0xFFFFFFFF
 
 
-def check(case: Case) -> Iterator[Finding]:
+@checks.cheap
+def check(case: Case) -> Iterator[Found]:
     """Check each collector's session and connection."""
     for session in case.collectors:
         if session.kind == "group":
@@ -46,10 +47,10 @@ def check(case: Case) -> Iterator[Finding]:
     for client_id, user in case.snapshot.revoked.items():
         if client_id in case.snapshot.ignored:
             continue
-        yield finding_of(catalogue.SESSION_USER_REMOVED.found(client_id, user=user), collector=client_id)
+        yield catalogue.SESSION_USER_REMOVED.found(client_id, user=user).at(collector=client_id)
 
 
-def _session(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+def _session(case: Case, session: Session, client: Client | None) -> Iterator[Found]:
     yield from _subscriptions(case, session, client)
     yield from _sparkplug_values(case, session)
     yield from _exact_times(case, session)
@@ -70,7 +71,7 @@ def _session(case: Case, session: Session, client: Client | None) -> Iterator[Fi
         yield from _catching_up(case, session)
 
 
-def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
+def _exact_times(case: Case, session: Session) -> Iterator[Found]:
     """Offer exact times to an output or Telegraf that lacks them."""
     rule = case.rule(session.client_id)
     if rule is None or rule.exact_times:
@@ -81,90 +82,59 @@ def _exact_times(case: Case, session: Session) -> Iterator[Finding]:
         command = set_command(rule.name, ["exact_times"])
     else:
         return
-    yield Finding(
-        "times_not_exact",
-        NOTE,
-        f"{case.label(session.client_id)} gets a checksum in each time, so readings of one moment cannot be joined",
-        "exact_times is off; earlier rows keep their keys, so a resend doubles none",
-        command,
-        GATEWAY,
-        HERE,
-        collector=session.client_id,
-    )
+    yield case.found(catalogue.TIMES_NOT_EXACT, session.client_id, fix=command).at(collector=session.client_id)
 
 
-def _sparkplug_values(case: Case, session: Session) -> Iterator[Finding]:
+def _sparkplug_values(case: Case, session: Session) -> Iterator[Found]:
     """Offer Sparkplug values to a collector of values that gets Sparkplug as binary data."""
     rule = case.rule(session.client_id)
     if rule is None or rule.values is None or rule.form().sparkplug or not session.persistent:
         return
     is_host = rule.traits.is_sparkplug_host or case.is_direct_host(session.client_id)
     if not is_host and any(map(covers_sparkplug, rule.topics)):
-        yield Finding(
-            "sparkplug_not_values",
-            NOTE,
-            f"{case.label(session.client_id)} gets values, but Sparkplug messages as binary data",
-            "sparkplug_values is off",
-            set_command(rule.name, ["sparkplug_values"]),
-            GATEWAY,
-            HERE,
-            collector=session.client_id,
-        )
+        command = set_command(rule.name, ["sparkplug_values"])
+        yield case.found(catalogue.SPARKPLUG_NOT_VALUES, session.client_id, fix=command).at(collector=session.client_id)
 
 
-def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Finding]:
+def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Found]:
     low = [name for name in filters if session.subscriptions[name] == 0 and case.is_for_data(session, name)]
     if low and not case.queues_qos0(session.client_id, 0) and not (case.gateway.store_qos0 and session.persistent):
         fix, where, machine = _higher_qos(case, session)
         found = case.found(catalogue.SUBSCRIPTION_QOS0, session.client_id, topics=_some(low), fix=fix)
-        yield finding_of(found, machine, where=where, collector=session.client_id)
+        yield found.at(machine, where=where, collector=session.client_id)
 
 
-def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
+def _catching_up(case: Case, session: Session) -> Iterator[Found]:
     """Check the drain rate: too high for a product that buffers in memory, or too low for the traffic."""
     name, product = session.client_id, case.product(session.client_id)
     row = "max_rate of that destination" if uplink_name(name) else f"drain_rate in the [[client_type]] row of {name}"
     if product.acknowledges_early and any(session.subscriptions.values()):
         rule = case.rule(name)
         is_slowed = bool(session.drain_rate) or (rule is not None and rule.name in case.snapshot.paced)
-        yield Finding(
-            "collector_acknowledges_early",
-            WARNING if not is_slowed else NOTE,
-            f"{product.title} ({case.label(name)}) acknowledges messages before it has stored them",
-            "a crash loses what it holds in memory"
-            + ("" if is_slowed else "; while it catches up, that can be most of its queue"),
-            f"{row}, below the rate at which it stores",
-            GATEWAY,
-            HERE,
-            collector=name,
-            loses=(COLLECTOR_KILLED,),
-            only_while="the destination does not crash",
-        )
+        extent = "" if is_slowed else "; while it catches up, that can be most of its queue"
+        found = case.found(catalogue.COLLECTOR_ACKNOWLEDGES_EARLY, name, product=product.title, extent=extent, row=row)
+        yield found.at(collector=name).lowered_if(is_slowed)
     if product.memory_limit and any(session.subscriptions.values()):
         rule = case.rule(name)
-        yield Finding(
-            "collector_buffers_in_memory",
-            NOTE,
-            f"{product.title} ({case.label(name)}) keeps values in memory while its server is away",
-            "a crash of that program then loses values that the gateway counts as delivered",
-            f"set {product.memory_limit} there. After a crash, resend from before the server's outage: "
-            f"forebay resend {argument(name if rule is None else rule.name)} --since TIME",
-            COLLECTOR,
-            case.machine(name),
-            collector=name,
+        destination = argument(name if rule is None else rule.name)
+        found = case.found(
+            catalogue.COLLECTOR_BUFFERS_IN_MEMORY,
+            name,
+            product=product.title,
+            setting=product.memory_limit,
+            destination=destination,
         )
+        yield found.at(case.machine(name), collector=name)
     if session.drain_rate and session.rate is not None and session.rate >= session.drain_rate:
-        yield finding_of(
-            case.found(
-                catalogue.DRAIN_SLOW,
-                name,
-                rate=session.rate,
-                per_s=figure(session.rate),
-                drain_rate=session.drain_rate,
-                setting=row,
-            ),
-            collector=name,
+        found = case.found(
+            catalogue.DRAIN_SLOW,
+            name,
+            rate=session.rate,
+            per_s=figure(session.rate),
+            drain_rate=session.drain_rate,
+            setting=row,
         )
+        yield found.at(collector=name)
 
 
 def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
@@ -174,7 +144,7 @@ def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
     return case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id)
 
 
-def _ends(case: Case, session: Session, client: Client) -> Finding:
+def _ends(case: Case, session: Session, client: Client) -> Found:
     """Report a session that ends on disconnect."""
     name, product = session.client_id, case.product(session.client_id)
     if client.is_v5 and not client.clean:
@@ -187,56 +157,41 @@ def _ends(case: Case, session: Session, client: Client) -> Finding:
             fix = f"clean start = 0, with session expiry interval = {case.ask.outage_s} (s) or more"
         flag = "clean start" if client.is_v5 else "clean session"
         found = case.found(catalogue.COLLECTOR_CLEAN_SESSION, name, flag=flag, fix=fix)
-    return finding_of(found, case.machine(name), collector=name)
+    return found.at(case.machine(name), collector=name)
 
 
-def _persistent(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+def _persistent(case: Case, session: Session, client: Client | None) -> Iterator[Found]:
     """Check a persistent session's expiry and whether its client can resume it."""
     machine, product = case.machine(session.client_id), case.product(session.client_id)
     if _is_orphan(case, session):
-        yield Finding(
-            "orphan_session",
-            WARNING,
-            f"the queue of {session.client_id} looks abandoned, with {session.queued} messages queued",
-            "an active client has the same subscriptions, so this queue only fills the disk",
-            _remove(session.client_id),
-            GATEWAY,
-            machine,
-            collector=session.client_id,
-        )
+        found = catalogue.ORPHAN_SESSION.found(session.client_id, queued=session.queued)
+        yield found.at(machine, collector=session.client_id)
         return
     if session.keeps_queue:
         return  # neither a clean start, another client id nor its expiry interval ends the session
     if client is not None and client.clean and client.is_v5:
-        yield finding_of(
-            case.found(catalogue.COLLECTOR_CLEAN_START, session.client_id), machine, collector=session.client_id
-        )
+        yield case.found(catalogue.COLLECTOR_CLEAN_START, session.client_id).at(machine, collector=session.client_id)
         return
     if case.is_random(session.client_id):
-        yield finding_of(
-            catalogue.COLLECTOR_RANDOM_ID.found(session.client_id, fix=product.word(CLIENT_ID)),
-            machine,
-            collector=session.client_id,
-        )
+        found = catalogue.COLLECTOR_RANDOM_ID.found(session.client_id, fix=product.word(CLIENT_ID))
+        yield found.at(machine, collector=session.client_id)
     if session.expiry_s is not None and session.expiry_s < case.ask.outage_s:
         yield _expires(case, session, client, session.expiry_s)
 
 
-def _expires(case: Case, session: Session, client: Client | None, expiry_s: int) -> Finding:
+def _expires(case: Case, session: Session, client: Client | None, expiry_s: int) -> Found:
     name, outage_s = session.client_id, case.ask.outage_s
     asked = client.expiry_s if client is not None else None
     capped = case.gateway.max_session_expiry_s
     times = {"lasts": in_one_unit(expiry_s), "outage": in_one_unit(outage_s), "wanted": setting_span(outage_s)}
     if client is not None and not client.is_v5:
-        return finding_of(case.found(catalogue.SESSION_EXPIRY, name, **times), collector=name)
+        return case.found(catalogue.SESSION_EXPIRY, name, **times).at(collector=name)
     if asked is not None and asked > expiry_s and capped is not None and capped <= expiry_s:
-        return finding_of(
-            case.found(catalogue.SESSION_EXPIRY_CAPPED, name, requested=_asked(asked), **times), collector=name
-        )
+        return case.found(catalogue.SESSION_EXPIRY_CAPPED, name, requested=_asked(asked), **times).at(collector=name)
     found = case.found(
         catalogue.COLLECTOR_EXPIRY, name, setting=case.product(name).word(EXPIRY), outage_s=outage_s, **times
     )
-    return finding_of(found, case.machine(name), collector=name)
+    return found.at(case.machine(name), collector=name)
 
 
 def _is_orphan(case: Case, session: Session) -> bool:
@@ -248,7 +203,7 @@ def _is_orphan(case: Case, session: Session) -> bool:
     return case.has_successor(session)
 
 
-def _subscriptions(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+def _subscriptions(case: Case, session: Session, client: Client | None) -> Iterator[Found]:
     """Compare the requested subscriptions with the actual ones."""
     if client is None:
         return
@@ -259,29 +214,18 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
     if refused:
         code = client.asked[refused[0]]
         setting, where = _fix_for_refusal(case, client, refused[0])
-        yield finding_of(
-            case.found(
-                catalogue.SUBSCRIPTION_REFUSED, session.client_id, topics=_some(refused), code=code, fix=setting
-            ),
-            machine if where == COLLECTOR else HERE,
-            where=where,
-            collector=session.client_id,
+        found = case.found(
+            catalogue.SUBSCRIPTION_REFUSED, session.client_id, topics=_some(refused), code=code, fix=setting
         )
+        yield found.at(machine if where == COLLECTOR else HERE, where=where, collector=session.client_id)
     stale = [name for name in session.subscriptions if name not in client.asked]
     # a client that requests few filters while holding many is adding to a resumed session
     resubscribes = len(client.asked) >= len(stale) and not client.asked_more
     if stale and resubscribes and session.persistent and client.connected:
-        label = case.label(session.client_id)
-        yield Finding(
-            "subscription_stale",
-            WARNING,
-            f"{label} is still subscribed to {_some(stale)}, but no longer requests it",
-            "a persistent session keeps a filter until it unsubscribes, so matching messages are still delivered",
-            "let it unsubscribe from them" if session.queued else f"{_remove(session.client_id)} while it is stopped",
-            GATEWAY,
-            machine,
-            collector=session.client_id,
-        )
+        remove = f"forebay sessions remove {argument(session.client_id)} while it is stopped"
+        fix = "let it unsubscribe from them" if session.queued else remove
+        found = case.found(catalogue.SUBSCRIPTION_STALE, session.client_id, topics=_some(stale), fix=fix)
+        yield found.at(machine, collector=session.client_id)
 
 
 def _fix_for_refusal(case: Case, client: Client, name: str) -> tuple[str, str]:
@@ -301,41 +245,31 @@ def _fix_for_refusal(case: Case, client: Client, name: str) -> tuple[str, str]:
     return f"forebay acl allow {who}read {argument(plain)}", GATEWAY
 
 
-def _remove(client_id: str) -> str:
-    return f"forebay sessions remove {argument(client_id)}"
-
-
-def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
+def _acknowledgements(case: Case, session: Session) -> Iterator[Found]:
     """Check that the collector acknowledges promptly."""
     product, machine = case.product(session.client_id), case.machine(session.client_id)
-    label = case.label(session.client_id)
     if session.unacked_ms > case.ask.unacked_s * 1000:
         oldest = f"; the oldest is at position {session.stuck_position} on {session.stuck_topic}"
-        yield Finding(
-            "collector_stuck",
-            WARNING,
-            f"{label} has not acknowledged a message for {in_one_unit(session.unacked_ms / 1000)}",
-            f"its database may be down; the {session.inflight} unconfirmed messages stay on the gateway, and are "
-            "sent again when it reconnects" + (oldest if session.stuck_position else ""),
-            f"read its log, and check its database and {product.word(WINDOW)}",
-            COLLECTOR,
-            machine,
-            collector=session.client_id,
+        found = case.found(
+            catalogue.COLLECTOR_STUCK,
+            session.client_id,
+            duration=in_one_unit(session.unacked_ms / 1000),
+            inflight=session.inflight,
+            oldest=oldest if session.stuck_position else "",
+            setting=product.word(WINDOW),
         )
+        yield found.at(machine, collector=session.client_id)
     elif (
         session.window
         and session.inflight >= session.window >= case.gateway.max_inflight
         and session.queued > session.window
         and session.unacked_ms >= (BATCH_MS if session.queued > WINDOWS_BEHIND * session.window else 1000)
     ):
-        yield Finding(
-            "window_small",
-            WARNING,
-            f"{label} has filled its inflight window of {session.window}, with {session.queued} more messages queued",
-            "it acknowledges in batches that are larger than the window",
-            *_wider_window(case, session),
-            collector=session.client_id,
+        fix, where, machine = _wider_window(case, session)
+        found = case.found(
+            catalogue.WINDOW_SMALL, session.client_id, window=session.window, queued=session.queued, fix=fix
         )
+        yield found.at(machine, where=where, collector=session.client_id)
 
 
 def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
@@ -355,53 +289,44 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
     return fix, GATEWAY, HERE
 
 
-def _group(case: Case, session: Session) -> Iterator[Finding]:
+def _group(case: Case, session: Session) -> Iterator[Found]:
     if not session.persistent:
         members = ", ".join(session.members)
-        yield finding_of(
-            catalogue.GROUP_NOT_PERSISTENT.found(session.client_id, members=members),
-            members,
-            collector=session.client_id,
-        )
+        found = catalogue.GROUP_NOT_PERSISTENT.found(session.client_id, members=members)
+        yield found.at(members, collector=session.client_id)
         return
     # The queue ends with the last session, so one member that resumes is enough.
     keepers = [
         member for name in session.members if (member := case.sessions.get(name)) is not None and member.persistent
     ]
     faults = [
-        [f for f in _persistent(case, keeper, case.clients.get(keeper.client_id)) if f.loses] for keeper in keepers
+        [found for found in _persistent(case, keeper, case.clients.get(keeper.client_id)) if found.raises_alarm]
+        for keeper in keepers
     ]
     if faults and all(faults):
-        yield from (dataclasses.replace(finding, collector=session.client_id) for finding in faults[0])
+        yield from (found.at(found.place.machine, collector=session.client_id) for found in faults[0])
 
 
-def _duplicate_id(case: Case, client: Client) -> Iterator[Finding]:
+def _duplicate_id(case: Case, client: Client) -> Iterator[Found]:
     if client.quarrels >= TAKEOVERS:
         rule = case.rule(client.client_id)
         is_pair = rule is not None and bool(rule.failover_client_id)
         fix = "run the main and the failover program one at a time" if is_pair else "a unique client id for each"
-        yield finding_of(
-            catalogue.DUPLICATE_CLIENT_ID.found(
-                client.client_id, rival=client.rival, peer=client.peer, count=client.quarrels, fix=fix
-            ),
-            f"{client.rival} or {client.peer}",
-            where=_role(case, client),
-            **_side(case, client),
+        found = catalogue.DUPLICATE_CLIENT_ID.found(
+            client.client_id, rival=client.rival, peer=client.peer, count=client.quarrels, fix=fix
         )
+        yield found.at(f"{client.rival} or {client.peer}", where=_role(case, client), **_side(case, client))
 
 
-def _timeouts(case: Case, client: Client) -> Iterator[Finding]:
+def _timeouts(case: Case, client: Client) -> Iterator[Found]:
     if client.silences >= TIMEOUTS:
-        yield Finding(
-            "connection_silent",
-            WARNING,
-            f"{case.label(client.client_id)} exceeded its keep alive timeout {client.silences} times",
-            "the link fails silently, or the client does not send PINGREQ in time",
-            case.product(client.client_id).word(KEEP_ALIVE),
-            NETWORK,
-            case.machine(client.client_id),
-            **_side(case, client),
+        found = case.found(
+            catalogue.CONNECTION_SILENT,
+            client.client_id,
+            silences=client.silences,
+            fix=case.product(client.client_id).word(KEEP_ALIVE),
         )
+        yield found.at(case.machine(client.client_id), **_side(case, client))
 
 
 def _role(case: Case, client: Client) -> str:
@@ -412,43 +337,39 @@ def _side(case: Case, client: Client) -> Scope:
     return {"collector": client.client_id} if client.client_id in case.names else {"publisher": client.client_id}
 
 
-def check_declared(case: Case) -> Iterator[Finding]:
+@checks.cheap
+def check_declared(case: Case) -> Iterator[Found]:
     """Check the collectors declared in the settings."""
+    if case.is_of_bystanders:
+        return
     for rule in case.gateway.collectors:
         mine = [session for session in case.collectors if case.rule(session.client_id) is rule]
         queued = rule.name in case.direct_hosts and replayed(rule)  # even before the host's first connection
         if not mine and not queued and not any(case.rule(name) is rule for name in case.clients):
             label = describe(rule.name).label
             found = catalogue.COLLECTOR_MISSING.found(rule.name, label=label, client_id=rule.client_id)
-            yield finding_of(found, label, collector=rule.name)
+            yield found.at(label, collector=rule.name)
         for session in mine:
             client = case.clients.get(session.client_id)
             # A clean session, which a Sparkplug host must have, queues nothing under any user.
             only_clean = not session.persistent and client is not None and client.user == rule.name
             unapplied = rule.queue_qos0 and session.queues_qos0 is False and not only_clean
             if unapplied and session.client_id == rule.client_id:
-                yield finding_of(
-                    catalogue.COLLECTOR_WRONG_USER.found(session.client_id, user=rule.name),
-                    case.machine(session.client_id),
-                    collector=session.client_id,
-                )
+                found = catalogue.COLLECTOR_WRONG_USER.found(session.client_id, user=rule.name)
+                yield found.at(case.machine(session.client_id), collector=session.client_id)
             missing = _missing_topics(case, rule, session, mine)
             refused = client is not None and any(code >= REFUSED for code in client.asked.values())
             wanted = _some(missing or list(rule.topics))
             fix = f"{case.product(session.client_id).word(TOPICS)}: add {wanted}"
             if session.keeps_queue:
                 if session.unsubscribed:
-                    yield finding_of(
-                        catalogue.MESSAGES_WAITING.found(rule.name, count=session.unsubscribed, topics=wanted, fix=fix),
-                        case.machine(session.client_id),
-                        collector=session.client_id,
+                    found = catalogue.MESSAGES_WAITING.found(
+                        rule.name, count=session.unsubscribed, topics=wanted, fix=fix
                     )
+                    yield found.at(case.machine(session.client_id), collector=session.client_id)
             elif missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
-                yield finding_of(
-                    case.found(catalogue.SUBSCRIPTION_MISSING, session.client_id, topics=wanted, fix=fix),
-                    case.machine(session.client_id),
-                    collector=session.client_id,
-                )
+                found = case.found(catalogue.SUBSCRIPTION_MISSING, session.client_id, topics=wanted, fix=fix)
+                yield found.at(case.machine(session.client_id), collector=session.client_id)
 
 
 def _missing_topics(case: Case, rule: CollectorRule, session: Session, sessions: list[Session]) -> list[str]:

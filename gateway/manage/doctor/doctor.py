@@ -7,8 +7,8 @@ from typing import Final, NamedTuple, final
 from gateway.broker.server.snapshot import Ask, Snapshot
 from gateway.common.problems.findings import ALWAYS, COLLECTOR_AWAY, DEAD_LINK, GATEWAY_DOWN, NOTE
 from gateway.common.status.diagnostics import Route
-from gateway.manage.doctor import arrival_time, collectors, generated_ids, limits, publishers, sparkplug_flows
-from gateway.manage.doctor.finding import NO, ONLY_WHILE, YES, Finding, Flow, Report, ranked
+from gateway.manage.doctor import checks, generated_ids
+from gateway.manage.doctor.finding import NO, ONLY_WHILE, YES, Finding, Flow, Report, finding_of, ranked
 from gateway.manage.doctor.snapshot_index import Case
 
 TOPICS_SHOWN: Final = 5  # of a flow
@@ -27,15 +27,15 @@ def examine(snapshot: Snapshot, ask: Ask) -> Report:
     if case.sessions.keys() - case.names:
         others = Case(snapshot, ask, bystanders=True)
         if any(targets for _, targets in others.routes):
-            flows += sorted(_flows(others, _findings(others, declared=False)), key=_rank)
+            flows += sorted(_flows(others, _findings(others)), key=_rank)
     left_out = max(0, len(flows) - FLOWS_MAX)
     return Report(ask.outage_s, flows[:FLOWS_MAX], findings, left_out, snapshot.routes_left_out, len(snapshot.routes))
 
 
-def _findings(case: Case, declared: bool = True) -> list[Finding]:
-    """Run the checks. ``declared`` adds those of the collectors that the settings declare."""
-    found = [*collectors.check(case), *publishers.check(case), *limits.check(case), *sparkplug_flows.check(case)]
-    return ranked([*found, *arrival_time.check(case), *(collectors.check_declared(case) if declared else ())])
+def _findings(case: Case) -> list[Finding]:
+    return ranked(
+        finding_of(found) for found in checks.cheap.run(case) if found.raises_alarm or not case.ask.errors_only
+    )
 
 
 def _rank(flow: Flow) -> int:
@@ -93,6 +93,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             tuple(dict.fromkeys(loss for f in troubles for loss in f.loses)),
             tuple(dict.fromkeys(f.code for f in touching)),
             verdict.condition,
+            verdict.faults,
         )
 
 
@@ -124,13 +125,15 @@ class _Verdict(NamedTuple):
     buffered: str
     because: str
     condition: str = ""
+    faults: tuple[tuple[str, ...], ...] = ()
 
 
 def _verdict(troubles: Iterable[Finding]) -> _Verdict:
     losing = [f for f in troubles if f.loses]
     fatal = [f for f in losing if ALWAYS in f.loses or COLLECTOR_AWAY in f.loses]
     if fatal:
-        return _Verdict(NO, "; ".join(dict.fromkeys(f.what for f in fatal)))
+        faults = {f.what: f.what_parts for f in fatal}
+        return _Verdict(NO, "; ".join(faults), faults=tuple(faults.values()))
     if losing:
         condition = ", and ".join(dict.fromkeys(f.only_while or f"not: {f.what}" for f in losing))
         return _Verdict(ONLY_WHILE, f"only while {condition}", condition)

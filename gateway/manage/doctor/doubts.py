@@ -5,15 +5,31 @@ The reader turns payloads into values. A doubt is a guess that it had to make, w
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
-from gateway.common.problems.findings import GATEWAY, HERE, NOTE, PUBLISHER
-from gateway.manage.doctor.finding import Finding
+from gateway.common.control import commands
+from gateway.common.problems import catalogue
+from gateway.common.problems.problem import Found
+from gateway.manage.doctor import checks
+from gateway.manage.doctor.snapshot_index import Case
+from gateway.manage.gateway import Gateway
 
-_IF_WRONG: Final = "if Forebay's guess is wrong, values are stored with a wrong name, type, time or quality"
+
+@checks.costly
+def _in_samples(gateway: Gateway) -> Iterator[Found]:
+    from gateway.manage.doctor.sample_review import doubts_in  # the health does not need the reader
+
+    samples = gateway.ask(commands.value_samples)
+    return check(doubts_in(samples, gateway.settings))
 
 
-def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+@checks.cheap
+def _of_reader(case: Case) -> Iterator[Found]:
+    yield from check_limit(case.snapshot.sampled_topics_at_limit)
+    yield from check_ties(case.snapshot.ties_guessed_topic)
+
+
+def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Found]:
     """Each topic has one note with its fix."""
     fixable: dict[str, list[Mapping[str, Any]]] = {}
     for doubt in doubts:
@@ -21,40 +37,19 @@ def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
         if doubt["command"]:
             fixable.setdefault(topic, []).append(doubt)
         else:
-            step = "check what the device means, and see how it is read: forebay values TOPIC"
-            what = f"on {topic}, {doubt['text']}"
-            yield Finding("values_in_doubt", NOTE, what, _IF_WRONG, step, PUBLISHER, topic, topic=topic)
+            yield catalogue.DEVICE_IN_DOUBT.found(topic, doubt=doubt["text"]).at(topic, topic=topic)
     for topic, own in fixable.items():
-        what = f"on {topic}, " + "; and ".join(doubt["text"] for doubt in own)
-        yield Finding("values_in_doubt", NOTE, what, _IF_WRONG, own[0]["command"], GATEWAY, HERE, topic=topic)
+        text = "; and ".join(doubt["text"] for doubt in own)
+        yield catalogue.VALUES_IN_DOUBT.found(topic, doubt=text, fix=own[0]["command"]).at(topic=topic)
 
 
-def check_limit(topics: int) -> Iterator[Finding]:
+def check_limit(topics: int) -> Iterator[Found]:
     """``topics`` is how many are sampled, or 0 if there is room for more."""
     if topics:
-        yield Finding(
-            "values_unwatched",
-            NOTE,
-            f"the value checks follow {topics:,} topics, and have no room for more",
-            "further topics are stored as usual, but their unreadable payloads, changed types and wrong clocks raise "
-            "no alarm",
-            "check those topics in the database, or spread the machines over more gateways",
-            GATEWAY,
-            HERE,
-        )
+        yield catalogue.VALUES_UNWATCHED.found(topics=topics)
 
 
-def check_ties(topic: str) -> Iterator[Finding]:
+def check_ties(topic: str) -> Iterator[Found]:
     """``topic`` is where a tie was last guessed, or "" if none was since the start."""
     if topic:
-        yield Finding(
-            "ties_guessed",
-            NOTE,
-            f"since the gateway started, some rows may have been doubled, most recently on {topic}",
-            "readings could not be told from earlier ones of the same time: the device's clock is coarse or was set "
-            "back, or the device has repeated old data. `forebay report` lists the sources and periods",
-            "let the device send timestamps in milliseconds, and synchronise its clock",
-            PUBLISHER,
-            topic,
-            topic=topic,
-        )
+        yield catalogue.TIES_GUESSED.found(topic).at(topic, topic=topic)

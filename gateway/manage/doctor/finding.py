@@ -3,17 +3,18 @@
 ``as_dict`` defines the ``--json`` output. Fields may be added but never change meaning.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypedDict, final
+from typing import Any, Final, TypedDict, TypeVar, final
 
-from gateway.common.problems.findings import HERE, SEVERITIES
-from gateway.common.problems.problem import Found
+from gateway.common.problems.findings import SEVERITIES
+from gateway.common.problems.problem import Found, filled, parameters
 
 YES: Final = "yes"
 NO: Final = "no"
 ONLY_WHILE: Final = "only_while"
-_NOT_IN_JSON: Final = ("found", "condition")
+_FOR_TEXT: Final = ("problem", "subject", "variant", "what_parts", "condition", "faults")
+_Row = TypeVar("_Row", "Finding", "Flow")
 
 
 class Scope(TypedDict, total=False):
@@ -43,28 +44,40 @@ class Finding:
     collector: str = ""
     loses: tuple[str, ...] = ()  # empty = nothing is lost by it
     only_while: str = ""  # ends the sentence "buffered only while ..."
-    found: Found | None = field(default=None, compare=False)  # if it is a problem of the catalogue, as every error is
+    problem: str = ""  # with the subject, it identifies the same case in the health
+    subject: str = ""
+    variant: str = ""
+    what_parts: tuple[str, ...] = ()  # ``what``, split where the name of the publisher's machine may stand
+    found: Found | None = field(default=None, compare=False)  # it does not travel to a command
 
 
-def finding_of(
-    found: Found, machine: str = HERE, *, where: str = "", publisher: str = "", topic: str = "", collector: str = ""
-) -> Finding:
-    """Show a problem of the catalogue as a finding. ``where`` replaces the role that its row names."""
-    diagnosis = found.problem.diagnosis
+def finding_of(found: Found) -> Finding:
+    """Show a problem of the catalogue as a finding. No other function makes one."""
+    diagnosis, place = found.problem.diagnosis, found.place
     assert diagnosis is not None, f"the row {found.problem.name} has no diagnosis"
+    values = parameters(found.subject, found.fields)
+    names_machine = bool(place.publisher) and place.publisher == found.subject and not diagnosis.is_about_id
     return Finding(
         code=diagnosis.code or found.problem.code,
-        severity=diagnosis.severity,
+        severity=SEVERITIES[SEVERITIES.index(diagnosis.severity) + found.is_lowered],
         what=found.text,
-        why=found.fill(diagnosis.why),
-        setting=found.fill(diagnosis.step) or found.step,
-        where=where or diagnosis.where,
-        machine=machine,
-        publisher=publisher,
-        topic=topic,
-        collector=collector,
+        why=filled(diagnosis.why, values),
+        setting=filled(diagnosis.step, values) or found.step,
+        where=place.where or diagnosis.where,
+        machine=place.machine,
+        publisher=place.publisher,
+        topic=place.topic,
+        collector=place.collector,
         loses=diagnosis.loses,
-        only_while=found.fill(diagnosis.only_while),
+        only_while=filled(diagnosis.only_while, values),
+        problem=diagnosis.stands_for or found.problem.name,
+        subject=found.subject,
+        variant=filled(diagnosis.variant, values),
+        what_parts=(
+            tuple(part.format_map(values) for part in found.problem.message.split("{subject}"))
+            if names_machine
+            else (found.text,)
+        ),
         found=found,
     )
 
@@ -86,6 +99,7 @@ class Flow:
     loses: tuple[str, ...] = ()
     findings: tuple[str, ...] = ()  # codes
     condition: str = ""  # ends the sentence "buffered only while ..."; in JSON, it is part of ``because``
+    faults: tuple[tuple[str, ...], ...] = ()  # if it is not buffered: the ``what_parts`` of the findings that say why
 
 
 @final
@@ -102,21 +116,36 @@ class Report:
     def counts(self) -> dict[str, int]:
         return {severity: sum(f.severity == severity for f in self.findings) for severity in SEVERITIES}
 
-    def as_dict(self) -> dict[str, Any]:
+    def as_dict(self, for_text: bool = False) -> dict[str, Any]:
+        """``for_text`` adds what a command needs to print the report."""
+        left_out = ("found",) if for_text else ("found", *_FOR_TEXT)
         return {
             "outage_s": self.outage_s,
-            "flows": [plain(flow) for flow in self.flows],
-            "findings": [plain(finding) for finding in self.findings],
+            "flows": [_plain(flow, left_out) for flow in self.flows],
+            "findings": [_plain(finding, left_out) for finding in self.findings],
             "flows_left_out": self.flows_left_out,
             "topics_left_out": self.topics_left_out,
             "topics_seen": self.topics_seen,
             "counts": self.counts(),
-        }
+        } | ({"labels": self.labels} if for_text else {})
+
+    @classmethod
+    def from_dict(cls, sent: Mapping[str, Any]) -> "Report":
+        flows = [_restored(Flow, row) for row in sent["flows"]]
+        findings = [_restored(Finding, row) for row in sent["findings"]]
+        left_out = sent["flows_left_out"], sent["topics_left_out"]
+        return cls(sent["outage_s"], flows, findings, *left_out, sent["topics_seen"], sent.get("labels", {}))
 
 
-def plain(row: Finding | Flow) -> dict[str, Any]:
+def _plain(row: Finding | Flow, left_out: tuple[str, ...]) -> dict[str, Any]:
     """Convert to a dict without the deep copy that asdict() makes."""
-    return {name: getattr(row, name) for name in row.__slots__ if name not in _NOT_IN_JSON}
+    return {name: getattr(row, name) for name in row.__slots__ if name not in left_out}
+
+
+def _restored(kind: type[_Row], sent: Mapping[str, Any]) -> _Row:
+    """Undo ``_plain`` and JSON. A gateway of another release may send other fields."""
+    known: dict[str, Any] = {name: sent[name] for name in kind.__slots__ if name in sent}
+    return kind(**known | {name: tuple(value) for name, value in known.items() if isinstance(value, list)})
 
 
 def ranked(findings: Iterable[Finding]) -> list[Finding]:

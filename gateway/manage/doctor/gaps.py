@@ -6,13 +6,15 @@ from typing import Final, NamedTuple
 
 from gateway.broker.machines.sources import ANY, of_topic
 from gateway.broker.report.period_records import PADDING_MS, shown_source
-from gateway.broker.report.state import Destination
+from gateway.broker.report.state import Destination, stored_destinations
 from gateway.common.base.destinations import HOST_STREAM_ID, SERVICE, describe, output_name, uplink_id
 from gateway.common.base.wording import first_few, plural
+from gateway.common.control import commands
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status import report
-from gateway.common.status.drop_reasons import REFUSED
+from gateway.common.status.drop_reasons import ACL, REFUSED
+from gateway.common.status.history import HistoryStatus
 from gateway.common.status.report import CRASH, MISDATED, NO_DESTINATION, NO_SUBSCRIBER, RESTORE, TABLE_LOST, GapRow
 from gateway.common.status.uplinks import UplinkStatus
 from gateway.common.util.safe_csv import utc_text
@@ -20,6 +22,9 @@ from gateway.common.util.units import span
 from gateway.manage.delivery.gap_ids import gap_kind
 from gateway.manage.delivery.gap_period import resend_period
 from gateway.manage.delivery.report_events import machines_of
+from gateway.manage.delivery.stored_report import open_gaps, read_stored
+from gateway.manage.doctor import checks
+from gateway.manage.gateway import Gateway, current_settings
 
 CAUSES_DESCRIBED: Final = 2  # further ones have only their codes
 NAMED_MAX: Final = 3  # machines or destinations
@@ -55,6 +60,34 @@ class Present(NamedTuple):
             if found.problem in STILL_LOSING or (is_of_destination and found.destination is not None):
                 return False
         return self.now - max(gap["to"] for gap in gaps) >= QUIET_MS
+
+
+@checks.for_health
+def _of_report(gateway: Gateway, known: checks.Known) -> Iterator[Found]:
+    stored = read_stored(gateway)
+    if missing := _without_kept(gateway, open_gaps(gateway, stored)):
+        destinations = stored_destinations(stored.rows).values()
+        store = known.facts["store"]
+        log_is_kept = bool(store["kept_bytes"]) or _has_history_of(missing, store["history"])
+        present = Present(stored.now, known.problems, known.facts["uplinks"])
+        host_id = current_settings(gateway).primary_host_id
+        yield from check(missing, destinations, log_is_kept, host_id, store["history"]["since"], present)
+
+
+def _without_kept(gateway: Gateway, gaps: list[GapRow]) -> list[GapRow]:
+    """Leave out the gaps of foreign senders if all their messages are still kept: their own problem names the step."""
+    refused = [gap for gap in gaps if gap["dead_lettered"] and gap["cause"] == ACL and not gap["destination"]]
+    if not refused:
+        return gaps
+    kept = sum(sender["messages"] for sender in gateway.ask(commands.foreign_senders))
+    are_all_kept = sum(gap["messages"] or 0 for gap in refused) <= kept
+    return [gap for gap in gaps if gap not in refused] if are_all_kept else gaps
+
+
+def _has_history_of(gaps: list[GapRow], history: HistoryStatus) -> bool:
+    """Tell whether the history reaches into a gap. It does not after an eviction, which begins when none is left."""
+    since = history["since"]
+    return since is not None and any(since < gap["to"] for gap in gaps)
 
 
 def check(

@@ -20,14 +20,14 @@ CHARS_MAX: Final = 400  # of an alarm's subject, text or step, parts of which cl
 
 
 def problems_of(findings: Iterable[Finding]) -> Iterator[Found]:
-    """Yield the findings that are rows of the catalogue. A step on another machine names that machine.
+    """Yield the findings that raise alarms. A step on another machine names that machine.
 
     Only the broker knows for how long a destination has been down, so that problem is left to it.
     """
     for finding in findings:
-        if finding.found is not None and finding.found.problem.delay_s != OFFLINE_AFTER:
+        if (found := finding.found) and found.raises_alarm and found.problem.delay_s != OFFLINE_AFTER:
             place = "" if finding.where == GATEWAY else f" (on {finding.machine})"
-            yield finding.found._replace(step=finding.found.step + place)
+            yield found._replace(step=found.step + place)
 
 
 def judge(watched: Iterable[Found], surveyed: Sequence[Found]) -> Health:

@@ -1,10 +1,10 @@
 """Put people's names for their machines in the place of the client ids in doctor's findings and flows."""
 
-import re
 from collections.abc import Iterable
 from typing import final
 
 from gateway.common.base.topics import matches
+from gateway.common.problems.findings import NETWORK, PUBLISHER
 from gateway.common.status.sources import ADDED, NODE, SourceSummary, title_of
 from gateway.common.util.filter_index import FilterIndex
 from gateway.manage.doctor.finding import Finding, Flow
@@ -46,18 +46,13 @@ class MachineNames:
         return finding.topic and (self._of_topic(finding.topic) or finding.topic)
 
     def what(self, finding: Finding) -> str:
-        return self.in_text(finding.what, finding.publisher)
+        return self.of_client(finding.publisher).join(finding.what_parts) or finding.what
 
-    def in_text(self, text: str, client_id: str) -> str:
-        """Replace a client id where it stands for its machine. A text about the id itself keeps it."""
-        title = self.of_client(client_id)
-        if title == client_id:
-            return text
-        place = rf"(?:^|(?<=\()|(?<=; )|(?<= of )|(?<= from )){re.escape(client_id)}(?=$|[ )])"
-        return re.sub(place, lambda _: title, text)
+    def because(self, flow: Flow) -> str:
+        return "; ".join(map(self.of_client(flow.publisher).join, flow.faults)) or flow.because
 
     def machine(self, finding: Finding) -> str:
         """Return the machine to change. Its client id and its address are details."""
         title = self.of_client(finding.publisher)
-        is_the_client = finding.machine == finding.publisher or finding.machine.startswith(f"{finding.publisher} at ")
+        is_the_client = finding.where in (PUBLISHER, NETWORK)
         return f"{title} ({finding.machine})" if is_the_client and title != finding.publisher else finding.machine

@@ -23,9 +23,9 @@ from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import utc_ms
-from gateway.manage.doctor.table_findings import TableFault
+from gateway.manage.doctor import checks
 from gateway.manage.editing.current_messages import current_messages
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.counter_names import is_named_like_counter, may_have_counter
 from gateway.manage.machines.source_directory import LISTED_MS
 from gateway.manage.machines.source_lookup import read_records, traffic_rows
@@ -33,9 +33,12 @@ from gateway.manage.machines.table_faults import Intrusion, intruders_of, shadow
 
 FAULTS_MAX: Final = 20  # of each kind
 _NAMED_MAX: Final = 3
+_ROWS_MAX: Final = 5
 
 
-def problems(gateway: Gateway, settings: Settings) -> list[Found]:
+@checks.for_health
+def problems(gateway: Gateway, _known: checks.Known) -> list[Found]:
+    settings = current_settings(gateway)
     with_tables = [rule for rule in settings.source if rule.has_table]
     fallen = _fallen_counts(gateway, settings)
     if not with_tables:
@@ -163,51 +166,54 @@ def _lacking_fields(gateway: Gateway, settings: Settings) -> list[SourceRule]:
 # For doctor
 
 
-def faults(gateway: Gateway) -> list[TableFault]:
+@checks.costly
+def faults(gateway: Gateway) -> Iterator[Found]:
     settings = gateway.settings
     with_tables = [rule for rule in settings.source if rule.has_table]
     if not with_tables:
-        return []
-    records, found = read_records(gateway), list[TableFault]()
+        return
+    records = read_records(gateway)
     for record, own in list(_intrusions(records, with_tables, 0, of_logins=False))[:FAULTS_MAX]:
         topics, part = [one.sent.topic for one in own], own[0].table.part
         assert record.rule is not None
-        found.append(
-            {
-                "is_never_applied": False,
-                "what": f"the tags of {record.title} apply to {part.subject}, "
-                f"and so also to {first_few(_senders(own), _NAMED_MAX)}",
-                "rows": _rows(gateway, topics, [other for other in settings.source if other is not record.rule]),
-                "fix": [f"forebay source topics {argument(_to_change(record, own))}"],
-                "resends": [] if part.is_former else _resends(gateway, record.rule, part.filter, topics),
-            }
+        resends = [] if part.is_former else _resends(gateway, record.rule, part.filter, topics)
+        yield catalogue.TABLE_ROWS_OF_OTHER.found(
+            record.title,
+            part=part.subject,
+            other=first_few(_senders(own), _NAMED_MAX),
+            rows=_rows(gateway, topics, [other for other in settings.source if other is not record.rule]),
+            fix=_fix([_to_change(record, own)], resends),
         )
     for rule, earlier, part in list(shadowed_tables(settings.source))[:FAULTS_MAX]:
         record = records.of_declaration(rule.name)
         topics = [sent.topic for sent in records.sent_within(part.filter) if sent.sender is record] or [part.filter]
         names = [records.of_declaration(own.name).name for own in (rule, earlier)]
-        found.append(
-            {
-                "is_never_applied": True,
-                "what": f"the tags of {record.title} are never applied, since {names[1]} has {part.subject} too",
-                "rows": _rows(gateway, topics, [other for other in settings.source if other is not earlier]),
-                "fix": [f"forebay source topics {argument(name)}" for name in names],
-                "resends": [f"{own} --reread {rule.name}" for own in _resends(gateway, earlier, part.filter, topics)],
-            }
+        resends = [f"{own} --reread {rule.name}" for own in _resends(gateway, earlier, part.filter, topics)]
+        yield catalogue.TABLE_NEVER_APPLIED.found(
+            record.title,
+            part=part.subject,
+            other=names[1],
+            rows=_rows(gateway, topics, [other for other in settings.source if other is not earlier]),
+            fix=_fix(names, resends),
         )
-    return found
 
 
-def _rows(gateway: Gateway, topics: list[str], meant: list[SourceRule]) -> list[str]:
+def _fix(machines: list[str], resends: list[str]) -> str:
+    fix = ", then ".join(f"forebay source topics {argument(name)}" for name in machines)
+    return f"{fix}; to correct the past, then run: {', and '.join(resends)}" if resends else fix
+
+
+def _rows(gateway: Gateway, topics: list[str], meant: list[SourceRule]) -> str:
     """Compare how the last values of these topics are stored with what the ``meant`` sources would give."""
     from gateway.common.status.row_changes import row_text
     from gateway.manage.editing.row_preview import changed_rows  # it loads the Sparkplug decoder
 
-    return [
+    rows = [
         f"{row_text(row['after'])} on {row['topic']} is "
         + (f"stored as {row_text(row['before'])}" if row["before"] else "not stored")
         for row in changed_rows(gateway, topics, meant)[:FAULTS_MAX]
     ]
+    return first_few(rows, _ROWS_MAX) or "none of the last values differs, but a new value may"
 
 
 def _resends(gateway: Gateway, rule: SourceRule, filter: str, topics: list[str]) -> list[str]:

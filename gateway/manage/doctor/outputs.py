@@ -1,28 +1,24 @@
 """Show the outputs that fail, and offer the compact tables to those with a single table."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from gateway.broker.services.alarms import faults
-from gateway.common.problems.findings import GATEWAY, HERE, NOTE
-from gateway.common.status.outputs import FAILING, OutputStatus
-from gateway.manage.doctor.finding import Finding, finding_of
+from gateway.common.problems import catalogue
+from gateway.common.problems.problem import Found
+from gateway.common.status.outputs import FAILING
+from gateway.manage.doctor import checks
+from gateway.manage.doctor.snapshot_index import Case
 
 
-def failing(outputs: Iterable[OutputStatus]) -> Iterator[Finding]:
+@checks.cheap
+def failing(case: Case) -> Iterator[Found]:
     """They have the words of the health."""
-    for row in outputs:
+    for row in case.snapshot.outputs:
         if row["state"] == FAILING:
-            yield finding_of(faults.of_failing_output(row), row["url"], collector=row["session"])
+            yield faults.of_failing_output(row).at(row["url"], collector=row["session"])
 
 
-def check(unpartitioned: Iterable[str]) -> Iterator[Finding]:
-    for name in unpartitioned:
-        yield Finding(
-            "output_single_table",
-            NOTE,
-            f"the database {name} uses a single table, whose rows are nearly three times as large and never expire",
-            f"partitioned is off; forebay output show {name} --move-sql prints SQL to move them",
-            f"forebay output set {name} --partitioned",
-            GATEWAY,
-            HERE,
-        )
+@checks.cheap
+def single_tables(case: Case) -> Iterator[Found]:
+    for name in case.snapshot.unpartitioned_outputs:
+        yield catalogue.OUTPUT_SINGLE_TABLE.found(name)

@@ -38,7 +38,7 @@ class Case:
 
     def __init__(self, snapshot: Snapshot, ask: Ask, bystanders: bool = False) -> None:
         self.snapshot, self.ask, self.gateway = snapshot, ask, snapshot.gateway
-        self.clients = snapshot.clients
+        self.clients, self.is_of_bystanders = snapshot.clients, bystanders
         self._rules: dict[str, CollectorRule | None] = {}
         self._products: dict[str, Product] = {}
         self._alike: dict[tuple[str, str], list[Client]] = {}  # of one machine, ids that differ in their ends only

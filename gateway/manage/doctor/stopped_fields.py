@@ -1,28 +1,24 @@
 """Report the fields that were in every message of a machine, and have stopped."""
 
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
-from gateway.common.problems.findings import GATEWAY, HERE, WARNING
+from gateway.common.problems import catalogue
+from gateway.common.problems.problem import Found
 from gateway.common.status.sources import StoppedField
-from gateway.manage.doctor.finding import Finding
+from gateway.manage.doctor import checks
+from gateway.manage.gateway import Gateway
 
 
-def check(fields: Iterable[StoppedField]) -> Iterator[Finding]:
-    for field in fields:
+@checks.costly
+def check(gateway: Gateway) -> Iterator[Found]:
+    from gateway.manage.machines.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
+
+    for field in all_stopped_fields(gateway):
         successor = field["new_fields"][0] if len(field["new_fields"]) == 1 else "NEW"
         words = ["forebay", "source", "replace", field.get("source", "SOURCE")]
         command = shlex.join([*words, "--field", f"{field['address']}={successor}"])
-        yield Finding(
-            "field_stopped",
-            WARNING,
-            what_stopped(field),
-            "its series gets no more rows, and its last value still counts as good",
-            f"if the device has renamed it: {command}; if it is gone for good, stop storing it in the source's tags",
-            GATEWAY,
-            HERE,
-            topic=field["topic"],
-        )
+        yield catalogue.FIELD_STOPPED.found(fault=what_stopped(field), command=command).at(topic=field["topic"])
 
 
 def what_stopped(field: StoppedField) -> str:

@@ -2,19 +2,18 @@
 
 from collections.abc import Iterator
 
-from gateway.common.problems.findings import GATEWAY, HERE, NOTE
-from gateway.manage.doctor.finding import Finding
+from gateway.common.installation import privileged
+from gateway.common.problems import catalogue
+from gateway.common.problems.problem import Found
+from gateway.manage.doctor import checks
+from gateway.manage.gateway import Gateway
 
 
-def check(publishers_locked: bool | None) -> Iterator[Finding]:
-    """``publishers_locked`` is None if the gateway has no such lock."""
-    if publishers_locked is False:
-        yield Finding(
-            "update_publishers_unlocked",
-            NOTE,
-            "the signers of updates are not locked",
-            "whoever steals an admin's login or breaks into the broker can add a signer, and replace the system",
-            "forebay update lock",
-            GATEWAY,
-            HERE,
-        )
+@checks.costly
+def check(_gateway: Gateway) -> Iterator[Found]:
+    try:
+        status = privileged.update_status()
+    except privileged.PrivilegedError:  # only a flashed gateway has publishers
+        return
+    if status.get("publishers_locked") is False:
+        yield catalogue.UPDATE_PUBLISHERS_UNLOCKED.found()

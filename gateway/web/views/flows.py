@@ -175,9 +175,6 @@ def _allowed(link: Link | None, is_admin: bool) -> Link | None:
 def _step(finding: Finding) -> Step:
     """Return what to do in the terms of the web UI, and the form for it if there is one."""
     found = finding.found
-    if found is None and finding.code == "values_in_doubt" and finding.where == words.GATEWAY:
-        href = href_of("/sources/fix?topic={subject}", finding.topic, {})
-        return Step("If the guess is wrong, apply the fix.", Link("Set the reading options", href, "", True))
     if found is None:
         return Step(finding.setting, None)
     if found.problem in _UPLINK_LIMITS and (uplink := uplink_name(found.subject)):

@@ -9,6 +9,7 @@ from gateway.broker.services.alarms import faults
 from gateway.broker_access.control_client import ask
 from gateway.common.system.commit_pacer import KEY_ALLOWANCE
 from gateway.manage.doctor import pacing
+from gateway.manage.doctor.finding import finding_of
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import output_of
@@ -47,7 +48,7 @@ def test_doctor_names_the_publisher_slowed_by_commit_pacing(tmp_path: Path, sett
             publish(plc, 7)
             if (store := store_of(broker))["pacing"]["limited"] and faults.is_retained_traffic(store["pacing"]):
                 break
-        [finding] = pacing.check(store)
+        [finding] = map(finding_of, pacing.check(store))
         assert finding.what.startswith("spaced commits limit plc to one inflight window per 100 ms")
         assert why in finding.why and finding.setting.startswith("store.retained_interval")
 
@@ -66,7 +67,7 @@ def test_commit_pacing_is_reported_and_suspended_during_a_collector_outage(tmp_p
         wait_for(lambda: "wear allowance is spent" in broker.log(), "a log line")
         assert "pac" in output_of(broker, "status")
         wait_for(lambda: "commit_pacing" in output_of(broker, "alarms"), "the alarm")
-        assert [finding.setting for finding in pacing.wear(store_of(broker))] == [faults.SHARE_COMMAND]
+        assert [finding.setting for finding in map(finding_of, pacing.wear(store_of(broker)))] == [faults.SHARE_COMMAND]
         intervals = []
         for _ in range(10):
             plc.publish_done("queued", b"x")

@@ -19,6 +19,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
 from aiokafka.protocol.admin import CreateAclsRequest
 
 from gateway.manage.doctor.engines import check
+from gateway.manage.doctor.finding import finding_of
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.engines import APPLICATIONS, NatsServer, nats_binary, nats_settings
@@ -79,7 +80,7 @@ def report(site: GatewayWithEngine, *options: str) -> dict[str, Any]:
 
 
 def findings(site: GatewayWithEngine) -> str:
-    return "\n".join(f"{one.code}: {one.what}" for one in check(site.engine()))
+    return "\n".join(f"{one.code}: {one.what}" for one in map(finding_of, check(site.engine())))
 
 
 # NATS

@@ -14,6 +14,7 @@ from gateway.common.errors import RefusedError
 from gateway.common.settings.file import planned
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins
 from gateway.manage.doctor import certificates
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.editing.settings_edit import save
 from gateway.manage.editing.tls_check import TlsCheck
 from gateway.manage.gateway import Caller, Gateway
@@ -89,7 +90,7 @@ def test_every_report_names_the_tls_file_that_locks_clients_out(tmp_path: Path, 
         with pytest.raises((WireError, OSError)):
             Wire.connect(port, "plc", tls=context)
         wait_for(lambda: reason in broker.log() and words in broker.log(), "the log names the file and the reason")
-        (finding,) = certificates.check(control(broker, "status")["certificates"])
+        (finding,) = map(finding_of, certificates.check(control(broker, "status")["certificates"]))
         assert (finding.code, finding.severity) == ("trust_file_unusable", severity)
         assert words in finding.what
         wait_for(lambda: words in json.dumps(control(broker, "alarms")), "an alarm names the file")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.manage.doctor import store as store_findings
+from gateway.manage.doctor.finding import finding_of
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
@@ -210,5 +211,5 @@ def test_status_and_doctor_report_a_missing_journal(tmp_path: Path) -> None:
         broker.kill9()
         (broker.data_dir / "forebay.db.journal").unlink()
         broker.start()
-        [finding] = store_findings.check(status(broker)["store"])
+        [finding] = map(finding_of, store_findings.check(status(broker)["store"]))
     assert "forebay.db.journal: it is damaged or missing" in finding.what

@@ -1,6 +1,7 @@
 """Every problem that the gateway knows, one row each, in a module for each subject. ``problem.py`` has the fields.
 
-Three rules hold for every row, and tests/unit/gateway/manage/doctor/test_catalogue.py checks them:
+A ``warning`` or a ``note`` is only shown by doctor. Three rules hold for every other row, and
+tests/unit/gateway/manage/doctor/test_catalogue.py checks them:
 
 1. If it makes the health other than ``ok``, an alarm follows after its delay, and a notice is sent.
 2. It ends by itself when its cause has ended, or by the step that it names.
@@ -18,6 +19,7 @@ from typing import Any, Final
 
 from gateway.common.problems.catalogue.certificates import *
 from gateway.common.problems.catalogue.collectors import *
+from gateway.common.problems.catalogue.engines import *
 from gateway.common.problems.catalogue.gaps import *
 from gateway.common.problems.catalogue.inputs import *
 from gateway.common.problems.catalogue.outage_limits import *
@@ -32,8 +34,9 @@ from gateway.common.problems.catalogue.uplinks import *
 from gateway.common.problems.catalogue.values import *
 from gateway.common.problems.problem import Found, Problem
 
-PROBLEMS: Final[Mapping[str, Problem]] = {row.name: row for row in list(globals().values()) if isinstance(row, Problem)}
-"""All rows, by name."""
+ROWS: Final = tuple(row for row in list(globals().values()) if isinstance(row, Problem))
+PROBLEMS: Final[Mapping[str, Problem]] = {row.name: row for row in ROWS if row.has_alarm}
+"""The rows of the health and the alarms, by name."""
 
 
 def from_row(row: Mapping[str, Any]) -> Found | None:

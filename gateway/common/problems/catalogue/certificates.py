@@ -5,6 +5,7 @@ from typing import Final
 
 from gateway.common.problems.catalogue.parts import (
     EXPIRING_FAULT,
+    warning,
 )
 from gateway.common.problems.findings import (
     WARNING,
@@ -40,6 +41,7 @@ CERTIFICATE_EXPIRING: Final = _certificate(
         "TLS connections will then fail; it is {renewal} automatically", severity=WARNING, code="certificate_expiring"
     ),
     spares_data=True,
+    meaning="A certificate, a CA file or a revocation list expires soon.",
 )
 CERTIFICATE_EXPIRED: Final = _certificate(
     name="certificate_expired",
@@ -82,6 +84,7 @@ TOKEN_EXPIRY: Final = Problem(
     begins="NATS credentials, or an uplink's JWT or SAS token, [expire soon](monitoring.md#sources)",
     recovery="the token in {subject} no longer expires soon",
     diagnosis=Diagnosis("the service refuses an expired token", severity=WARNING),
+    meaning="NATS credentials or the token of an uplink expire soon, or have expired.",
 )
 TRUST_FILE_UNUSABLE: Final = _certificate(
     name="trust_file_unusable",
@@ -90,6 +93,7 @@ TRUST_FILE_UNUSABLE: Final = _certificate(
     general_step=_REPLACE_TRUST_FILE,
     begins="a CA file or revocation list can admit nobody",
     diagnosis=Diagnosis("all certificates that it should verify are refused"),
+    meaning="A CA file or a revocation list can admit nobody. This is only a warning if it locks out only some peers.",
 )
 TRUST_FILE_PARTLY_USABLE: Final = _certificate(
     name="trust_file_partly_usable",
@@ -101,4 +105,14 @@ TRUST_FILE_PARTLY_USABLE: Final = _certificate(
     diagnosis=Diagnosis(
         "some certificates that it should verify are refused", severity=WARNING, code="trust_file_unusable"
     ),
+)
+
+# Only doctor shows these
+
+CERTIFICATE_NOT_RENEWED: Final = warning(
+    name="certificate_not_renewed",
+    message="the {kind} {subject} cannot be renewed",
+    why="{cause}",
+    meaning="The automatic renewal of the gateway's certificate failed.",
+    step=RENEW_CERTIFICATE,
 )

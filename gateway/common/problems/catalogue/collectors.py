@@ -10,15 +10,19 @@ from gateway.common.problems.catalogue.parts import (
     NOTHING_LOST,
     SETTING_CHANGED,
     WHILE_AWAY,
+    note,
     surveyed,
     to_destination,
     to_destinations,
     to_doctor,
+    warning,
 )
 from gateway.common.problems.findings import (
     ALWAYS,
     COLLECTOR,
     COLLECTOR_AWAY,
+    COLLECTOR_KILLED,
+    NETWORK,
 )
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
@@ -237,6 +241,7 @@ SUBSCRIPTION_REFUSED: Final = surveyed(
         loses=(ALWAYS,),
     ),
     destination_state="not subscribed",
+    meaning="A topic filter is invalid, denied or over the limit.",
 )
 SUBSCRIPTION_QOS0: Final = surveyed(
     name="subscription_qos0",
@@ -250,6 +255,8 @@ SUBSCRIPTION_QOS0: Final = surveyed(
         where=COLLECTOR,
         loses=WHILE_AWAY,
     ),
+    meaning="The collector subscribes at QoS 0, so nothing is queued while it is offline. This does not apply if the "
+    "gateway is set to queue QoS 0.",
 )
 COLLECTOR_MISSING: Final = surveyed(
     name="collector_missing",
@@ -297,6 +304,8 @@ COLLECTOR_POISONED: Final = surveyed(
         "{quoted}`",
     ),
     destination_state="stalled",
+    meaning="Three connections in a row have ended with the same message unacknowledged. This is not checked for "
+    "line protocol.",
 )
 COLLECTOR_CLEAN_SESSION: Final = surveyed(
     name="collector_clean_session",
@@ -335,6 +344,7 @@ COLLECTOR_NO_EXPIRY: Final = surveyed(
         where=COLLECTOR,
         loses=WHILE_AWAY,
     ),
+    meaning="The collector sends no Session Expiry Interval. `[[min_session_expiry]]` can supply it.",
 )
 COLLECTOR_RANDOM_ID: Final = surveyed(
     name="collector_random_id",
@@ -396,4 +406,66 @@ DRAIN_SLOW: Final = surveyed(
         "{per_s} messages/s arrive, and its queue drains at {drain_rate}, so it grows until a limit drops messages",
         loses=(COLLECTOR_AWAY,),
     ),
+)
+
+# Only doctor shows these
+
+COLLECTOR_ACKNOWLEDGES_EARLY: Final = warning(
+    name="collector_acknowledges_early",
+    message="{product} ({subject}) acknowledges messages before it has stored them",
+    why="a crash loses what it holds in memory{extent}",
+    step="{row}, below the rate at which it stores",
+    meaning="The product acknowledges a message before it has stored it, so its crash loses what it holds in memory. "
+    "With a pace or a drain rate, this is only a note.",
+    loses=(COLLECTOR_KILLED,),
+    only_while="the destination does not crash",
+)
+COLLECTOR_BUFFERS_IN_MEMORY: Final = note(
+    name="collector_buffers_in_memory",
+    message="{product} ({subject}) keeps values in memory while its server is away",
+    why="a crash of that program then loses values that the gateway counts as delivered",
+    step="set {setting} there. After a crash, resend from before the server's outage: forebay resend {destination} "
+    "--since TIME",
+    meaning="A Factry collector [buffers in memory](../deliver/factry.md#after-a-crash-of-the-collector) while its "
+    "Historian is away.",
+    where=COLLECTOR,
+)
+ORPHAN_SESSION: Final = warning(
+    name="orphan_session",
+    message="the queue of {subject} looks abandoned, with {queued} messages queued",
+    why="an active client has the same subscriptions, so this queue only fills the disk",
+    step="`forebay sessions remove {arg}`",
+    meaning="An offline session seems to have been replaced by another session with the same topics. The new session "
+    "comes from the same host or, after a restart, has a similar or generated client id.",
+)
+SUBSCRIPTION_STALE: Final = warning(
+    name="subscription_stale",
+    message="{subject} is still subscribed to {topics}, but no longer requests it",
+    why="a persistent session keeps a filter until it unsubscribes, so matching messages are still delivered",
+    step="{fix}",
+    meaning="A persistent session still holds a filter that its client no longer asks for.",
+)
+COLLECTOR_STUCK: Final = warning(
+    name="collector_stuck",
+    message="{subject} has not acknowledged a message for {duration}",
+    why="its database may be down; the {inflight} unconfirmed messages stay on the gateway, and are sent again when "
+    "it reconnects{oldest}",
+    step="read its log, and check its database and {setting}",
+    meaning="Old, unacknowledged messages occupy the collector's inflight window.",
+    where=COLLECTOR,
+)
+WINDOW_SMALL: Final = warning(
+    name="window_small",
+    message="{subject} has filled its inflight window of {window}, with {queued} more messages queued",
+    why="it acknowledges in batches that are larger than the window",
+    step="{fix}",
+    meaning="The inflight window is too small for the collector's batches.",
+)
+CONNECTION_SILENT: Final = warning(
+    name="connection_silent",
+    message="{subject} exceeded its keep alive timeout {silences} times",
+    why="the link fails silently, or the client does not send PINGREQ in time",
+    step="{fix}",
+    meaning="A client has had three or more keep alive timeouts.",
+    where=NETWORK,
 )

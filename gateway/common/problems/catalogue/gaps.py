@@ -5,6 +5,7 @@ from typing import Final
 
 from gateway.common.problems.catalogue.parts import (
     to_destinations,
+    warning,
 )
 from gateway.common.problems.problem import Link, Problem
 from gateway.common.status.health import FAILING, OK
@@ -217,4 +218,15 @@ FOREIGN_SENDER: Final = Problem(
         True,
     ),
     guide="connect/mqtt-device.md#a-hub-that-publishes-for-other-machines",
+)
+
+# Only doctor shows these
+
+QUEUE_DROPS: Final = warning(
+    name="queue_drops",
+    code="messages_dropped",
+    message="messages for {subject} were dropped: {counts}",
+    why="counted since its queue began; forebay size estimates the limits for an outage",
+    step="{fix}",
+    meaning="Messages of a persistent session were dropped. The finding gives the reasons.",
 )

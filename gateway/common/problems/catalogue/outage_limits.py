@@ -28,6 +28,8 @@ SESSION_EXPIRY: Final = surveyed(
     ends=SETTING_CHANGED,
     link=to_setting("mqtt.session_expiry_interval"),
     diagnosis=Diagnosis(_EXPIRES, loses=(AWAY_TOO_LONG,), only_while=SHORT_OUTAGE),
+    meaning="`mqtt.session_expiry_interval` or `mqtt.max_session_expiry_interval` would end MQTT 3.1.1 sessions "
+    "during the outage.",
 )
 SESSION_EXPIRY_CAPPED: Final = surveyed(
     name="session_expiry_capped",
@@ -115,7 +117,7 @@ DISK_BUDGET: Final = surveyed(
     diagnosis=Diagnosis(
         "{per_s} messages/s of {size:.0f} bytes reach the disk limit in {lasts}; then publishers are "
         "paused or the oldest messages are deleted (store.when_full). This is the rate of up to a day, "
-        "whereas the status uses only the recent traffic",
+        "whereas the status uses only the recent traffic{caveat}",
         loses=(AWAY_TOO_LONG,),
         only_while=_SHORT_OUTAGES,
     ),

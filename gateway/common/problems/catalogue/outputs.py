@@ -3,8 +3,11 @@
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import NOTHING_LOST, SETTLE_S, to_destination
-from gateway.common.problems.findings import COLLECTOR, WARNING
+from gateway.common.problems.catalogue.parts import NOTHING_LOST, SETTLE_S, note, to_destination
+from gateway.common.problems.findings import (
+    COLLECTOR,
+    WARNING,
+)
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import OK
 
@@ -79,4 +82,14 @@ OUTPUT_REPAIRED: Final = Problem(
     recovery="the database {subject} has lost no further rows",
     link=Link("Show the report", "/report", "Find out why the database lost them."),
     guide="what-happens.md#the-database-loses-rows",
+)
+
+# Only doctor shows these
+
+OUTPUT_SINGLE_TABLE: Final = note(
+    name="output_single_table",
+    message="the database {subject} uses a single table, whose rows are nearly three times as large and never expire",
+    why="partitioned is off; forebay output show {subject} --move-sql prints SQL to move them",
+    step="forebay output set {subject} --partitioned",
+    meaning="A [PostgreSQL output](outputs.md#tables) has `partitioned` off.",
 )

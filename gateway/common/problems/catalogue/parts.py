@@ -1,16 +1,23 @@
 """What the rows of several subjects share."""
 
 import functools
-from typing import Final
+from typing import Any, Final
 
-from gateway.common.problems.findings import (
-    COLLECTOR_AWAY,
-    GATEWAY_KILLED,
-)
-from gateway.common.problems.problem import Fault, Link, Problem
+from gateway.common.problems.findings import COLLECTOR_AWAY, GATEWAY_KILLED, NOTE, WARNING
+from gateway.common.problems.problem import EXPLAIN, Diagnosis, Fault, Link, Problem
 
 SETTLE_S: Final = 300  # time to finish setting something up, or for a fault to pass
 surveyed: Final = functools.partial(Problem, surveyed=True, delay_s=SETTLE_S)
+
+
+def _of_doctor(*, name: str, message: str, step: str, meaning: str, link: Link = EXPLAIN, **diagnosis: Any) -> Problem:
+    """Make a row that only doctor shows. The further keywords, such as ``why``, are the fields of ``Diagnosis``."""
+    shown = Diagnosis(**diagnosis)
+    return Problem(name=name, message=message, step=step, meaning=meaning, link=link, diagnosis=shown, has_alarm=False)
+
+
+warning: Final = functools.partial(_of_doctor, severity=WARNING)
+note: Final = functools.partial(_of_doctor, severity=NOTE)
 
 
 def to_destinations(text: str) -> Link:

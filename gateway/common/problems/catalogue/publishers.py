@@ -2,10 +2,19 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import SETTING_CHANGED, SHORT_OUTAGE, surveyed, to_doctor, to_setting
+from gateway.common.problems.catalogue.parts import (
+    SETTING_CHANGED,
+    SHORT_OUTAGE,
+    note,
+    surveyed,
+    to_doctor,
+    to_setting,
+    warning,
+)
 from gateway.common.problems.findings import (
     ALWAYS,
     AWAY_TOO_LONG,
+    COLLECTOR,
     COLLECTOR_AWAY,
     DEAD_LINK,
     GATEWAY_DOWN,
@@ -33,6 +42,7 @@ PUBLISH_QOS0: Final = surveyed(
         loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK),
     ),
     machine_fault=_QOS0_FAULT,
+    meaning="The device publishes at QoS 0, so messages can be lost while either client is offline.",
 )
 PUBLISH_QOS0_STORED: Final = surveyed(
     name="publish_qos0_stored",
@@ -63,6 +73,7 @@ SPARKPLUG_NOT_RAISED: Final = surveyed(
         loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK),
     ),
     machine_fault=Fault("publishes Sparkplug at QoS 0", "publish Sparkplug at QoS 0"),
+    meaning="The Sparkplug bridge is off or skips a topic, so QoS 0 data may be lost.",
 )
 PUBLISH_DENIED: Final = surveyed(
     name="publish_denied",
@@ -75,6 +86,9 @@ PUBLISH_DENIED: Final = surveyed(
     diagnosis=Diagnosis("these messages are discarded, and an MQTT 3.1.1 client is not told"),
     source_state="refused",
     machine_fault=Fault("may not publish on its topics", "may not publish on their topics"),
+    meaning="The ACL discards all that a device publishes. This is only a warning if some of its topics are "
+    "accepted, if the messages are commands or come from a collector, or once the client has been offline for 15 "
+    "minutes.",
 )
 PUBLISHER_MESSAGE_EXPIRY: Final = surveyed(
     name="publisher_message_expiry",
@@ -102,6 +116,8 @@ PUBLISHER_STUCK: Final = surveyed(
     diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
     source_state="refused",
     machine_fault=Fault("keeps being disconnected", "keep being disconnected"),
+    meaning="A client was disconnected three times, under five minutes apart, for the same violation of the protocol "
+    "or of a size limit.",
 )
 NO_VALUES_ARRIVE: Final = "its values do not arrive, and may be lost unless the device has a buffer of its own"
 LOGIN_REFUSED: Final = surveyed(
@@ -117,6 +133,8 @@ LOGIN_REFUSED: Final = surveyed(
     machine_fault=Fault("is refused", "are refused"),
     spares_data=True,
     guide="fix/troubleshoot.md#a-device-cannot-connect",
+    meaning="An existing user was refused within the last 15 minutes, for example for a wrong password, and has not "
+    "logged in from that address since. A reload clears the finding.",
 )
 GATEWAY_UNTRUSTED: Final = surveyed(
     name="gateway_untrusted",
@@ -126,7 +144,9 @@ GATEWAY_UNTRUSTED: Final = surveyed(
     begins="another gateway's uplink sends to a destination that gets this gateway's arrival times",
     ends="when it is [admitted](values.md#chains-of-gateways), or disconnects",
     link=Link("Admit it", "/uplinks/admit", "Admit the user of that gateway, which must use MQTT 5.", needs_admin=True),
-    diagnosis=Diagnosis("after an outage, its undated values are stored as uncertain, and repeats double rows"),
+    diagnosis=Diagnosis(
+        "after an outage, its undated values are stored as uncertain, and repeats double rows", is_about_id=True
+    ),
 )
 DUPLICATE_CLIENT_ID: Final = surveyed(
     name="duplicate_client_id",
@@ -138,10 +158,13 @@ DUPLICATE_CLIENT_ID: Final = surveyed(
     ends="15 minutes after the last takeover",
     diagnosis=Diagnosis(
         "they keep disconnecting each other ({count} times so far), and share one queue",
+        is_about_id=True,
         where=PUBLISHER,
         loses=(ALWAYS,),
     ),
     guide="fix/troubleshoot.md#a-device-keeps-reconnecting",
+    meaning="Two clients keep taking over one session. That takes three takeovers, each within a minute of a "
+    "connect, and within 15 minutes of the previous takeover.",
 )
 DUPLICATE_NODE_ID: Final = surveyed(
     name="duplicate_node_id",
@@ -157,4 +180,79 @@ DUPLICATE_NODE_ID: Final = surveyed(
         where=PUBLISHER,
         loses=(ALWAYS,),
     ),
+)
+
+# Only doctor shows these
+
+SENDS_FOR_OTHERS: Final = note(
+    name="sends_for_others",
+    message="{subject} may publish for other machines, on {topics}",
+    why="an admin has allowed that, or the login has published there before the gateway's update",
+    step="if it is no hub or replacement, find its rules with forebay acl list, and run forebay acl remove NUMBER",
+    meaning="A device's login may publish for other machines, by `source allow` or because it did so before the "
+    "update.",
+)
+PUBLISH_QOS0_UPGRADED: Final = warning(
+    name="publish_qos0_upgraded",
+    code="publish_qos0",
+    message="{subject} publishes {topics} at QoS 0, upgraded on arrival",
+    why="messages in transit when the link fails are not retransmitted",
+    step="{fix}",
+    meaning="The device publishes at QoS 0, and the gateway queues its messages at QoS 1 for every collector.",
+    where=PUBLISHER,
+    loses=(GATEWAY_DOWN, DEAD_LINK),
+    only_while="the source is connected",
+)
+PUBLISHER_DROPS_OFFLINE: Final = warning(
+    name="publisher_drops_offline",
+    message="{product} ({subject}) drops messages produced offline",
+    why="it queues only while it considers itself connected; with keep alive 0 it does not detect a network failure "
+    "and queues in memory (lost on restart), but it does detect a stopped gateway process",
+    step="keep alive = 0",
+    meaning="The product, such as Node-RED, drops messages while it is offline. This is only a note if its keep "
+    "alive is 0.",
+    where=PUBLISHER,
+    loses=(GATEWAY_DOWN,),
+    only_while="the source is connected",
+)
+PUBLISHER_CLEAN_SESSION: Final = warning(
+    name="publisher_clean_session",
+    message="{subject} has no persistent session",
+    why="when it reconnects, it discards the messages that the gateway has not acknowledged yet",
+    step="{fix}",
+    meaning="The device has a clean session, so a disconnect discards its unacknowledged messages.",
+    where=PUBLISHER,
+    loses=(GATEWAY_DOWN,),
+    only_while="the source is connected",
+)
+PUBLISHER_RANDOM_ID: Final = warning(
+    name="publisher_random_id",
+    message="the client id {subject} changes at every start",
+    why="its client id changes, so a restart loses unacknowledged messages and abandons its old queue",
+    step="{fix}",
+    meaning="The device's client id changes, so its session is never resumed.",
+    where=PUBLISHER,
+    is_about_id=True,
+)
+KEEP_ALIVE_OFF: Final = warning(
+    name="keep_alive_off",
+    message="{subject} has no keep alive",
+    why="a link failure is detected only by a TCP timeout, if at all; until then messages stay unacknowledged",
+    step="{fix}",
+    meaning="The client has no keep alive, so a failed link may never be detected.",
+)
+KEEP_ALIVE_LONG: Final = warning(
+    name="keep_alive_long",
+    message="{subject} has a keep alive of {keep_alive}",
+    why="a link failure is detected after {delay} (keep alive x {factor:g}), which delays retransmission",
+    step="{fix}",
+    meaning="The keep alive is long. By default, a failed link is detected only after 1.5 times the keep alive.",
+)
+NO_SUBSCRIBER: Final = note(
+    name="no_subscriber",
+    message="no subscriber matches {topics} from {subject}",
+    why="no destination gets these messages; if the history is on, it keeps them for a resend",
+    step="if they are needed, add the topic to a destination, and then resend the period",
+    meaning="A topic has no subscriber, so it is not queued. The history keeps its messages for a resend.",
+    where=COLLECTOR,
 )

@@ -1,5 +1,6 @@
 """Sparkplug hosts and nodes, the decoded topics and the mappings."""
 
+import functools
 from typing import Final
 
 from gateway.common.base import destinations
@@ -7,9 +8,17 @@ from gateway.common.problems.catalogue.parts import (
     NOTHING_LOST,
     SETTING_CHANGED,
     WHILE_AWAY,
+    note,
     surveyed,
     to_destination,
     to_setting,
+    warning,
+)
+from gateway.common.problems.findings import (
+    DEAD_LINK,
+    GATEWAY_DOWN,
+    GATEWAY_KILLED,
+    PUBLISHER,
 )
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Fault, Link, Problem
 
@@ -34,6 +43,7 @@ REPLAY_ERROR: Final = surveyed(
     begins="the primary host does not get all Sparkplug data",
     ends="when it can read every node",
     diagnosis=Diagnosis("the data of nodes that are among its topics waits on disk; that of others may be lost"),
+    meaning="A direct host does not get some nodes.",
 )
 REPLAY_STALLED: Final = Problem(
     name="replay_stalled",
@@ -103,3 +113,163 @@ NODE_QOS_LOWERED: Final = Problem(
     ),
     machine_fault=Fault("no longer publishes at QoS 1", "no longer publish at QoS 1"),
 )
+
+# Only doctor shows these
+
+SPARKPLUG_NOT_VALUES: Final = note(
+    name="sparkplug_not_values",
+    message="{subject} gets values, but Sparkplug messages as binary data",
+    why="sparkplug_values is off",
+    step="{fix}",
+    meaning="A collector of values gets Sparkplug as binary data, because `sparkplug_values` is off.",
+)
+BRIDGE_ELIDE: Final = warning(
+    name="bridge_elide",
+    message="QoS 0 of {subject} may be acknowledged before it is on disk",
+    why="a crash loses messages in flight to a connected destination",
+    step="bridge.elide = false",
+    meaning="With `bridge.elide`, a crash can leave one collector without Sparkplug data that another collector has.",
+    loses=(GATEWAY_KILLED,),
+    only_while="the gateway does not crash",
+)
+SPARKPLUG_UNBUFFERED: Final = warning(
+    name="sparkplug_unbuffered",
+    message="{subject} publishes the Sparkplug node {node} at QoS 1, which alone keeps no values while its link is "
+    "down",
+    why="{cause}",
+    step="{fix}",
+    meaning="A probe has shown that a node at QoS 1 does not keep its data while it is offline. Without a probe, "
+    "this is only a note.",
+    where=PUBLISHER,
+    loses=(GATEWAY_DOWN, DEAD_LINK),
+    only_while="the source is connected",
+)
+REPLAY_UNLIMITED: Final = warning(
+    name="replay_unlimited",
+    message="{subject} replays Sparkplug history at an unlimited rate",
+    why="nothing acknowledges QoS 0: a slower host or its broker drops messages, often unnoticed",
+    step="remove {key}, or set it to what the host can take",
+    meaning="History is replayed without a rate limit, so a slow host can lose some of it.",
+)
+REPLAY_DEAD_LETTERS: Final = warning(
+    name="replay_dead_letters",
+    message="{subject}: {dead_letters} Sparkplug messages were refused, and are kept",
+    why="they are unreadable or too large, or no birth defines their metrics for certain",
+    step="the causes in forebay queue peek '{queue}'; queue requeue then tries again, but may misname the values of "
+    "a node whose aliases have changed",
+    meaning="Sparkplug messages could not be forwarded.",
+)
+REPLAY_NO_HOST: Final = warning(
+    name="replay_no_host",
+    message="{subject} forwards Sparkplug data whether or not a host is online",
+    why="a host with a clean session misses what is sent while it is away",
+    step="{table}.primary_host",
+    meaning="A Sparkplug uplink has no primary host to wait for.",
+)
+REPLAY_NO_STAND_IN: Final = note(
+    name="replay_no_stand_in",
+    message="{subject}: nodes that wait for {primary_host} stop while it is away",
+    why="the gateway cannot store what they do not publish; their silence is recorded as a loss window",
+    step="{table}.stand_in = true, unless those nodes store and forward themselves",
+    meaning="Nodes that are bound to the host stop publishing while the host is offline.",
+)
+REPLAY_STATE_IGNORED: Final = warning(
+    name="replay_state_ignored",
+    message="{subject} {ignored_state}",
+    why="{cause}",
+    step="the host's clock, will or STATE payload; then restart the host{again}",
+    meaning="A host's STATE was outdated or unreadable, or had no will. The host's data is kept.",
+)
+REPLAY_WAITING: Final = warning(
+    name="replay_waiting",
+    message="{subject} gets no Sparkplug data: {why}",
+    why="{cause}",
+    step="{fix}",
+    meaning="A Sparkplug host is offline or unreachable. Its data stays queued.",
+)
+UPLINK_REPLAY_ERROR: Final = warning(
+    name="uplink_replay_error",
+    code="replay_error",
+    message="{subject} does not get all Sparkplug data: {error}",
+    why="{cause}",
+    step="the permissions and connection limits of the receiver",
+    meaning="The Sparkplug nodes cannot connect to the central broker.",
+)
+UPLINK_RAW_SPARKPLUG: Final = warning(
+    name="uplink_raw_sparkplug",
+    message="the broker {subject} gets Sparkplug messages unchanged",
+    why="a standard host discards queued messages without births, takes old values as live, and gets no NDEATH when "
+    "this gateway is unreachable; only a program with a persistent session gets all data",
+    step="[uplink.sparkplug] for {subject}, if a Sparkplug host reads from that broker",
+    meaning="Sparkplug crosses a plain uplink. A standard host discards the messages that such an uplink has queued.",
+)
+DECODED_WAITING: Final = warning(
+    name="decoded_waiting",
+    message="{queued} Sparkplug messages wait to be decoded",
+    why="{cause}",
+    step="the state of the disk in forebay status",
+    meaning="The decoder waits for the store.",
+)
+DECODED_DEAD_LETTERS: Final = warning(
+    name="decoded_dead_letters",
+    message="{dead_letters} Sparkplug messages could not be decoded in full",
+    why="they are unreadable or too large, or no birth defines their metrics",
+    step="the nodes that sent them: forebay queue peek '{queue}'",
+    meaning="Sparkplug messages could not be decoded in full.",
+)
+DECODED_DROPPED: Final = warning(
+    name="decoded_dropped",
+    message="{dropped} Sparkplug messages were dropped before they were decoded",
+    why="the disk limit was reached, or an operator removed them",
+    step="store.max_bytes, or fewer decoded.nodes",
+    meaning="Sparkplug messages were dropped before they were decoded.",
+)
+MAPPING_WAITING: Final = warning(
+    name="mapping_waiting",
+    message="{queued} messages wait to be mapped to Sparkplug",
+    why="{cause}",
+    step="{fix}",
+    meaning="The mappings wait for the store, or for the clock.",
+)
+MAPPING_DEAD_LETTERS: Final = warning(
+    name="mapping_dead_letters",
+    message="{dead_letters} messages could not be mapped in full",
+    why="{cause}",
+    step="the mapping or the device: forebay queue peek '{queue}'",
+    meaning="Plain messages could not be mapped to Sparkplug in full.",
+)
+MAPPING_MIXES_TAGS: Final = warning(
+    name="mapping_mixes_tags",
+    message="the mapping {name} puts different tags into one metric",
+    why="it names values by their place in the payload, although the field {field} has their names",
+    step="remove the mapping and add it again, which gives its metrics new names",
+    meaning="A mapping without `values` puts different tags into one metric.",
+)
+MAPPING_DROPPED: Final = warning(
+    name="mapping_dropped",
+    message="{dropped} messages were dropped from the queue of the mappings",
+    why="the disk limit was reached, they expired, or an operator removed them",
+    step="store.max_bytes",
+    meaning="Messages were dropped from the queue of the mappings.",
+)
+REPLAY_STATE_RENAMED: Final = warning(
+    name="replay_state_renamed",
+    code="replay_state_ignored",
+    why="{waits}",
+    meaning="A central broker renames the topic of the host's STATE. The host's data is kept.",
+    message=SPARKPLUG_TOPIC_RENAMED.message,
+    step=SPARKPLUG_TOPIC_RENAMED.step,
+    stands_for=SPARKPLUG_TOPIC_RENAMED.name,
+)
+_sparkplug_qos0: Final = functools.partial(
+    note,
+    code="sparkplug_qos0",
+    message="{subject} publishes Sparkplug at QoS 0: messages are stored on arrival",
+    why="{answer}",
+    step="{fix}",
+    meaning="The gateway stores the data when it arrives, but the data can be lost on its way to the gateway.",
+    where=PUBLISHER,
+    only_while="the source is connected",
+)
+SPARKPLUG_QOS0: Final = _sparkplug_qos0(name="sparkplug_qos0", loses=(GATEWAY_DOWN, DEAD_LINK))
+SPARKPLUG_QOS0_BUFFERED: Final = _sparkplug_qos0(name="sparkplug_qos0_buffered")

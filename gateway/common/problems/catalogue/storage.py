@@ -4,11 +4,14 @@ import functools
 from typing import Final
 
 from gateway.common.problems.catalogue.parts import (
+    note,
     surveyed,
     to_setting,
+    warning,
 )
 from gateway.common.problems.findings import (
     ALWAYS,
+    POWER_CUT,
     WARNING,
 )
 from gateway.common.problems.problem import Diagnosis, Link, Problem
@@ -188,4 +191,82 @@ HISTORY_SHORT: Final = Problem(
     link=Link("Show the history", "/report#history", "Give the history more room, or ask for less."),
     diagnosis=Diagnosis("{cause}, so earlier periods cannot be resent", severity=WARNING),
     spares_data=True,
+)
+
+# Only doctor shows these
+
+DURABILITY_OS: Final = warning(
+    name="durability_os",
+    message="acknowledged messages survive a broker crash, but not a power cut",
+    why='with durability = "os" a PUBACK does not wait for the disk',
+    step='durability = "fsync"',
+    meaning='With `durability = "os"`, a power cut can lose acknowledged messages.',
+    loses=(POWER_CUT,),
+    only_while="the machine has power",
+)
+STORE_ON_BTRFS: Final = warning(
+    name="store_on_btrfs",
+    message="the data folder is on btrfs, which multiplies small writes",
+    why="a small commit writes over 20 times as much as on ext4, which wears flash (docs/install/disk-size.md)",
+    step="data_dir, or the container's volume, on ext4 or XFS",
+    meaning="The data folder is on btrfs, which [multiplies small writes](boards.md#file-system).",
+)
+FLASH_WORN: Final = warning(
+    name="flash_worn",
+    message="the storage is worn: {percent:.0f} % of its life is left",
+    why="worn-out flash usually fails suddenly and completely",
+    step="run `forebay backup FILE`, then replace the storage",
+    meaning="Less than a fifth of the storage's life is left.",
+)
+FLASH_WEAR: Final = warning(
+    name="flash_wear",
+    message="the storage will wear out in {life} at this rate",
+    why="{written} a day are written to it; bursts and longer commits write less (docs/install/disk-size.md)",
+    step="{fix}",
+    meaning="The flash will last under two years at the recent write rate.",
+)
+COMMIT_PACING_LIMITS: Final = warning(
+    name="commit_pacing_limits",
+    code="commit_pacing",
+    message="spaced commits limit {names} to one inflight window per {interval_ms} ms{life}",
+    why="{cause}",
+    step="{fix}",
+    meaning="Spaced commits limit a publisher to one inflight window for each commit.",
+)
+COMMITS_NOT_SHARED: Final = note(
+    name="commits_not_shared",
+    message="commits are not shared, so steady traffic takes more CPU time and disk writes than it needs to",
+    why="sharing holds a PUBACK for up to 0.5 s while that does not slow its device; the crash window stays",
+    step="{fix}",
+    meaning="The gateway runs without [shared commits](boards.md#shared-commits).",
+)
+FLASH_COMMITS_NOT_SHARED: Final = note(
+    name="flash_commits_not_shared",
+    code="commits_not_shared",
+    message="commits are not shared, so the storage wears several times faster than it needs to",
+    why="sharing slows no device and replaces spaced commits; on a flash card, a crash can then lose the last second "
+    "of Sparkplug data at QoS 0, instead of 100 ms",
+    step="{fix}",
+    meaning="The gateway runs without [shared commits](boards.md#shared-commits).",
+)
+STORE_DAMAGED: Final = warning(
+    name="store_damaged",
+    message="the queues were damaged at the last start: {cause}",
+    why="not every such loss can be counted",
+    step="read the log, and check the disk",
+    meaning="The last start found [corrupt or missing data](../design/store-failures.md#corrupt-data).",
+)
+STORE_OLD_COPIES: Final = warning(
+    name="store_old_copies",
+    message="old copies of the database take {total}: {names}",
+    why="a salvage or restore has kept them outside the disk limit; the gateway never reads them",
+    step="delete them from the data folder",
+    meaning="A salvage or restore has left [copies of the database](../design/store-format.md#disk-space).",
+)
+STORE_FILLING: Final = warning(
+    name="store_filling",
+    message="at the current rate the disk limit is reached in {left}: {outcome}",
+    why='store.when_full is "{when_full}"',
+    meaning="The store is over half full, and growing. The finding names the session, and the time that is left.",
+    step=STORE_FULL.step,
 )

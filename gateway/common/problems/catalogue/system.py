@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import SETTLE_S, surveyed, to_setting
+from gateway.common.problems.catalogue.parts import SETTLE_S, note, surveyed, to_setting, warning
 from gateway.common.problems.findings import (
     WARNING,
 )
@@ -62,6 +62,9 @@ SETTINGS_NOT_APPLIED: Final = Problem(
     recovery="the settings are in effect again",
     link=Link("Open Settings", "/settings", "Correct the setting."),
     diagnosis=Diagnosis("the gateway does not run as it was configured"),
+    meaning="A change was [undone at a start](../fix/troubleshoot.md#the-broker-cannot-start). Or a listener has "
+    "management's port, HTTPS has no usable certificate, or management uses an earlier certificate, password file or "
+    "address.",
 )
 RESTART_PENDING: Final = Problem(
     name="restart_pending",
@@ -164,4 +167,38 @@ SURVEY_FAILS: Final = Problem(
     begins="the [background check](monitoring.md#when-the-gateway-checks) fails; the health waits for the alarm",
     recovery="the periodic health survey works again",
     link=Link("Show the diagnostics", "/diagnostics", "Read the log, and check the free memory."),
+)
+
+# Only doctor shows these
+
+INPUT_MEMORY: Final = warning(
+    name="input_memory",
+    message="{fault}",
+    why="the process of a PLC or a database is killed when the memory runs out",
+    step="more RAM, or fewer processes: one source can read all tags of a PLC, and one destination can write all "
+    "topics",
+    meaning="The machine or container has too little RAM for its [inputs](inputs.md) and [outputs](outputs.md).",
+)
+FLUSH_EVICTIONS: Final = warning(
+    name="flush_evictions",
+    message="{flush_evicted} early flushes occurred because {flush_max} other connections were already buffering",
+    why="the buffered delivery cache is smaller than the number of connections, so few writes are coalesced",
+    step="mqtt.buffered-delivery.session-cache-max-size = {wanted}",
+    meaning="The write coalescing cache is too small for the connections.",
+)
+CLOCK_UNSYNCHRONISED: Final = note(
+    name="clock_unsynchronised",
+    message="the clock of the gateway is not synchronised",
+    why="no messages are lost, but downtime during a reboot does not count towards expiry, and Sparkplug timestamps "
+    "may be wrong",
+    step="an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER",
+    meaning="The clock is not synchronised, so the time for which the gateway is switched off will not count towards "
+    "any expiry.",
+)
+UPDATE_PUBLISHERS_UNLOCKED: Final = note(
+    name="update_publishers_unlocked",
+    message="the signers of updates are not locked",
+    why="whoever steals an admin's login or breaks into the broker can add a signer, and replace the system",
+    step="forebay update lock",
+    meaning="On an appliance, the [signers of updates](../change/update.md#lock-the-signers) are not locked.",
 )

@@ -3,17 +3,27 @@
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import NOTHING_LOST, surveyed, to_destination, to_destinations
-from gateway.common.problems.findings import COLLECTOR
+from gateway.common.problems.catalogue.parts import (
+    NOTHING_LOST,
+    note,
+    surveyed,
+    to_destination,
+    to_destinations,
+    warning,
+)
+from gateway.common.problems.findings import (
+    COLLECTOR,
+)
 from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 
+_OFFLINE: Final = "the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
     about=destinations.UPLINK,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
-    message="the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST + ": {cause}",
+    message=_OFFLINE + ": {cause}",
     step="{fix}{command}; `forebay uplink test {arg}` names the step that fails",
     general_step="check the remote broker and the link to it; `forebay uplink test NAME` names the step that fails",
     ends="at its next progress",
@@ -92,6 +102,7 @@ UPLINK_REJECTED: Final = surveyed(
     diagnosis=Diagnosis("the messages wait in their order", where=COLLECTOR),
     destination_state="refused",
     destination_fault="accepts no messages",
+    meaning="The remote broker rejects or ignores every message. The uplink keeps the messages, and retries.",
 )
 UPLINK_DENIED: Final = surveyed(
     name="uplink_denied",
@@ -120,4 +131,82 @@ UPLINK_HEARTBEAT: Final = surveyed(
     ),
     diagnosis=Diagnosis("{cause}: the remote broker may not be forwarding the messages it receives", where=COLLECTOR),
     destination_state="stalled",
+)
+
+# Only doctor shows these
+
+UPLINK_AWAITS_SUBSCRIBERS: Final = warning(
+    name="uplink_awaits_subscribers",
+    message="the broker {subject} may have lost its subscribers",
+    why="the queue {waits}",
+    step="start the programs that subscribe at that broker",
+    meaning="A backlog [waits for the remote broker's subscribers](uplinks.md#subscribers-that-return-late).",
+    where=COLLECTOR,
+)
+UPLINK_SESSION_FORGOTTEN: Final = note(
+    name="uplink_session_forgotten",
+    message="the broker {subject} had forgotten this gateway at {time}",
+    why="it has probably restarted without its state, and a subscriber that returns late then misses messages",
+    step="turn on persistence at that broker, and raise its queue limit too: the gateway then no longer waits, and "
+    "the broker silently drops what a late subscriber's queue cannot hold. In mosquitto, set persistence true and "
+    "max_queued_messages 0 (no limit; the default is 1000)",
+    meaning="The remote broker has forgotten the uplink's session within the last week. Turn on its persistence, and "
+    "[raise its queue limit](uplinks.md#subscribers-that-return-late).",
+    where=COLLECTOR,
+)
+UPLINK_PACE_LIFTED: Final = warning(
+    name="uplink_pace_lifted",
+    message="the broker {subject} has got part of its queue at full speed, because of {limit}",
+    why="it may have dropped messages for a slower subscriber",
+    step="check whether values are missing there, and resend their period",
+    meaning="On the current connection, the [pace has given way](uplinks.md#when-the-pace-gives-way) to a limit of "
+    "the queue.",
+)
+UPLINK_BLOCKED: Final = warning(
+    name="uplink_blocked",
+    message="the queue of the broker {subject} does not move",
+    why="{cause}",
+    step="{fix}",
+    meaning="An uplink's messages are not acknowledged, or one message is rejected again and again.",
+    where=COLLECTOR,
+)
+UPLINK_TOPIC_REJECTED: Final = warning(
+    name="uplink_topic_rejected",
+    message="the broker {subject} does not take everything that the gateway sends",
+    why="{cause}",
+    step="forebay uplink test {subject}",
+    meaning="The remote broker rejects the status or heartbeat topic, or still holds a former session. Or the "
+    "connections keep being reset.",
+)
+UPLINK_THROTTLED: Final = warning(
+    name="uplink_throttled",
+    message="the broker {subject} throttles the gateway, so messages may wait",
+    why="it now sends at most {rate} messages/s",
+    step="forebay uplink set {subject} --set max_rate={rate}",
+    meaning="An uplink has lowered its rate.",
+)
+UPLINK_DEAD_LETTERS: Final = warning(
+    name="uplink_dead_letters",
+    message="the broker {subject} has refused {count} messages",
+    why="they are kept on the gateway, and you can resend them once the cause is corrected",
+    step="forebay uplink dead-letters {subject}, then forebay uplink replay {subject}",
+    meaning="An uplink has dead letters.",
+)
+UPLINK_REFUSED: Final = warning(
+    name="uplink_refused",
+    why="{cause}",
+    meaning="The connection is refused, or a certificate or password is unusable. The messages stay queued.",
+    message=_OFFLINE,
+    step=UPLINK_OFFLINE.step,
+    link=UPLINK_OFFLINE.link,
+    stands_for=UPLINK_OFFLINE.name,
+)
+UPLINK_NO_PROGRESS: Final = warning(
+    name="uplink_no_progress",
+    why="{cause}",
+    meaning="An uplink has made no progress for a minute.",
+    message=_OFFLINE,
+    step=UPLINK_OFFLINE.step,
+    link=UPLINK_OFFLINE.link,
+    stands_for=UPLINK_OFFLINE.name,
 )

@@ -6,8 +6,11 @@ from typing import Final
 from gateway.common.problems.catalogue.parts import (
     SETTLE_S,
     WRONG_CLOCK_FAULT,
+    note,
     surveyed,
+    warning,
 )
+from gateway.common.problems.findings import PUBLISHER
 from gateway.common.problems.problem import Fault, Link, Problem
 
 _SET_ANY_CLOCK: Final = (
@@ -157,4 +160,83 @@ DEVICE_CLOCK_STOPPED: Final = _of_values(
     source_state="wrong clock",
     machine_fault=Fault("has a stopped clock", "have a stopped clock"),
     guide="what-happens.md#a-devices-clock-is-wrong",
+)
+
+# Only doctor shows these
+
+ARRIVAL_TIME_MISSING: Final = note(
+    name="arrival_time_missing",
+    message="{subject} gets messages such as {topic} without their arrival time",
+    why="after an outage, queued values are dated by their delivery, unless the payload has its own time or the "
+    "client requests the arrival time, as forebay collect does",
+    step="{fix}",
+    meaning="A collector or uplink gets plain topics without their [arrival time](values.md#arrival-time).",
+)
+TIMES_NOT_EXACT: Final = note(
+    name="times_not_exact",
+    message="{subject} gets a checksum in each time, so readings of one moment cannot be joined",
+    why="exact_times is off; earlier rows keep their keys, so a resend doubles none",
+    step="{fix}",
+    meaning="An output or Telegraf has [`exact_times`](values.md#times-and-ties) off.",
+)
+VALUES_UNWATCHED: Final = note(
+    name="values_unwatched",
+    message="the value checks follow {topics:,} topics, and have no room for more",
+    why="further topics are stored as usual, but their unreadable payloads, changed types and wrong clocks raise no "
+    "alarm",
+    step="check those topics in the database, or spread the machines over more gateways",
+    meaning="The [value checks](monitoring.md#values-that-go-wrong) have no room for more topics.",
+)
+TIES_GUESSED: Final = note(
+    name="ties_guessed",
+    message="since the gateway started, some rows may have been doubled, most recently on {subject}",
+    why="readings could not be told from earlier ones of the same time: the device's clock is coarse or was set "
+    "back, or the device has repeated old data. `forebay report` lists the sources and periods",
+    step="let the device send timestamps in milliseconds, and synchronise its clock",
+    meaning="The gateway has had to guess a [tie](values.md#times-and-ties) since its start, so rows may be doubled. "
+    "The [report](report.md#possible-doubles) lists them.",
+    where=PUBLISHER,
+)
+FIELD_STOPPED: Final = warning(
+    name="field_stopped",
+    message="{fault}",
+    why="its series gets no more rows, and its last value still counts as good",
+    step="if the device has renamed it: {command}; if it is gone for good, stop storing it in the source's tags",
+    meaning="A field that was in every message [has stopped](values.md#a-field-that-stops).",
+)
+VALUES_IN_DOUBT: Final = note(
+    name="values_in_doubt",
+    message="on {subject}, {doubt}",
+    why="if Forebay's guess is wrong, values are stored with a wrong name, type, time or quality",
+    step="{fix}",
+    meaning="The reader [has to guess](values.md#ambiguous-payloads) in a recent message.",
+    variant="{doubt}",
+    link=Link("Set the reading options", "/sources/fix?topic={subject}", "If the guess is wrong, apply the fix.", True),
+)
+DEVICE_IN_DOUBT: Final = note(
+    name="device_in_doubt",
+    code="values_in_doubt",
+    message="on {subject}, {doubt}",
+    why="if Forebay's guess is wrong, values are stored with a wrong name, type, time or quality",
+    step="check what the device means, and see how it is read: `forebay values TOPIC`",
+    meaning="The reader [has to guess](values.md#ambiguous-payloads) in a recent message.",
+    variant="{doubt}",
+    where=PUBLISHER,
+)
+TABLE_ROWS_OF_OTHER: Final = warning(
+    name="table_rows_of_other",
+    code="table_covers_other",
+    message="the tags of {subject} apply to {part}, and so also to {other}",
+    why="{rows}",
+    step="{fix}",
+    meaning="A machine's tags also apply to another machine. The finding shows the rows, the "
+    "[fix](../change/machines.md#change-the-topics-of-a-machine) and the resend.",
+)
+TABLE_NEVER_APPLIED: Final = warning(
+    name="table_never_applied",
+    message="the tags of {subject} are never applied, since {other} has {part} too",
+    why="{rows}",
+    step="{fix}",
+    meaning="Two sources with tags have the same topic filter, so only the first table applies. The finding shows "
+    "the rows, the fix and the resend.",
 )

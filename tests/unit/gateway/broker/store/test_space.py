@@ -12,6 +12,7 @@ from gateway.broker.store import space, startup
 from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.space import NoRoomError, Room
 from gateway.broker_access.backup import take
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.store import old_copies
 from tests.unit.gateway.broker.store.opened import Opened
 from tests.unit.gateway.broker.store.pages import PAGE, overwrite, pages_of
@@ -73,7 +74,7 @@ def test_old_database_copies_are_reported_and_deleted_to_make_room_for_messages(
     disk(monkeypatch, path.parent, 100)
     assert one.commit(readings(1)) is None
     assert one.store.stats().old_copies == {newer.name: 40 * MIB}
-    [finding] = old_copies({"old_copies": [{"name": newer.name, "bytes": 40 * MIB}]})
+    [finding] = map(finding_of, old_copies({"old_copies": [{"name": newer.name, "bytes": 40 * MIB}]}))
     assert newer.name in finding.what
 
 

@@ -154,10 +154,13 @@ def test_collector_has_its_name_in_the_text_and_its_client_id_in_json(forebay: F
 
 
 def test_each_duration_reaches_its_own_check(monkeypatch):
-    checks = mock.Mock(side_effect=typer.Exit)
-    monkeypatch.setattr("gateway.manage.doctor.report.report", checks)
-    Scripted({"broker.facts": {}}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
-    _, wanted = checks.call_args.args
+    checks = mock.Mock()
+    monkeypatch.setattr("gateway.manage.doctor.report.whole_report", checks)
+    with mock.patch("gateway.cli.common.command.Invocation.call", side_effect=typer.Exit) as call:
+        Scripted({}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
+    (operation,) = call.call_args.args
+    operation.function(mock.Mock(), **call.call_args.kwargs)
+    *_, wanted = checks.call_args.args
     assert (wanted.outage_s, wanted.unacked_s, wanted.keep_alive_s) == (7200, 45, 180)
 
 

@@ -9,6 +9,7 @@ import pytest
 
 import gateway.manage.doctor
 from gateway.common.auth.ca import Authority
+from gateway.common.problems.catalogue import ROWS
 from gateway.common.system.clock import read_clocks
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
@@ -35,6 +36,7 @@ NOT_RUN_HERE = {
     "report",
     "size",
     "source replace",
+    "source topics",  # tests/system/management/steps.py
     "sparkplug ladder",
     "status",
     "sub",
@@ -344,7 +346,8 @@ def test_collector_without_a_login_gets_its_declaration_and_no_finding(tmp_path,
 
 def test_every_command_that_doctor_names_is_run():
     modules = [file.read_text() for file in Path(gateway.manage.doctor.__file__).parent.glob("*.py")]
-    source = "".join(text for text in modules if re.search(r"\bFinding\(", text))
+    source = "".join(text for text in modules if re.search(r"catalogue\.[A-Z]", text))
+    source += " ".join(f"{row.step}, {row.diagnosis.why}," for row in ROWS if not row.has_alarm)
     named = set(re.findall(r'forebay(?:", "| )(?!forebay)([a-z][a-z-]+(?:(?:", "| )[a-z-]+)?)', source))
     known = NOT_RUN_HERE | {" ".join(command.split()[:2]) for _, _, command in FIXES}
     commands = {name.replace('", "', " ") for name in named}

@@ -6,11 +6,15 @@ import pytest
 
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.manage.doctor.arrival_time import check
+from gateway.manage.doctor.finding import finding_of
 from tests.unit.gateway.manage.doctor.scene import case, scene
 
 
 def fixes(*stamped, **plant):
-    return [found.setting for found in check(case(dataclasses.replace(scene(**plant), timestamped=frozenset(stamped))))]
+    return [
+        found.setting
+        for found in map(finding_of, check(case(dataclasses.replace(scene(**plant), timestamped=frozenset(stamped)))))
+    ]
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 import base64
 
 from gateway.manage.doctor import doubts, sample_review
+from gateway.manage.doctor.finding import finding_of
 from tests.unit.gateway.manage.prepared import prepared
 
 
@@ -18,7 +19,7 @@ def test_only_topics_that_are_still_in_doubt_count_towards_the_limit(tmp_path, m
 
 
 def test_doubt_that_no_option_settles_is_for_the_device():
-    (found,) = doubts.check([{"topic": "a", "text": "why", "command": ""}])
+    (found,) = map(finding_of, doubts.check([{"topic": "a", "text": "why", "command": ""}]))
     assert (found.where, found.machine) == ("publisher", "a")
 
 

@@ -3,10 +3,11 @@
 from typing import Any
 
 from gateway.manage.doctor.engines import check
+from gateway.manage.doctor.finding import finding_of
 
 
 def codes(**row: Any) -> list[str]:
-    return [finding.code for finding in check(row)]
+    return [finding.code for finding in map(finding_of, check(row))]
 
 
 def test_local_log_has_no_engine_finding() -> None:
@@ -26,14 +27,16 @@ def test_engine_errors_are_reported() -> None:
 
 
 def test_engine_outage_finding_names_the_local_backlog_and_its_space_limit() -> None:
-    (finding,) = check({"name": "nats", "state": "down", "error": "no answer", "waiting": 3, "log": {}})
+    (finding,) = map(
+        finding_of, check({"name": "nats", "state": "down", "error": "no answer", "waiting": 3, "log": {}})
+    )
     assert "3 messages are queued locally" in finding.why
     assert finding.only_while == "the local store has space"
 
 
 def test_kafka_durability_risks_are_reported() -> None:
     log = {"replicas": 1, "replicas_behind": [], "fallen_off": 7}
-    found = list(check({"name": "kafka", "state": "up", "log": log}))
+    found = list(map(finding_of, check({"name": "kafka", "state": "up", "log": log})))
     assert [one.code for one in found] == ["engine_one_replica", "engine_fallen_off"]
     assert "7 messages" in found[1].what
     assert codes(name="kafka", state="up", log={"replicas": 3, "replicas_behind": [], "fallen_off": 0}) == []
@@ -48,7 +51,7 @@ def test_too_few_required_in_sync_replicas_are_reported() -> None:
 def test_stalled_engine_and_stalled_readers_are_reported() -> None:
     assert codes(name="nats", state="stalled", error="denied", log={}) == ["engine_down"]
     applications = [{"client_id": "a", "error": "cannot read: no codec"}, {"client_id": "b", "error": None}]
-    (finding,) = check({"name": "kafka", "state": "degraded", "log": {}, "applications": applications})
+    (finding,) = map(finding_of, check({"name": "kafka", "state": "degraded", "log": {}, "applications": applications}))
     assert finding.what == "a gets no messages from kafka: cannot read: no codec"
 
 

@@ -1,15 +1,11 @@
 """The JSON form of findings."""
 
 import json
-import re
-from pathlib import Path
 
-from gateway.common.problems.catalogue import PROBLEMS
+from gateway.common.problems import catalogue
 from gateway.common.problems.findings import SEVERITIES
-from gateway.manage.doctor.finding import Finding, Flow, Report, ranked
-from tests.support.doctor_page import severities
+from gateway.manage.doctor.finding import Finding, Flow, Report, finding_of, ranked
 
-ROOT = Path(__file__).parents[5]
 LOSSES = (
     "always",
     "collector_away",
@@ -72,16 +68,8 @@ def test_ranked_sorts_by_severity_and_removes_duplicates() -> None:
     assert SEVERITIES[0] == "error"
 
 
-def test_documentation_lists_every_finding_code_with_its_severity() -> None:
-    found: dict[str, set[str]] = {}
-    for path in (ROOT / "gateway" / "manage" / "doctor").glob("*.py"):
-        for code, severity in re.findall(r'\bFinding\(\s*"(\w+)",\s*(\w+)', path.read_text()):
-            assert severity in ("WARNING", "NOTE"), f"the error {code} must be a row of the catalogue"
-            found.setdefault(code, set()).add(severity.lower())
-    for problem in PROBLEMS.values():
-        if problem.diagnosis:
-            found.setdefault(problem.diagnosis.code or problem.code, set()).add(problem.diagnosis.severity)
-    page = (ROOT / "docs/reference/doctor.md").read_text()
-    listed = severities(page)
-    assert listed.keys() == found.keys()
-    assert {code: severity for code, severity in listed.items() if severity not in found[code]} == {}
+def test_a_report_reaches_a_command_whole() -> None:
+    found = catalogue.PUBLISHER_CLEAN_SESSION.found("plc", fix="x").at("plc at 10.0.0.1", publisher="plc")
+    report = Report(60, [Flow("p", ("t",), 1, "c", (1,), 1, 1, "yes", "")], [finding_of(found)], 1, 2, 3, {"c": "db"})
+    assert Report.from_dict(json.loads(json.dumps(report.as_dict(for_text=True)))) == report
+    assert Report.from_dict(report.as_dict()).as_dict() == report.as_dict()

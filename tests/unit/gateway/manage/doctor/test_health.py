@@ -33,7 +33,7 @@ def test_warnings_and_the_alarms_of_closed_losses_leave_it_ok():
 
 def test_reasons_are_listed_worst_first():
     errors = [catalogue.COLLECTOR_CLEAN_START.found("h"), catalogue.COLLECTOR_MISSING.found("h", client_id="h-1")]
-    surveyed = list(problems_of(finding_of(found, "historian") for found in errors))
+    surveyed = list(problems_of(finding_of(found.at("historian")) for found in errors))
     surveyed += gaps.check([gap(None, "mes"), gap(3), gap(4)], [], True)
     found = judge([silent("x"), catalogue.RESTART_PENDING.found(settings="listen")], surveyed)
     assert found["verdict"] == "failing"

@@ -165,7 +165,7 @@ def test_a_burst_does_not_exceed_the_disk_budget() -> None:
     assert codes(scene(gateway=small | {"lasting_rate": 0.5}, session={"rate": 5000.0})) == []
     assert codes(scene(gateway=small | {"lasting_rate": 50.0}, session={"rate": 5000.0})) == ["disk_budget"]
     (early,) = report(scene(gateway=small | {"has_just_started": True}, session={"rate": 5000.0})).findings
-    assert (early.code, early.severity, early.found) == ("disk_budget", "warning", None)
+    assert (early.code, early.severity, early.found.raises_alarm) == ("disk_budget", "warning", False)
 
 
 def test_the_disk_budget_keeps_its_released_json_fields() -> None:

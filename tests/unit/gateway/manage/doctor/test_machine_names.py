@@ -1,6 +1,7 @@
 """People's names in the place of client ids."""
 
-from gateway.manage.doctor.finding import Flow
+from gateway.common.problems import catalogue
+from gateway.manage.doctor.finding import Flow, finding_of
 from gateway.manage.doctor.machine_names import MachineNames
 
 
@@ -30,5 +31,8 @@ def test_a_client_has_the_name_of_its_one_machine():
 
 def test_other_words_and_a_text_about_the_id_stay():
     names = MachineNames(SOURCES)
-    assert names.in_text("a has a keep alive", "a") == "Press \\1 has a keep alive"
-    assert names.in_text("the client id a changes", "a") == "the client id a changes"
+    rows = (catalogue.PUBLISHER_CLEAN_SESSION, catalogue.PUBLISHER_RANDOM_ID)
+    assert [names.what(finding_of(row.found("a", fix="").at(publisher="a"))) for row in rows] == [
+        "Press \\1 has no persistent session",
+        "the client id a changes at every start",
+    ]

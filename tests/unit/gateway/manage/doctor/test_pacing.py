@@ -4,6 +4,7 @@ import dataclasses
 
 import pytest
 
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.pacing import check, wear
 from tests.unit.gateway.manage.doctor.problem_rig import STORE
 from tests.unit.gateway.manage.doctor.scene import codes, scene
@@ -13,7 +14,7 @@ PACING = {"limited": [], "interval_ms": 250, "fixed": True, "allowance_bytes": N
 
 @pytest.mark.parametrize(("clients", "names"), [("abcde", "a, b, c, d, e"), ("abcdef", "a, b, c, d, e and others")])
 def test_limited_publishers_are_named_in_one_finding(clients, names):
-    (found,) = check({"pacing": PACING | {"limited": list(clients), "paced": True}})
+    (found,) = map(finding_of, check({"pacing": PACING | {"limited": list(clients), "paced": True}}))
     assert found.what == f"spaced commits limit {names} to one inflight window per 250 ms"
     assert found.why == "store.commit_interval_ms is set"
     assert found.setting.endswith("remove store.commit_interval_ms")
@@ -34,7 +35,9 @@ def test_pacing_that_limits_nobody_or_has_ended_is_no_finding(change):
     ],
 )
 def test_sharing_is_offered_if_the_release_has_it(change, is_offered):
-    assert [found.code for found in wear({"pacing": PACING | change})] == ["commits_not_shared"] * is_offered
+    assert [found.code for found in map(finding_of, wear({"pacing": PACING | change}))] == [
+        "commits_not_shared"
+    ] * is_offered
 
 
 @pytest.mark.parametrize(("change", "expected"), [({}, ["flash_wear"]), ({"shared": True}, [])])

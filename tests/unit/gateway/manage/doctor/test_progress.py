@@ -7,6 +7,7 @@ import pytest
 from gateway.common.problems.catalogue import NOTHING_LOST
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.manage.doctor import progress
+from gateway.manage.doctor.finding import finding_of
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, codes, only, scene
 
 UPLINK = {"name": "hq", "state": "waiting", "no_progress_s": 60, "last_error": "timed out"}
@@ -52,6 +53,6 @@ def test_current_error_of_an_uplink_precedes_its_last(state):
 
 
 def test_a_refused_login_is_a_possible_loss_in_its_words_its_level_and_its_severity() -> None:
-    finding = progress._refused({"user": "plc", "host": "10.0.0.1", "why": "wrong password"}, False)
+    finding = finding_of(progress._refused({"user": "plc", "host": "10.0.0.1", "why": "wrong password"}, False))
     assert (finding.severity, finding.found.problem.level) == ("warning", "attention")
     assert "may be lost" in finding.what

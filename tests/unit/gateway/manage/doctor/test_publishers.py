@@ -153,7 +153,7 @@ def test_a_line_gateway_may_subscribe_to_its_own_heartbeat_topic_at_qos_0(client
 )
 def test_denial_is_an_error_if_a_recent_device_loses_all_its_data(publisher, topic, severity):
     found = only(scene(publisher={"all_denied": True} | publisher, route={"closed": True, "topic": topic}))
-    assert (found.severity, found.found is not None) == (severity, severity == "error")
+    assert (found.severity, found.found.raises_alarm) == (severity, severity == "error")
 
 
 @pytest.mark.parametrize(

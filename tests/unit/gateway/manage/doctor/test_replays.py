@@ -1,11 +1,12 @@
 import pytest
 
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.replays import check
 from tests.support.sparkplug.replay_rig import status_row
 
 
 def found(**changes: object) -> dict[str, str]:
-    return {finding.code: finding.what for finding in check([status_row(**changes)])}
+    return {finding.code: finding.what for finding in map(finding_of, check([status_row(**changes)]))}
 
 
 def test_a_working_replay_has_no_finding() -> None:
@@ -20,7 +21,9 @@ def test_finding_names_why_a_replay_is_waiting() -> None:
 
 
 def test_a_direct_host_that_lacks_a_node_is_an_error() -> None:
-    assert [one.severity for one in check([status_row(uplink=None, error="it does not subscribe")])] == ["error"]
+    assert [
+        one.severity for one in map(finding_of, check([status_row(uplink=None, error="it does not subscribe")]))
+    ] == ["error"]
 
 
 def test_replay_dead_letters_and_replay_settings_that_lose_data_are_reported() -> None:
@@ -45,7 +48,7 @@ def test_unlimited_replay_rate_and_an_ignored_host_state_are_reported() -> None:
     ],
 )
 def test_the_fix_differs_between_an_uplink_and_a_direct_host(changes, of_uplink, of_host):
-    uplink, host = check([status_row(**changes), status_row(uplink=None, **changes)])
+    uplink, host = map(finding_of, check([status_row(**changes), status_row(uplink=None, **changes)]))
     assert of_uplink in uplink.setting
     assert of_host in host.setting and "uplink" not in host.setting
     assert host.what.startswith("primary host scada")

@@ -8,6 +8,7 @@ from gateway.broker.server.snapshot import Gateway, Snapshot
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Route, Session
 from gateway.manage.doctor import sparkplug_flows
+from gateway.manage.doctor.finding import finding_of
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, PLC, case, codes, only, report, scene
 
@@ -30,7 +31,7 @@ def test_unbuffered_sparkplug_host_gets_the_advice_to_set_primary_host_id(state:
     found = only(snapshot)
     assert (found.code, found.setting) == ("sparkplug_host_unbuffered", 'primary_host.id = "scada"')
     served = dataclasses.replace(snapshot, replays=({"uplink": None, "primary_host": "scada"},))
-    assert not list(sparkplug_flows.check(case(served)))
+    assert not list(map(finding_of, sparkplug_flows.check(case(served))))
 
 
 @pytest.mark.parametrize(
@@ -48,7 +49,9 @@ def test_raw_sparkplug_on_a_plain_uplink_is_reported(filter: str, nodes: object,
     snapshot = scene(sessions={session.client_id: session}, uplinks=({"name": "wan"},), nodes=nodes)
     if replayed:
         snapshot = dataclasses.replace(snapshot, replays=({"uplink": "wan", "primary_host": ""},))
-    assert [found.code for found in sparkplug_flows.check(case(snapshot))] == ["uplink_raw_sparkplug"] * warned
+    assert [found.code for found in map(finding_of, sparkplug_flows.check(case(snapshot)))] == [
+        "uplink_raw_sparkplug"
+    ] * warned
 
 
 @pytest.mark.parametrize("user", ["scada", "ign"])
@@ -99,5 +102,5 @@ def test_each_fault_of_a_service_has_its_own_count(service, fault, code, count):
 def test_faults_of_a_mapping_name_their_cause():
     uses = [{"name": "good", "last_refusal": ""}, {"name": "bad", "last_refusal": "why", "mixes_tags": "tag"}]
     row = {"session": "m", "error": "", "dead_letters": 1, "dropped": 0, "mappings": uses}
-    dead, mixed = sparkplug_flows.check(case(dataclasses.replace(scene(), mapping=row)))
+    dead, mixed = map(finding_of, sparkplug_flows.check(case(dataclasses.replace(scene(), mapping=row))))
     assert (dead.why, mixed.what) == ("why", "the mapping bad puts different tags into one metric")

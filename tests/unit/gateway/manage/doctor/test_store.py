@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.store import check, old_copies
 from tests.unit.gateway.manage.doctor.problem_rig import STORE
 
@@ -15,7 +16,7 @@ FILLING = STORE | {
 
 
 def test_half_full_store_tells_who_loses_messages_and_when():
-    (found,) = check(FILLING)
+    (found,) = map(finding_of, check(FILLING))
     assert found.what.endswith("reached in 3 min: the oldest messages of a, then b will be deleted in 2 min")
 
 
@@ -29,15 +30,15 @@ def test_half_full_store_tells_who_loses_messages_and_when():
     ],
 )
 def test_state_of_the_store(change, codes):
-    assert [found.code for found in check(FILLING | change)] == codes
+    assert [found.code for found in map(finding_of, check(FILLING | change))] == codes
 
 
 @pytest.mark.parametrize(("used", "most", "count"), [(90, 100, 1), (89, 100, 0), (5, 0, 0)])
 def test_limited_share_is_reported_from_nine_tenths(used, most, count):
     shares = STORE["shares"] | {"retained_ram": {"used_bytes": used, "max_bytes": most}}
-    assert len(list(check(STORE | {"shares": shares}))) == count
+    assert len(list(map(finding_of, check(STORE | {"shares": shares})))) == count
 
 
 def test_all_old_copies_are_added_up_and_the_newest_named():
-    (found,) = old_copies({"old_copies": [{"name": name, "bytes": 10} for name in "abcdef"]})
+    (found,) = map(finding_of, old_copies({"old_copies": [{"name": name, "bytes": 10} for name in "abcdef"]}))
     assert found.what.endswith("60 B: b, c, d, e, f")

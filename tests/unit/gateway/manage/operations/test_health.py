@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.manage.doctor.examination import _has_history_of
+from gateway.manage.doctor.gaps import _has_history_of
 
 
 @pytest.mark.parametrize(("since", "can_resend"), [(None, False), (8, True), (9, False)])

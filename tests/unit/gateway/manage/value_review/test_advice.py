@@ -8,6 +8,7 @@ from gateway.broker.server.diagnostics import OTHERS_BYTES_MAX, value_samples
 from gateway.common.base.value_options import DEFAULTS, Options
 from gateway.common.settings.table import Settings
 from gateway.manage.doctor.doubts import check
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.sample_review import doubts_in
 from gateway.manage.operations import sources
 from gateway.manage.value_review import trial
@@ -245,7 +246,9 @@ def test_a_quality_that_is_used_is_not_said_to_be_ignored():
 
 
 def test_a_topic_has_one_finding_whose_command_has_all_options():
-    (finding,) = check(doubts_in(sampled([{"power": "3 kW", "extra": '{"a": 1}', "x": 1}] * 3), Settings()))
+    (finding,) = map(
+        finding_of, check(doubts_in(sampled([{"power": "3 kW", "extra": '{"a": 1}', "x": 1}] * 3), Settings()))
+    )
     assert finding.setting.split()[-2:] == ["--quoted-numbers", "--quoted-json"]
 
 

@@ -19,6 +19,7 @@ from gateway.common.base.stamp import line_values
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.manage.doctor.doubts import check_ties
+from gateway.manage.doctor.finding import finding_of
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
 from gateway.values.ties.reservations import BLOCK
@@ -219,7 +220,7 @@ def test_guessed_ties_are_counted():
     for volts, time in [(230, T0), (231, T0 + 1000), (232, T0)]:
         plant.plc.put("meter", json.dumps({"volts": volts, "amperes": 4, "timestamp": time}).encode())
     assert core_of(plant.b).counters.ties_guessed == 2
-    (note,) = check_ties(conversion_of(core_of(plant.b)).exact_times.last_guessed_topic)
+    (note,) = map(finding_of, check_ties(conversion_of(core_of(plant.b)).exact_times.last_guessed_topic))
     assert (note.code, note.severity, note.topic) == ("ties_guessed", "note", "meter")
     assert list(check_ties(conversion_of(core_of(Plant().b)).exact_times.last_guessed_topic)) == []
 

@@ -15,6 +15,7 @@ from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
 from gateway.manage.doctor.doubts import check_limit
+from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.sample_review import doubts_in
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Samples
 from tests.support.core.core_rig import connect
@@ -214,7 +215,7 @@ def test_doctor_says_when_no_further_topic_is_watched(size, room):
         if number == room - 1:
             assert list(check_limit(topics_at_limit(samples, 0))) == []
         samples.offer(f"t{number}", b"1" * size, START, True, DEFAULTS, 0)
-    (note,) = check_limit(topics_at_limit(samples, 0))
+    (note,) = map(finding_of, check_limit(topics_at_limit(samples, 0)))
     assert (note.severity, note.loses) == ("note", ()) and f"{room:,} topics" in note.what
     assert topics_at_limit(samples, HOUR) == 0
 

@@ -1,0 +1,55 @@
+"""The one list of the checks that run outside the broker: for the command, the API, the pages and the survey.
+
+A check is a function that yields a ``Found`` for each case. One of three decorators puts it on the list:
+
+- ``cheap`` reads only the broker's snapshot. It runs for doctor and for the health.
+- ``costly`` reads files or asks further questions. It runs only for doctor, so it yields warnings and notes.
+- ``for_health`` may read files too, and runs last. It yields problems that the health shows, and doctor does not.
+"""
+
+import functools
+import importlib
+import pkgutil
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
+
+from gateway.common.problems.problem import Found
+from gateway.manage.doctor.snapshot_index import Case
+from gateway.manage.gateway import Gateway
+
+_Inputs = ParamSpec("_Inputs")
+_Result = TypeVar("_Result", bound=Iterable[Found])
+_LOADED_ON_DEMAND: Final = ("rated_nodes", "sample_review", "survey")  # they have no checks, and are slow to load
+
+
+class Known(NamedTuple):
+    facts: Mapping[str, Any]  # the broker's answer to the ``doctor`` command
+    problems: Sequence[Found]  # of the broker's own checks, and of the cheap checks
+
+
+@final
+class CheckList(Generic[_Inputs]):
+    def __init__(self) -> None:
+        self._checks: list[Callable[_Inputs, Iterable[Found]]] = []
+
+    def __call__(self, check: Callable[_Inputs, _Result]) -> Callable[_Inputs, _Result]:
+        self._checks.append(check)
+        return check
+
+    def run(self, *inputs: _Inputs.args, **named: _Inputs.kwargs) -> list[Found]:
+        _load_checks()
+        return [found for check in self._checks for found in check(*inputs, **named)]
+
+
+cheap: Final = CheckList[[Case]]()
+costly: Final = CheckList[[Gateway]]()
+for_health: Final = CheckList[[Gateway, Known]]()
+
+
+@functools.cache
+def _load_checks() -> None:
+    """Import the modules of this package, so that no check can be forgotten."""
+    for module in pkgutil.iter_modules([str(Path(__file__).parent)]):
+        if module.name not in _LOADED_ON_DEMAND:
+            importlib.import_module(f"{__package__}.{module.name}")
