@@ -47,7 +47,7 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
             control.click()
         return Path(download.value.path())
 
-    with managed() as gateway, Broker(tmp_path / "central") as central:
+    with managed("lock_publishers = false") as gateway, Broker(tmp_path / "central") as central:
         page.goto(f"http://127.0.0.1:{gateway.http}/")
         page.get_by_role("link", name="Set it up").click()
         admin = {"Admin's user name": "boss", "New password": PASSWORD, "Repeat the password": PASSWORD}
