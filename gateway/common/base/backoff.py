@@ -1,14 +1,12 @@
 """Exponential backoff."""
 
-from typing import Final, TypeVar
-
-Number = TypeVar("Number", int, float)
+from typing import Final
 
 OUTAGE_SHARE: Final = 0.1
 SHORT_PAUSE_S: Final = 1.0
 
 
-def backoff(first: Number, limit: Number, doublings: int = 1) -> Number:
+def backoff(first: float, limit: float, doublings: int = 1) -> float:
     """Return the delay ``first``, doubled that many times but at most ``limit``. Both have the same unit."""
     return min(first * (1 << min(max(doublings, 0), 32)), limit)
 

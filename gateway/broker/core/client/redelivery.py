@@ -155,7 +155,7 @@ class Redelivery:
             attempts[int(delivery.message.offset)] = self._attempts_of(delivery) + 1
         self._attempts = attempts
         self._closed_at = now
-        self._timeout_ms = backoff(self._timeout_ms, PATIENCE_MAX_MS)
+        self._timeout_ms = int(backoff(self._timeout_ms, PATIENCE_MAX_MS))
         why = f"it has skipped {len(skipped)} messages, which are sent again when it reconnects"
         self._core.log_lines.append(f"{session.client_id}: closed: {why}")
         disconnect(self._core, connection, ADMINISTRATIVE_ACTION, now, why)

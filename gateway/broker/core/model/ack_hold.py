@@ -217,12 +217,12 @@ class AckHold:
     def _raise_ceiling(self, now: i64) -> None:
         if self._ceiling_ms == HOLD_MS_MAX:
             self._retry_ms = RETRY_MS
-        self._ceiling_ms = backoff(self._ceiling_ms, HOLD_MS_MAX)
+        self._ceiling_ms = int(backoff(self._ceiling_ms, HOLD_MS_MAX))
         self._retry_at = now + self._retry_ms
 
     def _back_off(self, lost_ms: float, now: i64) -> None:
         self._ceiling_ms = max(self.hold_ms // 2, HOLD_MS_MIN)
-        self._retry_ms = backoff(self._retry_ms, RETRY_MS_MAX)
+        self._retry_ms = int(backoff(self._retry_ms, RETRY_MS_MAX))
         self.hold_ms = 0
         self._review_at = 0 if self._blocked_ms else now + MEASURE_MS
         self._measure_until = now + max(MEASURE_MS, int(lost_ms) * REST_FACTOR)

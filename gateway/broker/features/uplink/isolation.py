@@ -181,7 +181,7 @@ def pause(core: Core, session: Session, progress: UplinkProgress, lacks_probe: b
     progress.isolating = True
     if progress.paused_until:
         return
-    pause_ms: i64 = backoff(PAUSE_MS, PAUSE_MS_MAX, progress.pause_count)
+    pause_ms: i64 = int(backoff(PAUSE_MS, PAUSE_MS_MAX, progress.pause_count))
     progress.paused_until = now + pause_ms
     progress.paused_for_probe = lacks_probe
     progress.pause_count += 1

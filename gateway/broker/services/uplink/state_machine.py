@@ -82,7 +82,7 @@ class UplinkStateMachine:
             step = (self._skipped - 1) % (others + bool(spare)) + 1
             return (self.address + step) % self._addresses
         if now >= self._return_at and (self.address or unvisited):
-            self._hold_off = backoff(self._hold_off, HOLD_OFF_FACTOR_MAX)
+            self._hold_off = int(backoff(self._hold_off, HOLD_OFF_FACTOR_MAX))
             self._return_at = now + self._hold_off_ms * self._hold_off
             return 0 if self.address else unvisited
         return None

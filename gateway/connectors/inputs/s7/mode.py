@@ -56,4 +56,4 @@ class ModeWatch:
         if self._failures >= (TRIES_ONCE_TOLD if self._has_told else TRIES_AT_FIRST):
             self.halted, self._has_told = "", False
             self._ask_at = boottime_ms() + self._retry_ms
-            self._retry_ms = backoff(self._retry_ms, RETRY_MS_MAX)
+            self._retry_ms = int(backoff(self._retry_ms, RETRY_MS_MAX))
