@@ -17,7 +17,6 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound.rejection import dead_letter, remove_inflight
 from gateway.broker.core.session.lifecycle import disconnect
-from gateway.common.base.backoff import backoff
 from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.status.drop_reasons import REFUSED
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
@@ -155,7 +154,7 @@ class Redelivery:
             attempts[int(delivery.message.offset)] = self._attempts_of(delivery) + 1
         self._attempts = attempts
         self._closed_at = now
-        self._timeout_ms = int(backoff(self._timeout_ms, PATIENCE_MAX_MS))
+        self._timeout_ms = min(2 * self._timeout_ms, PATIENCE_MAX_MS)
         why = f"it has skipped {len(skipped)} messages, which are sent again when it reconnects"
         self._core.log_lines.append(f"{session.client_id}: closed: {why}")
         disconnect(self._core, connection, ADMINISTRATIVE_ACTION, now, why)

@@ -13,7 +13,6 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.broker.core.model.send_window import SendWindow
-from gateway.common.base.backoff import backoff
 
 HOLD_MS_MAX: Final = 450  # with the commit, half a second
 HOLD_MS_MIN: Final = 10  # timers are too coarse for less
@@ -217,12 +216,12 @@ class AckHold:
     def _raise_ceiling(self, now: i64) -> None:
         if self._ceiling_ms == HOLD_MS_MAX:
             self._retry_ms = RETRY_MS
-        self._ceiling_ms = int(backoff(self._ceiling_ms, HOLD_MS_MAX))
+        self._ceiling_ms = min(2 * self._ceiling_ms, HOLD_MS_MAX)
         self._retry_at = now + self._retry_ms
 
     def _back_off(self, lost_ms: float, now: i64) -> None:
         self._ceiling_ms = max(self.hold_ms // 2, HOLD_MS_MIN)
-        self._retry_ms = int(backoff(self._retry_ms, RETRY_MS_MAX))
+        self._retry_ms = min(2 * self._retry_ms, RETRY_MS_MAX)
         self.hold_ms = 0
         self._review_at = 0 if self._blocked_ms else now + MEASURE_MS
         self._measure_until = now + max(MEASURE_MS, int(lost_ms) * REST_FACTOR)
