@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, SPARKPLUG_HOST, UPLINK, DestinationId
 from gateway.common.base.wording import first_few, natural_order
 from gateway.common.problems import findings, states
-from gateway.common.problems.catalogue import NOTHING_LOST, PROBLEMS
+from gateway.common.problems.catalogue import OUTPUT_FAILING, PROBLEMS
 from gateway.common.problems.causes import OF_SUBJECT
 from gateway.common.problems.problem import Fault
 from gateway.common.status.health import VERDICTS, Reason, headline_of, more_text
@@ -30,7 +30,7 @@ GROUP_LINES_MAX: Final = 4  # of one fault; more groups share a line
 SHARED_CAUSE: Final = (
     "check what these machines share, such as their power or their switch; if they are off on purpose, pause them"
 )
-_NOUNS: Final = {
+NOUNS: Final = {
     OUTPUT: "the database",
     UPLINK: "the broker",
     SPARKPLUG_HOST: "the Sparkplug host",
@@ -67,6 +67,7 @@ class Line:
     since: int | None = None  # UTC ms, of the earliest case
     count: int = 1
     group: str = ""  # if it is about one group
+    whole: str = ""  # ends the fault if all machines of the group have it: ": all 18 machines"
     names: Sequence[str] = ()  # people's names of its machines, or of its groups if it is about several
     machines: Sequence[str] = ()  # as they are listed
     subjects: Sequence[str] = ()  # of their problems
@@ -85,7 +86,7 @@ class Line:
         problem = PROBLEMS.get(self.reason["problem"])
         text = self.text
         if self.subject and problem is not None and problem.only_delays:
-            values = "they" if text.endswith("values") else "its values"
+            values = "they" if problem is OUTPUT_FAILING else "its values"  # that fault has named the values
             text += f", so {values} wait on the gateway (nothing is lost until the queue is full)"
         if self.since is not None:
             text += f", since {datetime.fromtimestamp(self.since / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
@@ -97,7 +98,7 @@ class Line:
         fault = _FAULTS.get(self.reason["problem"])
         if self.about != MACHINES or fault is None or fault.is_outage:
             return self.detail
-        text = self.reason["text"].removesuffix(more_text(self.reason.get("more", 0)))
+        text = self.reason.get("own_text", self.reason["text"])
         return f"for example, {text}" if self.count > 1 and text else text
 
 
@@ -133,25 +134,20 @@ def lines_of(
 
 def is_of_machine(reason: Reason) -> bool:
     """Tell whether a problem may share a line with the same problem of other machines."""
-    is_about_a_name = bool(reason["subject"]) and "destination" not in reason
-    return is_about_a_name and reason["problem"] in _FAULTS and not _is_refused_destination(reason)
-
-
-def _is_refused_destination(reason: Reason) -> bool:
-    return reason["problem"] == "login_refused" and NOTHING_LOST in reason["text"]
+    return bool(reason["subject"]) and "destination" not in reason and reason["problem"] in _FAULTS
 
 
 # Destinations and the gateway
 
 
 def _line_of(reason: Reason, down_since: Mapping[DestinationId, int]) -> Line:
-    subject, fault, since = "", headline_of(reason).replace(f" {NOTHING_LOST}", ""), None
+    subject, fault, since = "", headline_of(reason), None
     problem = PROBLEMS.get(reason["problem"])
     if "destination" in reason:
         destination = DestinationId(**reason["destination"])
         since = down_since.get(destination)
-        if problem is not None and problem.destination_fault and destination.kind in _NOUNS:
-            subject = f"{_NOUNS[destination.kind]} {destination.name}"
+        if problem is not None and problem.destination_fault and destination.kind in NOUNS:
+            subject = f"{NOUNS[destination.kind]} {destination.name}"
             fault = problem.destination_fault
             if "more" in reason:
                 fault += more_text(reason["more"])
@@ -203,6 +199,7 @@ def _each_of(reason: Reason) -> Iterator[Reason]:
         other = reason | {"subject": subject, "text": "", "fields": {}, "next_step": "forebay doctor --all"}
         other.pop("headline", None)
         other.pop("detail", None)
+        other.pop("own_text", None)
         yield other
 
 
@@ -232,8 +229,8 @@ def _lines_of_fault(fault: Fault, cases: list[_Case], sizes: Mapping[str, int]) 
 
 def _line_of_group(fault: Fault, group: str, cases: list[_Case], size: int) -> Line:
     if len(cases) >= size:
-        text = f"{fault.of_one}: {'both' if len(cases) == 2 else f'all {len(cases)}'} machines"
-        line = _shared_line(group, text, cases)
+        whole = ": both machines" if len(cases) == 2 else f": all {len(cases)} machines"
+        line = replace(_shared_line(group, fault.of_one + whole, cases), whole=whole)
     else:
         line = _shared_line(f"{len(cases)} of {size} machines in {group}", fault.of_several, cases)
     line = replace(line, group=group)

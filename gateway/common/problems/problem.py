@@ -70,6 +70,7 @@ class Fault(NamedTuple):
     of_one: str  # it follows the name of a machine or a group
     of_several: str
     is_outage: bool = False  # nothing arrives, so machines that have it together probably share its cause
+    state: str = ""  # a recovery says that the machines are no longer this
 
 
 class Key(NamedTuple):
@@ -92,8 +93,10 @@ class Problem:
     quiet_s: int = 0  # how long it must be absent before its alarm recovers
     begins: str = ""  # when it begins, for the reference
     general_step: str = ""  # for the reference, if the step depends on the case or only names what to change
+    summary: str = ""  # replaces a long message in the first line of a page
     alarm_message: str = ""  # replaces the message after the delay; ``{lasted}`` is the time so far
     recovery: str = ""  # the text of the recovery notice. It can use only ``{subject}``.
+    ends_by_removal: bool = False  # it also ends when its subject is removed, which the recovery then allows for
     only_delays: bool = False  # values wait in a queue, and none is lost
     spares_data: bool = False  # like ``only_delays``, it leaves what the gateway has received whole
     source_state: str = ""  # the state that it gives to its source; see ``states``

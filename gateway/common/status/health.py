@@ -27,6 +27,7 @@ class Reason(TypedDict):
     detail: NotRequired[str]
     destination: NotRequired[NamedDestination]  # that the subject stands for, unless that is a plain client id
     more: NotRequired[int]  # alike reasons that the health leaves out; its text then ends with their number
+    own_text: NotRequired[str]  # the text without that number
     more_subjects: NotRequired[list[str]]  # of the first thousand of those
 
 

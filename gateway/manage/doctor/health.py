@@ -64,7 +64,7 @@ def _abridged(reasons: list[Reason], as_one: Container[str]) -> Iterator[Reason]
         yield from shown
         more = len(group) - most
         if more > 0:
-            last["more"] = more
+            last["more"], last["own_text"] = more, last["text"]
             last["more_subjects"] = [reason["subject"] for reason in group[most : most + SUBJECTS_MAX]]
             last["text"] += more_text(more)
             if "headline" in last:
@@ -97,10 +97,11 @@ def _alarm_rows(group: list[Found], count: int, chars: int) -> Iterator[ProblemR
     for found in shown:
         step = found.step if len(found.step) <= chars else "forebay status"  # half a command could do harm
         short = found.with_text(found.text[:chars])
-        yield short._replace(subject=found.subject[:chars], step=step, fields=_fields_of_link(found, chars)).as_row()
+        yield short._replace(subject=found.subject[:chars], step=step, fields=_needed_fields(found, chars)).as_row()
 
 
-def _fields_of_link(found: Found, chars: int) -> dict[str, object]:
-    """Without these fields, a page has no button for the next step."""
+def _needed_fields(found: Found, chars: int) -> dict[str, object]:
+    """Without these fields, a page has no button for the next step, and a notice takes a destination for a machine."""
     href = found.problem.link.href
-    return {name: value for name, value in found.fields.items() if f"{{{name}}}" in href and len(str(value)) <= chars}
+    needed = [name for name in found.fields if name == "about" or f"{{{name}}}" in href]
+    return {name: found.fields[name] for name in needed if len(str(found.fields[name])) <= chars}

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from gateway.broker.services.alarms import faults
+from gateway.common.base import destinations
 from gateway.common.base.destinations import describe, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.findings import COLLECTOR
@@ -51,15 +52,12 @@ def _catching_up(uplink: UplinkStatus, machine: str) -> Iterator[Found]:
 def _refused(login: RefusedLogin, is_collector: bool) -> Found:
     user, host, why = login["user"], login["host"], login["why"]
     fix = remedy_for_client(login.get("code", NOT_ADMITTED))
-    effect = (
-        f"its messages wait on the gateway {catalogue.NOTHING_LOST}" if is_collector else catalogue.NO_VALUES_ARRIVE
-    )
-    found = catalogue.LOGIN_REFUSED.found(
-        user, label=describe(user).label, host=host, effect=effect, cause=why, fix=fix
-    )
+    fields = {"label": describe(user).label, "host": host, "cause": why, "fix": fix}
     if is_collector:
+        effect = f"its messages wait on the gateway {catalogue.NOTHING_LOST}"
+        found = catalogue.LOGIN_REFUSED.found(user, effect=effect, about=destinations.COLLECTOR, **fields)
         return found.at(host, where=COLLECTOR, collector=user)
-    return found.at(host, publisher=user)
+    return catalogue.LOGIN_REFUSED.found(user, effect=catalogue.NO_VALUES_ARRIVE, **fields).at(host, publisher=user)
 
 
 def _operation(uplink: UplinkStatus) -> Iterator[Found]:

@@ -41,9 +41,10 @@ def check(case: Case) -> Iterator[Found]:
         yield from _published(case, client, [route for route, _ in routes], unqueued, nodes)
         yield from _offline_buffering(case, client, [route for route, _ in routes])
         yield from _too_large(case, client, routes)
-    yield from _keep_alives(case)
-    yield from _no_subscriber(case)
     yield from _denied(case)
+    if not case.ask.errors_only:
+        yield from _keep_alives(case)
+        yield from _no_subscriber(case)
 
 
 def _denied(case: Case) -> Iterator[Found]:
@@ -149,8 +150,9 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             client.client_id, lasts=in_one_unit(expiry_s), outage_s=case.ask.outage_s
         )
         yield found.at(machine, **common)
-    if all(route.qos == (0,) for route in routes):
-        return  # it has nothing to keep
+    has_nothing_to_keep = all(route.qos == (0,) for route in routes)
+    if has_nothing_to_keep or case.ask.errors_only:  # the rest are warnings
+        return
     if product.offline == DROPS:
         found = catalogue.PUBLISHER_DROPS_OFFLINE.found(client.client_id, product=product.title)
         yield found.at(machine, **common).lowered_if(not client.keep_alive_s)

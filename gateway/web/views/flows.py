@@ -8,7 +8,7 @@ from gateway.common.problems import catalogue
 from gateway.common.problems import findings as words
 from gateway.common.problems.problem import EXPLAIN, Link
 from gateway.common.status.sources import SourceSummary
-from gateway.common.util.units import span
+from gateway.common.util.units import in_one_unit
 from gateway.manage.doctor.finding import NO, ONLY_WHILE, YES, Finding, Flow, Report
 from gateway.manage.doctor.machine_names import MachineNames
 from gateway.web.render import Values
@@ -95,7 +95,7 @@ def flows(report: Report, text: str = "", is_admin: bool = False, sources: Itera
 
 
 def _headline(report: Report) -> Values:
-    outage, counts = span(report.outage_s * 1000).removesuffix(" 0 min"), report.counts()
+    outage, counts = in_one_unit(report.outage_s), report.counts()
     if not report.flows:
         return {"headline": "No source sends to a destination yet", "level": ""}
     if counts[words.ERROR]:

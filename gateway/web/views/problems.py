@@ -1,13 +1,13 @@
 """The top of the Overview: whether the data is safe, and each problem as one short line with its next step."""
 
-import re
+import contextlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from gateway.common.base.wording import first_few, plural
 from gateway.common.problems import catalogue
-from gateway.common.problems.lines import MACHINES, Line
-from gateway.common.status.health import FAILING, Reason
+from gateway.common.problems.lines import MACHINES, NOUNS, Line
+from gateway.common.status.health import FAILING, Reason, headline_of, more_text
 from gateway.common.util.times import parse_time, utc_ms
 from gateway.common.util.units import count
 from gateway.web.render import Values
@@ -27,6 +27,7 @@ NAMED_MAX: Final = 2  # destinations in the headline
 PAUSED_BY_NAME_MAX: Final = 20  # machines that fit into a link
 
 _HARMLESS: Final = {name for name, row in catalogue.PROBLEMS.items() if row.only_delays or row.spares_data}
+_OF_PLCS: Final = {name for name in catalogue.PROBLEMS if name.startswith("input_")}
 _FILLING: Final = catalogue.STORE_BUFFER_FILLING.code
 _GAP: Final = catalogue.GAP.code
 
@@ -116,7 +117,10 @@ def problem_of(line: Line, is_admin: bool, now: int) -> Values:
         **_times(line, now),
         "pause": _pause_link(line) if is_admin and line.about == MACHINES else "",
     }
-    shown["text"] = "" if shown["text"] == fault else shown["text"].replace(f" {catalogue.NOTHING_LOST}", "")
+    if catalogue.PROBLEMS[line.reason["problem"]].only_delays:  # the headline says that nothing is lost
+        shown["text"] = _summary(line.reason)
+    if shown["text"] == fault:
+        shown["text"] = ""
     if is_shared:
         listing = Listing(group=line.group) if line.group else Listing(state="problem")
         shown |= {
@@ -143,7 +147,7 @@ def _times(line: Line, now: int) -> Values:
 def own_problem(reason: Reason, is_admin: bool, own_page: str) -> Values:
     """Return a problem for the page of its machine or destination, where its next step is unfolded."""
     shown = advice.reason_of(reason, is_admin)
-    fault = _first_clause(shown["text"])
+    fault = _summary(reason)
     return shown | {
         "key": f"{reason['problem']} {reason['subject']}",
         **dict.fromkeys(("before", "subject", "since", "lasted", "pause"), ""),
@@ -156,21 +160,26 @@ def own_problem(reason: Reason, is_admin: bool, own_page: str) -> Values:
 def _parts(line: Line) -> tuple[str, str, str]:
     """Return the words before the subject, the subject, and the fault."""
     fields = line.reason["fields"]
-    if line.reason["code"] == _GAP and "amount" in fields:
-        amount = re.sub(r"^\d+", lambda number: count(int(number[0])), fields["amount"])
-        return "", f"{amount[0].upper()}{amount[1:]} missing", fields["whose"].strip()
+    if line.reason["code"] == _GAP and "count" in fields:
+        missing = fields["count"]
+        amount = f"{count(missing)} {plural(missing, 'message is', 'messages are')}" if missing else "Messages may be"
+        return "", f"{amount} missing", fields["whose"].strip()
     if not line.subject:
-        return "", "", _first_clause(advice.sentence(line.fault, line.reason["problem"]))
-    name = line.reason["destination"]["name"] if "destination" in line.reason else ""
-    if name and line.subject.endswith(f" {name}"):
-        noun = line.subject.removesuffix(name)
-        return noun[0].upper() + noun[1:], name, line.fault
-    is_plc = line.count == 1 and line.reason["problem"].startswith("input_")
+        return "", "", _summary(line.reason)
+    if destination := line.reason.get("destination"):
+        noun = NOUNS[destination["kind"]]
+        return f"{noun[0].upper()}{noun[1:]} ", destination["name"], line.fault
+    is_plc = line.count == 1 and line.reason["problem"] in _OF_PLCS
     return "The PLC " if is_plc else "", line.subject, line.fault
 
 
-def _first_clause(text: str) -> str:
-    return re.split(r"; | \((?=nothing|its limit)", text, maxsplit=1)[0]
+def _summary(reason: Reason) -> str:
+    text = headline_of(reason)
+    if template := catalogue.PROBLEMS[reason["problem"]].summary:
+        with contextlib.suppress(KeyError):  # an old record of an alarm has no fields
+            text = template.format(subject=reason["subject"], **reason["fields"])
+            text += more_text(reason["more"]) if "more" in reason else ""
+    return advice.sentence(text, reason["problem"])
 
 
 def _pause_link(line: Line) -> str:
@@ -179,7 +188,7 @@ def _pause_link(line: Line) -> str:
         return ""
     if line.count == 1:
         return link("/sources/pause", name=line.machines[0])
-    if line.group and line.subject == line.group:
+    if line.whole:
         return link("/sources/pause-selected", selection=selection_text(groups=[line.group]))
     if line.count <= PAUSED_BY_NAME_MAX:
         return link("/sources/pause-selected", selection=selection_text(line.machines))

@@ -250,7 +250,7 @@ def _channel_of(recipient: str) -> str:
 def _entry_of(news: News) -> DigestEntry:
     step, found = "" if news.alarm is None else one_line(news.alarm.step), news.alarm or news.ended
     case = found if found is not None and is_of_machine(found.as_reason()) else None
-    return DigestEntry(utc_ms(), news.state, one_line(news.text), step, case)
+    return DigestEntry(utc_ms(), news.state, one_line(news.text), step, case, news.ending)
 
 
 def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) -> _Outcome:

@@ -23,6 +23,7 @@ class Change(NamedTuple):
     is_active: bool
     text: str
     ended: Found | None = None  # the alarm that has recovered
+    ending: str = ""  # ENDED_BY_PAUSE or OR_REMOVED, if its text says so
 
 
 @final
@@ -56,15 +57,14 @@ class Conditions:
         for key in [key for key in self.active if key not in alarms]:
             alarm = self.active[key]
             if seen.is_paused(alarm):
-                text = ENDED_BY_PAUSE + alarm.text
+                text, ending = ENDED_BY_PAUSE + alarm.text, ENDED_BY_PAUSE
             elif now - self._due_at[key] >= 1000 * alarm.problem.quiet_s:
-                text = _recovery(alarm, self.source_names)
-                if seen.is_expected(alarm):
-                    text = text.removesuffix(OR_REMOVED)
+                ending = OR_REMOVED if alarm.problem.ends_by_removal and not seen.is_expected(alarm) else ""
+                text = _recovery(alarm, self.source_names) + ending
             else:
                 continue
             del self._due_at[key], self.active[key]
-            changes.append(Change(key, False, text, alarm))
+            changes.append(Change(key, False, text, alarm, ending))
         return changes
 
     def _is_news(self, alarm: Found) -> bool:

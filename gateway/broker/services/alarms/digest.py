@@ -22,6 +22,7 @@ class DigestEntry(NamedTuple):
     text: str
     step: str
     case: Found | None = None  # of a machine, so that it may share an entry with others; it is not stored
+    ending: str = ""  # of a recovery, see ``conditions.Change``; it is not stored either
 
 
 class Digest(NamedTuple):

@@ -29,6 +29,7 @@ class News(NamedTuple):
     text: str
     alarm: Found | None = None  # the one that is raised
     ended: Found | None = None  # or the one that has recovered
+    ending: str = ""  # see ``conditions.Change``
 
 
 class Notice(NamedTuple):

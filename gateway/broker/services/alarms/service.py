@@ -363,8 +363,8 @@ class Alarms(Service):
         news = [
             News(key, "alarm", text, self._conditions.active[key])
             if is_active
-            else News(key, "recovered", text, ended=ended)
-            for key, is_active, text, ended in self._conditions.update(seen, settings, now)
+            else News(key, "recovered", text, ended=ended, ending=ending)
+            for key, is_active, text, ended, ending in self._conditions.update(seen, settings, now)
         ]
         if news:
             self._tell(news)

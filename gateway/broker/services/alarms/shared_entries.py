@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE, OR_REMOVED
+from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE
 from gateway.broker.services.alarms.digest import DigestEntry, one_line
 from gateway.common.base.wording import first_few
+from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.lines import Line, Machine, lines_of
 from gateway.common.problems.problem import Found, Key
 
@@ -35,11 +36,10 @@ def _runs(entries: Sequence[DigestEntry]) -> Iterator[list[DigestEntry]]:
 
 def _merged(run: list[DigestEntry], machines: Sequence[Machine], active: Sequence[Found]) -> list[DigestEntry]:
     """A shared entry takes the place of its first alarm."""
-    alike: dict[tuple[str, str, tuple[bool, bool]], dict[str, int]] = {}  # the positions, by subject
+    alike: dict[tuple[str, str, str], dict[str, int]] = {}  # the positions, by subject
     for position, entry in enumerate(run):
         if entry.case is not None:
-            ending = (entry.text.startswith(ENDED_BY_PAUSE), entry.text.endswith(OR_REMOVED))
-            kind = (entry.case.problem.alarm, entry.state, ending)
+            kind = (entry.case.problem.alarm, entry.state, entry.ending)
             alike.setdefault(kind, {})[entry.case.subject] = position
     kept = dict(enumerate(run))
     groups = {subject: machine.group for machine in machines for subject in machine.subjects}
@@ -67,12 +67,9 @@ def _entry_of(line: Line, first: DigestEntry) -> DigestEntry:
 
 
 def _recovery_of(line: Line, first: DigestEntry) -> str:
-    if first.text.startswith(ENDED_BY_PAUSE):
+    if first.ending == ENDED_BY_PAUSE:
         return ENDED_BY_PAUSE + line.text
-    verb, _, state = line.fault.partition(" ")
-    if verb not in ("is", "are") or state.startswith("not "):
+    fault = PROBLEMS[line.reason["problem"]].machine_fault
+    if fault is None or not fault.state:
         return f"no longer true: {line.text}"
-    if first.text.endswith(OR_REMOVED):
-        state, colon, count = state.partition(":")
-        state += f"{OR_REMOVED}{colon}{count}"
-    return f"{line.subject} {verb} no longer {state}"
+    return f"{line.subject} {'is' if line.whole else 'are'} no longer {fault.state}{first.ending}{line.whole}"

@@ -29,6 +29,7 @@ from gateway.common.status.health import FAILING
 
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
+    summary="{subject} is offline, so its messages wait on the gateway",
     about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
@@ -51,6 +52,7 @@ COLLECTOR_OFFLINE: Final = Problem(
 )
 COLLECTOR_UNDRAINED: Final = Problem(
     name="collector_undrained",
+    summary="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway",
     about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
@@ -91,6 +93,7 @@ COLLECTOR_REPLACED: Final = Problem(
 )
 COLLECTOR_STALLED: Final = Problem(
     name="collector_stalled",
+    summary="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway",
     about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
@@ -159,6 +162,7 @@ COLLECTOR_BEHIND: Final = _behind(
 )
 SUBSCRIBER_BEHIND: Final = _behind(
     name="subscriber_behind",
+    summary="the queue of {names} keeps growing behind a full inflight window of {window}",
     message="the queue of {names} keeps growing behind a full inflight window of {window}; reconnect it after: "
     "forebay config set mqtt.max_inflight={wider}",
     step="`forebay config set mqtt.max_inflight={wider}`, then reconnect it",
@@ -166,6 +170,7 @@ SUBSCRIBER_BEHIND: Final = _behind(
 )
 REPUBLISH_BEHIND: Final = _behind(
     name="republish_behind",
+    summary="the queue of {names} keeps growing: it is sent when the destination and its primary host are online",
     message="the queue of {names} keeps growing: it is sent when the destination and its primary host are "
     "online; if they are, the link or mqtt.max_inflight limits it",
     step="check the destination, its primary host and the link to them",

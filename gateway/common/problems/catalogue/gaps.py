@@ -173,6 +173,7 @@ _not_queued: Final = functools.partial(
 )
 SUBSCRIBER_LOSES_QOS0: Final = _not_queued(
     name="subscriber_loses_qos0",
+    summary="{names} lost QoS 0 messages",
     message="{names} lost QoS 0 messages; to queue them: forebay config set mqtt.upgrade_qos=true",
     step="`forebay config set mqtt.upgrade_qos=true`",
     begins="a persistent subscriber that is no added destination, and has a QoS 1 or 2 subscription, "
@@ -180,6 +181,7 @@ SUBSCRIBER_LOSES_QOS0: Final = _not_queued(
 )
 SUBSCRIBER_DISCARDS_QUEUE: Final = _not_queued(
     name="subscriber_discards_queue",
+    summary="{names} discarded {count} queued messages with a clean start",
     message="{names} discarded {count} queued messages with a clean start; turn that off in the client, or keep "
     "its queue by adding it as a destination: forebay collector add",
     step="turn clean start off in the client, or keep its queue by adding it as a destination: "
@@ -205,6 +207,7 @@ DEAD_LETTERS: Final = Problem(
 )
 FOREIGN_SENDER: Final = Problem(
     name="foreign_sender",
+    summary="{subject} publishes on the topics of {other} ({topic})",
     message="{subject} publishes on the topics of {other} ({topic}); its messages are refused and kept ({messages})",
     step="if it is a hub or a replacement, deliver them with `forebay source allow {arg}`. Otherwise correct its "
     "topics, and delete them with `forebay queue drop --refused {arg}`",

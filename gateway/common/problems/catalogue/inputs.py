@@ -15,7 +15,8 @@ INPUT_OFFLINE: Final = Problem(
     step="check the PLC and its network; `forebay input test {arg}` tries it again",
     ends="when it is connected",
     begins="an [input](inputs.md) cannot read its PLC",
-    recovery="the source {subject} is no longer offline, or no longer expected",
+    recovery="the source {subject} is no longer offline",
+    ends_by_removal=True,
     link=Link(
         "Change the source",
         "/inputs/edit?name={subject}",
@@ -23,7 +24,7 @@ INPUT_OFFLINE: Final = Problem(
         True,
     ),
     source_state="offline",
-    machine_fault=Fault("is offline", "are offline", is_outage=True),
+    machine_fault=Fault("is offline", "are offline", is_outage=True, state="offline"),
     spares_data=True,
     guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
 )
@@ -37,6 +38,7 @@ INPUT_HALTED: Final = Problem(
     begins="an input's [process](inputs.md#processes) has ended, hangs or cannot start, or the broker does not take "
     "its messages",
     recovery=INPUT_OFFLINE.recovery,
+    ends_by_removal=True,
     link=Link(
         "Show the diagnostics",
         "/diagnostics",

@@ -13,6 +13,7 @@ from gateway.common.status.health import OK
 
 OUTPUT_FAILING: Final = Problem(
     name="output_failing",
+    summary="the database {subject} cannot store values, so they wait on the gateway",
     about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
@@ -30,6 +31,7 @@ OUTPUT_FAILING: Final = Problem(
 )
 OUTPUT_PAUSED: Final = Problem(
     name="output_paused",
+    summary="the database {subject} is paused, so its values wait on the gateway",
     about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,

@@ -122,6 +122,7 @@ PUBLISHER_STUCK: Final = surveyed(
 NO_VALUES_ARRIVE: Final = "its values do not arrive, and may be lost unless the device has a buffer of its own"
 LOGIN_REFUSED: Final = surveyed(
     name="login_refused",
+    summary="{subject} at {host} is refused",
     message="the login of {subject} from {host} is refused, so {effect}: {cause}",
     step="{fix}",
     general_step="read the cause in `forebay source list`; then correct the client's password, client id or will",
@@ -130,7 +131,7 @@ LOGIN_REFUSED: Final = surveyed(
     link=Link("Show the accounts", "/users", needs_admin=True),
     diagnosis=Diagnosis("it can neither send nor receive", where=PUBLISHER, severity=WARNING),
     destination_state="refused",
-    machine_fault=Fault("is refused", "are refused"),
+    machine_fault=Fault("is refused", "are refused", state="refused"),
     spares_data=True,
     guide="fix/troubleshoot.md#a-device-cannot-connect",
     meaning="An existing user was refused within the last 15 minutes, for example for a wrong password, and has not "

@@ -6,7 +6,7 @@ from gateway.common.problems.catalogue.parts import to_destinations, to_setting
 from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
 from gateway.common.status.health import FAILING
 
-_SILENT_FAULT: Final = Fault("is silent", "are silent", is_outage=True)
+_SILENT_FAULT: Final = Fault("is silent", "are silent", is_outage=True, state="silent")
 _UNCOLLECTED_FAULT: Final = Fault("reaches no destination", "reach no destination")
 SOURCE_SILENT: Final = Problem(
     name="source_silent",
@@ -15,7 +15,8 @@ SOURCE_SILENT: Final = Problem(
     ends="at its next message, with its working hours, or with a pause",
     begins="an [expected source](monitoring.md#expected-sources) has sent nothing for longer than its `silence`, or "
     "all machines of a [group](monitoring.md#groups) have lost their connections",
-    recovery="the source {subject} is no longer silent, or no longer expected",
+    recovery="the source {subject} is no longer silent",
+    ends_by_removal=True,
     link=Link(
         "Show the source",
         "/source?name={subject}",
@@ -34,7 +35,8 @@ LINE_SILENT: Final = Problem(
     ends="when it connects, is dismissed, or with a pause of the plant",
     begins="an [admitted line](../advanced/fleet.md#watch-the-lines) has no connection to this gateway",
     alarm_message="the line gateway {subject} has been silent for at least {lasted}",
-    recovery="the line gateway {subject} is no longer silent, or no longer expected",
+    recovery="the line gateway {subject} is no longer silent",
+    ends_by_removal=True,
     link=to_setting(
         "timestamp.trusted_users", "Check that gateway and the link to it. If it is gone, remove it from this setting."
     ),
@@ -48,7 +50,8 @@ INPUT_SILENT: Final = Problem(
     step="check the PLC and its network; `forebay input test {name}` tries it again",
     ends="at its next message",
     begins="the same, for an input",
-    recovery="the source {subject} is no longer silent, or no longer expected",
+    recovery="the source {subject} is no longer silent",
+    ends_by_removal=True,
     link=Link(
         "Change the source", "/inputs/edit?name={name}", "Check the PLC and its network, or correct the source.", True
     ),

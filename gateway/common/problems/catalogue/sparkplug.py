@@ -72,6 +72,7 @@ SPARKPLUG_TOPIC_RENAMED: Final = Problem(
 )
 HOST_STATE_IGNORED: Final = Problem(
     name="host_state_ignored",
+    summary="the Sparkplug host {subject} counts as offline, so its messages wait on the gateway",
     about=destinations.SPARKPLUG_HOST,
     delay_s=OFFLINE_AFTER,
     only_delays=True,

@@ -20,6 +20,7 @@ from gateway.common.status.health import FAILING
 _buffer: Final = functools.partial(
     Problem,
     health_code="buffer_filling",
+    summary="the queue of {subject} is {percent}% full",
     message="the queue of {subject} is {percent}% full (its limit is {limit}); when it is full, messages are lost",
     step="bring back the destination with the longest queue (`forebay sessions list`), or raise the limit",
     ends="below 85% of that level",

@@ -11,6 +11,7 @@ from gateway.common.status.health import FAILING
 
 GATEWAY_OVERLOADED: Final = Problem(
     name="gateway_overloaded",
+    summary="the gateway is overloaded: the processor is too slow for {process}",
     quiet_s=60,
     message="the gateway is overloaded: the processor is too slow for {process}; {load}. {outcome}",
     step="{fix}, or use a faster or a second gateway",

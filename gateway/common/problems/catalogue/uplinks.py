@@ -20,6 +20,7 @@ from gateway.common.status.health import FAILING
 _OFFLINE: Final = "the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST
 UPLINK_OFFLINE: Final = Problem(
     name="uplink_offline",
+    summary="the broker {subject} is {state}, so its messages wait on the gateway",
     about=destinations.UPLINK,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
@@ -39,6 +40,7 @@ UPLINK_OFFLINE: Final = Problem(
 )
 UPLINK_PAUSED: Final = Problem(
     name="uplink_paused",
+    summary="the broker {subject} is paused, so its messages wait on the gateway",
     about=destinations.UPLINK,
     health_code="uplink_offline",
     alarm_name="uplink_paused",
@@ -89,6 +91,7 @@ UPLINK_ORPHANED: Final = Problem(
 _PERMISSIONS: Final = "correct the user's publish and subscribe permissions on the remote broker"
 UPLINK_REJECTED: Final = surveyed(
     name="uplink_rejected",
+    summary="the broker {subject} accepts no messages, so they wait on the gateway",
     about=destinations.UPLINK,
     level=FAILING,
     only_delays=True,

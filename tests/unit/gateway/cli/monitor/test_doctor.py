@@ -9,6 +9,8 @@ import pytest
 import typer
 
 from gateway.common.settings.table import Settings
+from gateway.manage.doctor.report import whole_report
+from gateway.manage.gateway import Gateway
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
@@ -154,12 +156,12 @@ def test_collector_has_its_name_in_the_text_and_its_client_id_in_json(forebay: F
 
 
 def test_each_duration_reaches_its_own_check(monkeypatch):
-    checks = mock.Mock()
+    checks = mock.create_autospec(whole_report)
     monkeypatch.setattr("gateway.manage.doctor.report.whole_report", checks)
     with mock.patch("gateway.cli.common.command.Invocation.call", side_effect=typer.Exit) as call:
         Scripted({}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
     (operation,) = call.call_args.args
-    operation.function(mock.Mock(), **call.call_args.kwargs)
+    operation.function(mock.Mock(spec=Gateway), **call.call_args.kwargs)
     *_, wanted = checks.call_args.args
     assert (wanted.outage_s, wanted.unacked_s, wanted.keep_alive_s) == (7200, 45, 180)
 

@@ -1,16 +1,25 @@
 """Each command that doctor gives as a fix cures its finding on a running gateway."""
 
+import asyncio
+import io
 import json
 import re
 import shlex
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 import gateway.manage.doctor
 from gateway.common.auth.ca import Authority
 from gateway.common.problems.catalogue import ROWS
+from gateway.common.settings.table import SettingsOrigins, load
 from gateway.common.system.clock import read_clocks
+from gateway.common.util.log import Log
+from gateway.web.access import Access
+from gateway.web.control import Control
+from gateway.web.page_state import PageState
+from gateway.web.poll import Poll
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.configured_gateway import ConfiguredGateway
@@ -82,6 +91,33 @@ class GatewayToFix(ConfiguredGateway):
     def findings(self, code):
         report = json.loads(self.forebay("doctor", "--json", "-c", str(self.config)).out)
         return [one for one in report["findings"] if one["code"] == code]
+
+    def kinds_of_command(self):
+        report = json.loads(self.forebay("doctor", "--json", "-c", str(self.config)).out)
+        return {f"{one['severity']}/{one['code']}" for one in report["findings"]}
+
+    def kinds_of_page(self):
+        return set(re.findall(r'class="finding" data-key="(.+?)"', asyncio.run(self._outage_check())))
+
+    async def _outage_check(self):
+        settings = load(SettingsOrigins(config=self.config), {})
+        polled, asked = Control(settings.control_socket), Control(settings.control_socket)
+        try:
+            return (
+                await PageState(settings, mock.Mock(spec=Access), Poll(polled), asked, Log(io.StringIO())).view("flows")
+            ).view
+        finally:
+            polled.close()
+            asked.close()
+
+    def await_on_page(self, code):
+        """Wait until the page Outage check has this finding, and just those of the command."""
+
+        def agree():
+            kinds = self.kinds_of_command()
+            return kinds == self.kinds_of_page() and any(kind.endswith(f"/{code}") for kind in kinds)
+
+        wait_for(agree, lambda: f"{code}: {self.kinds_of_command()} on the page {self.kinds_of_page()}", PATIENCE_S)
 
     def client(self, client_id, *filters, **how):
         wire = self.wire(client_id, clean=False, timeout=PATIENCE_S, **how)
@@ -318,7 +354,7 @@ def test_command_cures_its_finding(tmp_path, forebay, provoke, code, command):
     with GatewayToFix(tmp_path, forebay) as site:
         steps = provoke(site)
         next(steps)
-        wait_for(lambda: site.findings(code), code, PATIENCE_S)
+        site.await_on_page(code)
         (finding,) = site.findings(code)
         printed = re.search(f"forebay ({command})", f"{finding['setting']} {finding['why']}")
         assert printed, finding
@@ -331,6 +367,14 @@ def test_command_cures_its_finding(tmp_path, forebay, provoke, code, command):
             PATIENCE_S,
         )
         assert not site.findings(code) or code == "publish_qos0"
+
+
+@pytest.mark.slow
+def test_the_page_has_the_findings_of_the_costly_checks(tmp_path, forebay):
+    source = '[[source]]\nname = "{}"\ntopic = "line/#"\ntags = "name,address\\n{},ai1"\n'
+    with GatewayToFix(tmp_path, forebay) as site:
+        site.start(source.format("mixer", "Torque") + source.format("dryer", "Humidity"))
+        site.await_on_page("table_never_applied")
 
 
 @pytest.mark.slow

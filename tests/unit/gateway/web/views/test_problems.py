@@ -84,7 +84,7 @@ def test_a_machine_has_its_label_in_the_line():
 def test_a_gap_is_a_short_line_with_its_cause_folded_away():
     fields = {"since": " since noon", "why": "evicted", "causes": "evicted", "outlook": "", "kind": "k"}
     fields |= {"start": "2026-01-31T09:00:00.000Z", "end": "2026-01-31T09:20:00.000Z"}
-    gap = catalogue.GAP.found("db", amount="12345 messages are", whose=" for database db", **fields)
+    gap = catalogue.GAP.found("db", amount="12345 messages are", count=12345, whose=" for database db", **fields)
     shown = problems.problem_of(problem_lines([gap.as_reason()], [])[0], True, NOW)
     assert (shown["subject"], shown["fault"]) == ("12,345 messages are missing", "for database db")
     assert "evicted" in shown["text"] and shown["lasted"] == "20 min"

@@ -10,6 +10,7 @@ import pytest
 from gateway.broker.services.alarms import channels as module
 from gateway.broker.services.alarms import mail
 from gateway.broker.services.alarms.channels import ENTRIES_MAX, Channels
+from gateway.broker.services.alarms.conditions import ENDED_BY_PAUSE, OR_REMOVED
 from gateway.broker.services.alarms.digest import STILL_ACTIVE_MAX
 from gateway.broker.services.alarms.notices import News
 from gateway.common.problems import catalogue
@@ -192,7 +193,7 @@ async def test_nothing_is_given_up_while_a_server_refuses_every_message(chat):
 
 def test_a_mail_that_the_server_refuses_after_its_text_is_told_from_other_failures(monkeypatch):
     settings = Settings(alarms_smtp_server="127.0.0.1:25", alarms_email_to=["a@example.com"])
-    digest = module.Digest("gateway", [module.Entry(0, "alarm", "text", "")], 0, 1)
+    digest = module.Digest("gateway", [module.DigestEntry(0, "alarm", "text", "")], 0, 1)
     answers = [SMTPDataError(554, b"spam"), SMTPDataError(451, b"later"), SMTPSenderRefused(550, b"who?", "a")]
     monkeypatch.setattr(mail, "_submit", create_autospec(mail._submit, side_effect=answers))
     assert [module._send("email", "", settings, digest).is_content_refused for _ in answers] == [True, False, False]
@@ -216,9 +217,9 @@ class Plant:
             self.active[number] = found
             self.channels.tell([News(found.key, "alarm", found.text, found)])
 
-    def recover(self, numbers, text="it is back"):
+    def recover(self, numbers, ending=""):
         ended = [self.active.pop(number) for number in numbers]
-        self.channels.tell([News(found.key, "recovered", text, ended=found) for found in ended])
+        self.channels.tell([News(found.key, "recovered", "it is back", ended=found, ending=ending) for found in ended])
 
     def waiting(self):
         entries, omitted = self.channels.to_save()["slack"]
@@ -241,9 +242,9 @@ async def test_a_silent_group_is_one_entry_also_beyond_the_limit_of_entries(chat
 async def test_shared_entries_keep_an_alarm_before_its_recovery(chat):
     plant, line = Plant(chat), range(300, 303)
     plant.fall_silent(line)
-    plant.recover(line, "it is no longer silent, or no longer expected")
+    plant.recover(line, OR_REMOVED)
     plant.fall_silent(line)
-    plant.recover(line, "ended by a planned pause: it is silent")
+    plant.recover(line, ENDED_BY_PAUSE)
     assert plant.waiting()[0] == [
         "Line 2 is silent: all 3 machines",
         "Line 2 is no longer silent, or no longer expected: all 3 machines",
