@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from gateway.common.installation import privileged
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.manage.doctor import checks
@@ -11,6 +10,8 @@ from gateway.manage.gateway import Gateway
 
 @checks.costly
 def check(_gateway: Gateway) -> Iterator[Found]:
+    from gateway.common.installation import privileged  # the health does not need it
+
     try:
         status = privileged.update_status()
     except privileged.PrivilegedError:  # only a flashed gateway has publishers

@@ -165,7 +165,7 @@ def test_the_recovery_names_the_range_of_all_drops_also_across_a_restart() -> No
     [(_, active, text, *_)] = update(8, 3)
     assert not active
     assert "between 2026-01-01T00:00:00.000Z and 2026-01-01T00:01:00.000Z" in text
-    [(_, _, text, _)] = update(9, 4, (at + 9 * MINUTE, at + 9 * MINUTE))
+    [(_, _, text, *_)] = update(9, 4, (at + 9 * MINUTE, at + 9 * MINUTE))
     assert "between 2026-01-01T00:09:00.000Z and" in text
 
 
