@@ -8,10 +8,7 @@ from gateway.broker.services.nodes.facts import DATA
 from gateway.common.base.commands import is_command
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import (
-    COLLECTOR,
-    PUBLISHER,
-)
+from gateway.common.problems.findings import COLLECTOR, PUBLISHER
 from gateway.common.problems.problem import Found
 from gateway.common.status.diagnostics import Client, Route
 from gateway.common.util.units import in_one_unit

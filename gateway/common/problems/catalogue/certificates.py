@@ -3,13 +3,8 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    EXPIRING_FAULT,
-    warning,
-)
-from gateway.common.problems.findings import (
-    WARNING,
-)
+from gateway.common.problems.catalogue.parts import EXPIRING_FAULT, warning
+from gateway.common.problems.findings import WARNING
 from gateway.common.problems.problem import Diagnosis, Fault, Link, Problem
 
 _RENEW_FILE: Final = (

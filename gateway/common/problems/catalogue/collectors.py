@@ -17,13 +17,7 @@ from gateway.common.problems.catalogue.parts import (
     to_doctor,
     warning,
 )
-from gateway.common.problems.findings import (
-    ALWAYS,
-    COLLECTOR,
-    COLLECTOR_AWAY,
-    COLLECTOR_KILLED,
-    NETWORK,
-)
+from gateway.common.problems.findings import ALWAYS, COLLECTOR, COLLECTOR_AWAY, COLLECTOR_KILLED, NETWORK
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 

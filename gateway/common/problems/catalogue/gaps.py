@@ -3,10 +3,7 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    to_destinations,
-    warning,
-)
+from gateway.common.problems.catalogue.parts import to_destinations, warning
 from gateway.common.problems.problem import Link, Problem
 from gateway.common.status.health import FAILING, OK
 

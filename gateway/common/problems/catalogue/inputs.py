@@ -2,10 +2,7 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    EXPIRING_FAULT,
-    WRONG_CLOCK_FAULT,
-)
+from gateway.common.problems.catalogue.parts import EXPIRING_FAULT, WRONG_CLOCK_FAULT
 from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
 
 INPUT_OFFLINE: Final = Problem(

@@ -10,10 +10,7 @@ from gateway.common.problems.catalogue.parts import (
     surveyed,
     to_setting,
 )
-from gateway.common.problems.findings import (
-    AWAY_TOO_LONG,
-    COLLECTOR,
-)
+from gateway.common.problems.findings import AWAY_TOO_LONG, COLLECTOR
 from gateway.common.problems.problem import Diagnosis
 
 _SHORT_OUTAGES: Final = "the destinations are offline for less than {lasts}"

@@ -4,10 +4,7 @@ from typing import Final
 
 from gateway.common.base import destinations
 from gateway.common.problems.catalogue.parts import NOTHING_LOST, SETTLE_S, note, to_destination
-from gateway.common.problems.findings import (
-    COLLECTOR,
-    WARNING,
-)
+from gateway.common.problems.findings import COLLECTOR, WARNING
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import OK
 

@@ -14,12 +14,7 @@ from gateway.common.problems.catalogue.parts import (
     to_setting,
     warning,
 )
-from gateway.common.problems.findings import (
-    DEAD_LINK,
-    GATEWAY_DOWN,
-    GATEWAY_KILLED,
-    PUBLISHER,
-)
+from gateway.common.problems.findings import DEAD_LINK, GATEWAY_DOWN, GATEWAY_KILLED, PUBLISHER
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Fault, Link, Problem
 
 SPARKPLUG_HOST_UNBUFFERED: Final = surveyed(

@@ -3,17 +3,8 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    note,
-    surveyed,
-    to_setting,
-    warning,
-)
-from gateway.common.problems.findings import (
-    ALWAYS,
-    POWER_CUT,
-    WARNING,
-)
+from gateway.common.problems.catalogue.parts import note, surveyed, to_setting, warning
+from gateway.common.problems.findings import ALWAYS, POWER_CUT, WARNING
 from gateway.common.problems.problem import Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 

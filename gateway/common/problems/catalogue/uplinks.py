@@ -11,9 +11,7 @@ from gateway.common.problems.catalogue.parts import (
     to_destinations,
     warning,
 )
-from gateway.common.problems.findings import (
-    COLLECTOR,
-)
+from gateway.common.problems.findings import COLLECTOR
 from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 

@@ -3,13 +3,7 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    SETTLE_S,
-    WRONG_CLOCK_FAULT,
-    note,
-    surveyed,
-    warning,
-)
+from gateway.common.problems.catalogue.parts import SETTLE_S, WRONG_CLOCK_FAULT, note, surveyed, warning
 from gateway.common.problems.findings import PUBLISHER
 from gateway.common.problems.problem import Fault, Link, Problem
 
