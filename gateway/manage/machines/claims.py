@@ -124,7 +124,9 @@ class Claim:
         known = {own for part in (rule.parts if rule else ()) for own in (part.filter, part.stored_filter)}
         known |= {own.stored_filter for own in like}
         senders = {sent.sender for own in like for sent in records.sent_within(own.filter)}
-        logins = {sent.login for own in like for sent in records.sent_within(own.filter)}
+        # A new client of the login that the machine's devices share counts as that login for its first seconds.
+        devices = (*like, *(rule.parts if rule else ()))
+        logins = {sent.login for own in devices for sent in records.sent_within(own.filter)}
         hubs = {sender for sender in senders if sender.rule is None or sender.rule.parts[:1] != tuple(like[:1])}
         hubs |= {device for login in logins if (device := records.of_login(login)) and device.rule is None}
         found: dict[MachineRecord, Part] = {}

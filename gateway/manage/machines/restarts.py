@@ -22,12 +22,12 @@ from gateway.common.settings.groups.counts import Count, carried, number_text
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
 from gateway.common.util.times import utc_ms
-from gateway.manage.editing.recording import read_records
 from gateway.manage.gateway import Gateway
 from gateway.values.model import BAD
 
 DAY_MS: Final = 86_400_000
-LAST_DAY_MS: Final = (DAY_MS, 3_600_000, 600_000)  # how long ago the readings were taken that are compared
+YOUNG_MS: Final = 600_000
+LAST_DAY_MS: Final = (DAY_MS, 3_600_000, YOUNG_MS)  # how long ago the readings were taken that are compared
 EARLIER_DAYS_MS: Final = (7 * DAY_MS, 4 * DAY_MS, 3 * DAY_MS, 2 * DAY_MS)
 NEAR_ZERO: Final = Decimal("0.01")  # of the former count: a first count up to this was counted on the machine itself
 SEARCHED_MAX: Final = 2000  # messages in which one reading is looked for
@@ -161,6 +161,8 @@ class CountHistory:
         plc: InputRow | None = self._inputs.get(field.topic)
         if plc is None:
             return 0
+        from gateway.manage.editing.recording import read_records  # a status loads nothing that edits without a need
+
         path = ["input", plc.name, "tags", field.address]
         for record in read_records(self._gateway):
             if any(one["path"][:TAG] == path and one.get("effect") for one in record["differences"]):
@@ -197,6 +199,12 @@ class CountHistory:
         """Return the falls to near zero of the last day, of the counters that have not fallen on earlier days."""
         samples = [self.first_since(latest, utc_ms() - ago_ms) for ago_ms in LAST_DAY_MS]
         known = {field: [sample[field] for sample in samples if field in sample] for field in latest}
+        # A meter that is only minutes old has no earlier sample than its first count, which may be lower still.
+        young = {field.topic for field, own in known.items() if own and own[0].arrived > utc_ms() - YOUNG_MS}
+        messages = islice(self._messages(young, utc_ms() - YOUNG_MS, utc_ms()), SEARCHED_MAX) if young else ()
+        for field, reading in self.readings_in(messages):
+            if field in known and self._continued_at(field) <= reading.arrived <= latest[field].arrived:
+                known[field].append(reading)
         fallen = [field for field, own in known.items() if any(one.total > latest[field].total for one in own)]
         earlier = [self.first_since(fallen, utc_ms() - ago_ms) for ago_ms in (*EARLIER_DAYS_MS, DAY_MS)]
 

@@ -61,6 +61,7 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
             "history_flush",
             "value_samples",
             "source_facts",
+            "current_messages",
         } | CHANGES - {"config"}
         assert 'sessions.remove client_id="c1" by the token operator from 10.0.0.5' in rig.text.getvalue()
         for secret in (reader, operator):
