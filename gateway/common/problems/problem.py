@@ -51,6 +51,7 @@ class Diagnosis(NamedTuple):
     step: str = ""  # if doctor's goes further than the row's
     variant: str = ""  # findings of one code are merged in a text only if they agree in it
     stands_for: str = ""  # the name of the health's problem that this finding tells in its own way
+    touches_flows: bool = True  # otherwise no flow lists its code
     is_about_id: bool = False  # its message has a client id, which the name of the machine must not replace
 
 

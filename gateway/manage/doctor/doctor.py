@@ -58,7 +58,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
         for collector, qos in targets.items():
             key = _FlowKey(route.publisher, collector, route.qos, qos, route.sparkplug, case.expiry_of(route))
             together.setdefault(key, []).append(route)
-    known = Index(findings)
+    known = Index(list(filter(_touches_flows, findings)))
     sharing_node_id = {client for clients in case.snapshot.duplicate_nodes.values() for client in clients}
     for (publisher, collector, published, subscribed, sparkplug, expiry_s), routes in together.items():
         # By code: true if such a finding does not apply to this flow, although it is about one of its two ends.
@@ -95,6 +95,11 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             verdict.condition,
             verdict.faults,
         )
+
+
+def _touches_flows(finding: Finding) -> bool:
+    diagnosis = finding.found and finding.found.problem.diagnosis
+    return not diagnosis or diagnosis.touches_flows
 
 
 def _in_transit(finding: Finding) -> Finding:

@@ -3,7 +3,9 @@
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import (
+from gateway.common.problems.findings import COLLECTOR
+from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.problems.rows.parts import (
     NOTHING_LOST,
     note,
     surveyed,
@@ -11,8 +13,6 @@ from gateway.common.problems.catalogue.parts import (
     to_destinations,
     warning,
 )
-from gateway.common.problems.findings import COLLECTOR
-from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 
 _OFFLINE: Final = "the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST

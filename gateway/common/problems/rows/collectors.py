@@ -4,7 +4,9 @@ import functools
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import (
+from gateway.common.problems.findings import ALWAYS, COLLECTOR, COLLECTOR_AWAY, COLLECTOR_KILLED, NETWORK
+from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.problems.rows.parts import (
     CLIENT_CORRECTED,
     LENGTHEN_SESSION,
     NOTHING_LOST,
@@ -17,8 +19,6 @@ from gateway.common.problems.catalogue.parts import (
     to_doctor,
     warning,
 )
-from gateway.common.problems.findings import ALWAYS, COLLECTOR, COLLECTOR_AWAY, COLLECTOR_KILLED, NETWORK
-from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.status.health import FAILING
 
 COLLECTOR_OFFLINE: Final = Problem(

@@ -4,7 +4,9 @@ import functools
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import (
+from gateway.common.problems.findings import DEAD_LINK, GATEWAY_DOWN, GATEWAY_KILLED, PUBLISHER
+from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Fault, Link, Problem
+from gateway.common.problems.rows.parts import (
     NOTHING_LOST,
     SETTING_CHANGED,
     WHILE_AWAY,
@@ -14,8 +16,6 @@ from gateway.common.problems.catalogue.parts import (
     to_setting,
     warning,
 )
-from gateway.common.problems.findings import DEAD_LINK, GATEWAY_DOWN, GATEWAY_KILLED, PUBLISHER
-from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Fault, Link, Problem
 
 SPARKPLUG_HOST_UNBUFFERED: Final = surveyed(
     name="sparkplug_host_unbuffered",

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import note, warning
 from gateway.common.problems.findings import AWAY_TOO_LONG, POWER_CUT
+from gateway.common.problems.rows.parts import note, warning
 
 ENGINE_DOWN: Final = warning(
     name="engine_down",

@@ -3,9 +3,9 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import EXPIRING_FAULT, warning
 from gateway.common.problems.findings import WARNING
 from gateway.common.problems.problem import Diagnosis, Fault, Link, Problem
+from gateway.common.problems.rows.parts import EXPIRING_FAULT, warning
 
 _RENEW_FILE: Final = (
     "upload a new file with `forebay cert upload FILE`, or run `forebay cert renew NAME` if this gateway has issued "

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import EXPIRING_FAULT, WRONG_CLOCK_FAULT
 from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
+from gateway.common.problems.rows.parts import EXPIRING_FAULT, WRONG_CLOCK_FAULT
 
 INPUT_OFFLINE: Final = Problem(
     name="input_offline",

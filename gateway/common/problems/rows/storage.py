@@ -3,9 +3,9 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import note, surveyed, to_setting, warning
 from gateway.common.problems.findings import ALWAYS, POWER_CUT, WARNING
 from gateway.common.problems.problem import Diagnosis, Link, Problem
+from gateway.common.problems.rows.parts import note, surveyed, to_setting, warning
 from gateway.common.status.health import FAILING
 
 _buffer: Final = functools.partial(

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import to_destinations, to_setting
 from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
+from gateway.common.problems.rows.parts import to_destinations, to_setting
 from gateway.common.status.health import FAILING
 
 _SILENT_FAULT: Final = Fault("is silent", "are silent", is_outage=True, state="silent")

@@ -3,9 +3,9 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import SETTLE_S, WRONG_CLOCK_FAULT, note, surveyed, warning
 from gateway.common.problems.findings import PUBLISHER
 from gateway.common.problems.problem import Fault, Link, Problem
+from gateway.common.problems.rows.parts import SETTLE_S, WRONG_CLOCK_FAULT, note, surveyed, warning
 
 _SET_ANY_CLOCK: Final = (
     "set the device's clock and time zone, or the gateway's; or date its values by arrival: `forebay source set NAME "
@@ -175,6 +175,7 @@ TIMES_NOT_EXACT: Final = note(
 )
 VALUES_UNWATCHED: Final = note(
     name="values_unwatched",
+    touches_flows=False,
     message="the value checks follow {topics:,} topics, and have no room for more",
     why="further topics are stored as usual, but their unreadable payloads, changed types and wrong clocks raise no "
     "alarm",
@@ -183,6 +184,7 @@ VALUES_UNWATCHED: Final = note(
 )
 TIES_GUESSED: Final = note(
     name="ties_guessed",
+    touches_flows=False,
     message="since the gateway started, some rows may have been doubled, most recently on {subject}",
     why="readings could not be told from earlier ones of the same time: the device's clock is coarse or was set "
     "back, or the device has repeated old data. `forebay report` lists the sources and periods",

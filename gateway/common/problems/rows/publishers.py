@@ -2,15 +2,6 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
-    SETTING_CHANGED,
-    SHORT_OUTAGE,
-    note,
-    surveyed,
-    to_doctor,
-    to_setting,
-    warning,
-)
 from gateway.common.problems.findings import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -23,6 +14,15 @@ from gateway.common.problems.findings import (
     WARNING,
 )
 from gateway.common.problems.problem import Diagnosis, Fault, Link
+from gateway.common.problems.rows.parts import (
+    SETTING_CHANGED,
+    SHORT_OUTAGE,
+    note,
+    surveyed,
+    to_doctor,
+    to_setting,
+    warning,
+)
 from gateway.common.status.health import FAILING
 
 _USE_QOS1: Final = "let it publish at QoS 1, or queue QoS 0 too: `forebay config set mqtt.upgrade_qos=true`"

@@ -3,8 +3,8 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import to_destinations, warning
 from gateway.common.problems.problem import Link, Problem
+from gateway.common.problems.rows.parts import to_destinations, warning
 from gateway.common.status.health import FAILING, OK
 
 _GAP_MESSAGE: Final = "{amount} missing{whose}{since}: {why} ({causes}){outlook}"

@@ -3,9 +3,9 @@
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.catalogue.parts import NOTHING_LOST, SETTLE_S, note, to_destination
 from gateway.common.problems.findings import COLLECTOR, WARNING
 from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
+from gateway.common.problems.rows.parts import NOTHING_LOST, SETTLE_S, note, to_destination
 from gateway.common.status.health import OK
 
 OUTPUT_FAILING: Final = Problem(
@@ -20,7 +20,9 @@ OUTPUT_FAILING: Final = Problem(
     begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
     recovery="the database {subject} stores values again",
     link=to_destination("{fix}. Forebay then catches up by itself."),
-    diagnosis=Diagnosis("the values wait with their original times", where=COLLECTOR, severity=WARNING),
+    diagnosis=Diagnosis(
+        "the values wait with their original times", where=COLLECTOR, severity=WARNING, touches_flows=False
+    ),
     general_step="check the database, its network and the login; `forebay output test NAME` tries it again",
     destination_state="failing",
     destination_fault="cannot store values",
@@ -87,6 +89,7 @@ OUTPUT_REPAIRED: Final = Problem(
 
 OUTPUT_SINGLE_TABLE: Final = note(
     name="output_single_table",
+    touches_flows=False,
     message="the database {subject} uses a single table, whose rows are nearly three times as large and never expire",
     why="partitioned is off; forebay output show {subject} --move-sql prints SQL to move them",
     step="forebay output set {subject} --partitioned",

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import SETTLE_S, note, surveyed, to_setting, warning
 from gateway.common.problems.findings import WARNING
 from gateway.common.problems.problem import Diagnosis, Link, Problem
+from gateway.common.problems.rows.parts import SETTLE_S, note, surveyed, to_setting, warning
 from gateway.common.status.health import FAILING
 
 GATEWAY_OVERLOADED: Final = Problem(

@@ -1,4 +1,4 @@
-"""Every problem that the gateway knows, one row each, in a module for each subject. ``problem.py`` has the fields.
+"""Every problem that the gateway knows, one row each, collected from ``rows``. ``problem.py`` has the fields.
 
 A ``warning`` or a ``note`` is only shown by doctor. Three rules hold for every other row, and
 tests/unit/gateway/manage/doctor/test_catalogue.py checks them:
@@ -17,22 +17,22 @@ Codes, alarm names and row names are published or stored, so they never change.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from gateway.common.problems.catalogue.certificates import *
-from gateway.common.problems.catalogue.collectors import *
-from gateway.common.problems.catalogue.engines import *
-from gateway.common.problems.catalogue.gaps import *
-from gateway.common.problems.catalogue.inputs import *
-from gateway.common.problems.catalogue.outage_limits import *
-from gateway.common.problems.catalogue.outputs import *
-from gateway.common.problems.catalogue.parts import *
-from gateway.common.problems.catalogue.publishers import *
-from gateway.common.problems.catalogue.sources import *
-from gateway.common.problems.catalogue.sparkplug import *
-from gateway.common.problems.catalogue.storage import *
-from gateway.common.problems.catalogue.system import *
-from gateway.common.problems.catalogue.uplinks import *
-from gateway.common.problems.catalogue.values import *
 from gateway.common.problems.problem import Found, Problem
+from gateway.common.problems.rows.certificates import *
+from gateway.common.problems.rows.collectors import *
+from gateway.common.problems.rows.engines import *
+from gateway.common.problems.rows.gaps import *
+from gateway.common.problems.rows.inputs import *
+from gateway.common.problems.rows.outage_limits import *
+from gateway.common.problems.rows.outputs import *
+from gateway.common.problems.rows.parts import *
+from gateway.common.problems.rows.publishers import *
+from gateway.common.problems.rows.sources import *
+from gateway.common.problems.rows.sparkplug import *
+from gateway.common.problems.rows.storage import *
+from gateway.common.problems.rows.system import *
+from gateway.common.problems.rows.uplinks import *
+from gateway.common.problems.rows.values import *
 
 ROWS: Final = tuple(row for row in list(globals().values()) if isinstance(row, Problem))
 PROBLEMS: Final[Mapping[str, Problem]] = {row.name: row for row in ROWS if row.has_alarm}

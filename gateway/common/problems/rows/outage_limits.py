@@ -2,7 +2,9 @@
 
 from typing import Final
 
-from gateway.common.problems.catalogue.parts import (
+from gateway.common.problems.findings import AWAY_TOO_LONG, COLLECTOR
+from gateway.common.problems.problem import Diagnosis
+from gateway.common.problems.rows.parts import (
     CLIENT_CORRECTED,
     LENGTHEN_SESSION,
     SETTING_CHANGED,
@@ -10,8 +12,6 @@ from gateway.common.problems.catalogue.parts import (
     surveyed,
     to_setting,
 )
-from gateway.common.problems.findings import AWAY_TOO_LONG, COLLECTOR
-from gateway.common.problems.problem import Diagnosis
 
 _SHORT_OUTAGES: Final = "the destinations are offline for less than {lasts}"
 _EXPIRES: Final = "its queue is deleted {lasts} after it disconnects, before an outage of {outage} is over"

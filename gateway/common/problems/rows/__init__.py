@@ -1,0 +1,1 @@
+"""The rows of the catalogue, in a module for each subject. ``parts`` has what they share."""
