@@ -9,7 +9,6 @@ A check is a function that yields a ``Found`` for each case. One of three decora
 
 import functools
 import importlib
-import pkgutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
@@ -20,7 +19,8 @@ from gateway.manage.gateway import Gateway
 
 _Inputs = ParamSpec("_Inputs")
 _Result = TypeVar("_Result", bound=Iterable[Found])
-_LOADED_ON_DEMAND: Final = ("rated_nodes", "sample_review", "survey")  # they have no checks, and are slow to load
+# These have no checks, and the health rarely needs them.
+_LOADED_ON_DEMAND: Final = ("machine_names", "machine_tables", "rated_nodes", "sample_review", "survey")
 
 
 class Known(NamedTuple):
@@ -50,6 +50,6 @@ for_health: Final = CheckList[[Gateway, Known]]()
 @functools.cache
 def _load_checks() -> None:
     """Import the modules of this package, so that no check can be forgotten."""
-    for module in pkgutil.iter_modules([str(Path(__file__).parent)]):
-        if module.name not in _LOADED_ON_DEMAND:
-            importlib.import_module(f"{__package__}.{module.name}")
+    for name in sorted(path.stem for path in Path(__file__).parent.glob("[a-z]*.py")):
+        if name not in _LOADED_ON_DEMAND:
+            importlib.import_module(f"{__package__}.{name}")

@@ -23,9 +23,8 @@ from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.times import utc_ms
-from gateway.manage.doctor import checks
 from gateway.manage.editing.current_messages import current_messages
-from gateway.manage.gateway import Gateway, current_settings
+from gateway.manage.gateway import Gateway
 from gateway.manage.machines.counter_names import is_named_like_counter, may_have_counter
 from gateway.manage.machines.source_directory import LISTED_MS
 from gateway.manage.machines.source_lookup import read_records, traffic_rows
@@ -36,9 +35,7 @@ _NAMED_MAX: Final = 3
 _ROWS_MAX: Final = 5
 
 
-@checks.for_health
-def problems(gateway: Gateway, _known: checks.Known) -> list[Found]:
-    settings = current_settings(gateway)
+def problems(gateway: Gateway, settings: Settings) -> list[Found]:
     with_tables = [rule for rule in settings.source if rule.has_table]
     fallen = _fallen_counts(gateway, settings)
     if not with_tables:
@@ -166,12 +163,9 @@ def _lacking_fields(gateway: Gateway, settings: Settings) -> list[SourceRule]:
 # For doctor
 
 
-@checks.costly
 def faults(gateway: Gateway) -> Iterator[Found]:
     settings = gateway.settings
     with_tables = [rule for rule in settings.source if rule.has_table]
-    if not with_tables:
-        return
     records = read_records(gateway)
     for record, own in list(_intrusions(records, with_tables, 0, of_logins=False))[:FAULTS_MAX]:
         topics, part = [one.sent.topic for one in own], own[0].table.part

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from gateway.cli.monitor.finding_reference import with_table
 from gateway.common.problems.catalogue import PROBLEMS, ROWS
+from gateway.manage.doctor import checks
 from tests.support.process.harness import REPO
 
 DOCTOR = REPO / "gateway/manage/doctor"
@@ -26,6 +27,10 @@ def makers_of_findings(path: Path) -> list[str]:
 def test_only_one_function_constructs_a_finding():
     makers = [maker for path in (REPO / "gateway").rglob("*.py") for maker in makers_of_findings(path)]
     assert makers == ["finding.py: finding_of"]
+
+
+def test_no_check_is_in_a_module_that_is_not_loaded():
+    assert [name for name in checks._LOADED_ON_DEMAND if "@checks." in (DOCTOR / f"{name}.py").read_text()] == []
 
 
 def test_rows_have_names_of_their_own():
