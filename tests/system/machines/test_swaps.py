@@ -241,3 +241,14 @@ def test_table_applies_to_a_new_topic_that_the_machines_own_level_names(plant):
     send(plant, "press2", "plant/peak/press2", ai1=600)
     assert values(plant, "plant/peak/press2", "ai1") == [600]
     assert "ai1 on plant/peak/press1" in json.dumps(plant.gateway.json("source tags press1"))
+
+
+@pytest.mark.parametrize("removal", ["source remove meter", "source retire meter --yes"])
+def test_removal_of_a_machine_does_not_end_its_series_with_a_raw_value(plant, removal):
+    add(plant, "meter")
+    count(plant, 4000)
+    plant.run("source tags meter --set kwh,scale=0.001")
+    count(plant, 5000)
+    plant.run(removal)
+    time.sleep(6)
+    assert counted(plant)[-1] == 5
