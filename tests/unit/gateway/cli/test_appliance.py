@@ -18,13 +18,12 @@ def test_appliance_commands_fail_without_a_forebay_image(forebay: Forebay, comma
 
 
 def test_systemd_units_call_only_existing_appliance_commands(forebay: Forebay) -> None:
-    shown = forebay("appliance", "--help").out
     top = Path(__file__).parents[4]
     own = [top / "systemd" / name for name in ("forebay-provision.service", "forebay-console@.service")]
     for unit in (*own, top / "images/overlay/etc/systemd/system/emergency.service.d/forebay.conf"):
         line = [line for line in unit.read_text().splitlines() if line.startswith("ExecStart=")][-1]
         assert line.split()[-2] == "gateway.cli.appliance"
-        assert line.split()[-1] in shown
+        assert forebay("appliance", line.split()[-1], "--help").code == 0
 
 
 @pytest.mark.parametrize(("typed", "steps"), [(b"n\n", []), (b"y\n", [mock.call.ask_for_reset(), mock.call.reboot()])])

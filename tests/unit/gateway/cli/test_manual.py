@@ -23,7 +23,7 @@ def plain(text: str) -> str:
 def test_man_page_has_every_command_and_option() -> None:
     page = plain(PAGE)
     sections = dict(re.findall(r'^\.SS "([^"\n]+)"\n(.*?)(?=^\.S[SH] )', page, re.MULTILINE | re.DOTALL))
-    found = list(commands(get_command(app)))
+    found = [(path, command) for path, command in commands(get_command(app)) if not command.hidden]
     assert len(found) > 50
     for path, command in found:
         (title,) = [name for name in sections if name == path or name.startswith((path + " [", path + " "))][:1] or [""]

@@ -58,7 +58,6 @@ async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_
             "health",
             "surveyed",
             "completeness",
-            "history_flush",
             "value_samples",
             "source_facts",
             "current_messages",

@@ -63,9 +63,9 @@ def test_missing_bundle_on_a_server_raises(server: str, tmp_path: Path) -> None:
     assert refused("http://[/x.raucb")
     assert "must stay" in refused(f"{server}/huge.raucb")
     assert "No host specified" in refused(f"{server}/away.raucb")  # it redirects to a local file
-    assert "302" in refused(f"{server}/around.raucb")
+    assert "too many redirects" in refused(f"{server}/around.raucb")
     assert refused(f"{server}/chunks.raucb").startswith(f"{server}/chunks.raucb: ")
-    assert "control characters" in refused(f"{server}/a b.raucb")
+    assert "404" in refused(f"{server}/a b.raucb")
     assert refused("http://../x.raucb").startswith("http://../x.raucb: ")
     download(f"{server}/odd.raucb", tmp_path / "whole", lambda *_: None, Room(tmp_path))
     assert (tmp_path / "whole").read_bytes() == DATA[:1000]

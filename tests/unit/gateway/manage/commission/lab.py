@@ -4,11 +4,11 @@ import dataclasses
 from collections.abc import Callable
 from typing import final
 
-from gateway.manage.commission.probe import ConnectionAction, OutputLine, Plan, Probe, Question
+from gateway.manage.commission.probe import ConnectionAction, OutputLine, Probe, ProbePlan, Question
 from gateway.manage.commission.probe_events import Closed, Connected, Message, Refused, Sighting
 
 STEP_MS = 50
-SHORT = Plan(
+SHORT = ProbePlan(
     samples_ms=20_000,
     settle_ms=2_000,
     replay_ms=60_000,
@@ -227,7 +227,7 @@ class Lab:
     def __init__(
         self,
         policy: Policy,
-        plan: Plan = SHORT,
+        plan: ProbePlan = SHORT,
         answer: Callable[[Question], bool] = lambda _: True,
         limit_s: int = 600,
         lag_ms: int = 0,

@@ -27,7 +27,7 @@ def chart(query):
 def test_period_includes_both_ends_and_only_the_table_has_several_series(tmp_path):
     found = query(tmp_path, [("denied", 1), ("a", -1), ("a", 0), ("b", 5), ("a", 100), ("a", 101)])
     assert chart(found)["points"] == [[T0, 0, True], [T0 + 100, 100, True]]
-    assert [float(line.split(b",")[3]) for line in found.csv_lines() if b",temp," in line] == [0, 5, 100]
+    assert [float(line.split(b",")[3]) for line in found.csv_lines(utc_text) if b",temp," in line] == [0, 5, 100]
 
 
 def test_empty_period_has_the_latest_earlier_value_of_its_series(tmp_path):
@@ -51,7 +51,7 @@ def test_only_the_death_of_a_node_concerns_its_devices():
 )
 def test_table_of_an_empty_period_says_what_is_missing(tmp_path, tag, value, note):
     write_history(tmp_path, [[("a", b'{"temp":1.5}', T0 - 9), ("a", b'{"temp":2.5}', T0 - 5), ("a", b"\1\2", T0)]])
-    lines = Query(prepared(tmp_path), bool, "", tag, T0, T0 + 100, [(T0 + 1, T0 + 2)]).csv_lines()
+    lines = Query(prepared(tmp_path), bool, "", tag, T0, T0 + 100, [(T0 + 1, T0 + 2)]).csv_lines(utc_text)
     last, unread, hole = csv.DictReader(b"".join(lines).decode().splitlines())
     assert (last["value"], last["note"], unread["note"]) == (value, note, "1 messages could not be read")
     assert hole["time"] == utc_text(T0 + 1) and f"until {utc_text(T0 + 2)}: the gateway was not running" in hole["note"]
