@@ -16,8 +16,9 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.broker_access.backup import HISTORY_PREFIX, BackupError, Manifest, chunks, opened
 from gateway.broker_access.restore import Relocation
 from gateway.common.changes import records
+from gateway.common.settings import earlier_toml
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.text import TextError
 
 SETTINGS: Final = "forebay.toml"  # in the new data folder, unless another file is named
@@ -57,7 +58,7 @@ def plan(file: Path, data_dir: Path, config: Path | None) -> Relocation:
             return Relocation(places, {})
         content = b"".join(chunks(file, tar, settings, manifest.members[settings]))
     try:
-        text = typed_toml.repaired(content)
+        text = toml_file.text_of(earlier_toml.brought_forward(content))
         old = _settings_in(text)
         named = set(named_paths(old)) - {old.data_dir, old.sources.config}
         new_paths = {path: new for path in named if (new := _named_anew(path, paths, places, origin, data_dir))}

@@ -30,6 +30,7 @@ from gateway.broker_access.backup import (
     removed,
     verify,
 )
+from gateway.common.settings import earlier_toml
 from gateway.common.util.files import PRIVATE, copy_owner, make_folder, sync_folder
 
 
@@ -173,7 +174,9 @@ def _restore(
         for name, place in places.items():
             _make_owned_folder(place.parent, data_dir)
             with private(parts[name]) as out:
-                for chunk in [contents[name]] if name in contents else chunks(file, tar, name, manifest.members[name]):
+                content = [contents[name]] if name in contents else chunks(file, tar, name, manifest.members[name])
+                is_toml = manifest.members[name].path.endswith(".toml")
+                for chunk in [earlier_toml.brought_forward(b"".join(content))] if is_toml else content:
                     out.write(chunk)
                 out.flush()
                 os.fsync(out.fileno())

@@ -172,10 +172,9 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         page.get_by_label("Tags", exact=True).wait_for(state="hidden")
         page.get_by_role("button", name="Remove the file").click()
         assert page.get_by_label("Tags", exact=True).input_value() == ""
-        (tmp_path / "tags.csv").write_bytes("Name;Address;Type;Unit\r\ncount;40001;int16;°C".encode("cp1252"))
+        (tmp_path / "tags.csv").write_bytes("Name;Address;Type;Unit\r\ncount;40001;int16;°C".encode("utf-8-sig"))
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.csv")
         wait_for(page.get_by_label("Tags", exact=True).input_value, "the file is not loaded")
-        page.get_by_text('Windows-1252 was guessed. If "°C" is misspelt').wait_for()
         engineer.submit("Read the values", {"Name": "oven", "Address": plc.address}, "-1234")
         engineer.submit("Add the source", {}, "Source oven is added")
         with oven() as wire:

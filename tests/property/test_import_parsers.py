@@ -18,7 +18,7 @@ from gateway.common.auth.ca import Authority
 from gateway.common.base.limits import Limits
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks
-from gateway.common.util import certificate_files, pem, typed_toml
+from gateway.common.util import certificate_files, pem, toml_file
 from gateway.common.util.text import TextError, decode
 from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.manage.imports.convert import convert
@@ -104,16 +104,16 @@ def test_mutated_mosquitto_conf_and_acl_files_are_parsed_or_refused(tmp_path: Pa
 
     def load(conf: bytes, acl: bytes) -> None:
         (tmp_path / "acl").write_bytes(acl)
-        list(mosquitto.convert(decode(conf).content, tmp_path).toml())
+        list(mosquitto.convert(decode(conf), tmp_path).toml())
 
     survives(CONF, lambda conf: load(conf, ACL))
     survives(ACL, lambda acl: load(CONF, acl))
 
 
 def test_mutated_emqx_tbmq_and_toml_files_are_parsed_or_refused() -> None:
-    survives(EMQX, lambda data: convert(emqx.EMQX, hocon.read(decode(data).content, emqx.MAPS)))
-    survives(TBMQ, lambda data: convert(tbmq.TBMQ, environment.read(decode(data).content)))
-    survives(TOML, typed_toml.load)
+    survives(EMQX, lambda data: convert(emqx.EMQX, hocon.read(decode(data), emqx.MAPS)))
+    survives(TBMQ, lambda data: convert(tbmq.TBMQ, environment.read(decode(data))))
+    survives(TOML, toml_file.load)
 
 
 def test_mutated_certificate_files_are_parsed_or_refused(tmp_path: Path) -> None:

@@ -92,7 +92,11 @@ def _detect_each_board_once(patch):
 
 def _read_each_shipped_profile_once(patch):
     read, read_once = profiles.read, functools.cache(profiles.read)
-    patch.setattr(profiles, "read", lambda path: read_once(path) if path.parent == profiles.DEVICES else read(path))
+
+    def read_shipped_once(path, **options):
+        return read_once(path) if path.parent == profiles.DEVICES else read(path, **options)
+
+    patch.setattr(profiles, "read", read_shipped_once)
 
 
 def _compile_each_template_once(patch):

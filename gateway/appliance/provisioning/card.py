@@ -1,5 +1,6 @@
 """Parse ``forebay.toml`` on the FAT partition. An invalid section is one error, and the other sections still apply."""
 
+import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -30,9 +31,9 @@ from gateway.common.settings.groups.collector import OPTIONAL_KEYS, Collectors
 from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.sources import flat
 from gateway.common.settings.table import TABLE
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.masking import MASK
-from gateway.common.util.text import TextError, decode
+from gateway.common.util.text import TextError, decode, encode_like
 
 FILE: Final = "forebay.toml"
 BYTES_MAX: Final = 262_144  # a Raspberry Pi would parse a much longer file for minutes
@@ -57,6 +58,8 @@ _SECTIONS: Final = (
 _HEADER: Final = re.compile(r"\s*(?P<comment>#[#\s]*)?(?P<header>\[\[?\s*\w+\s*]]?)\s*(#.*)?")
 _KEY: Final = re.compile(r"\s*([\w-]+)[\w.-]*\s*=")
 _LOCK_LINE: Final = re.compile(rf"""^(?=[ \t]*["']?{LOCK}\b)""", re.MULTILINE)
+_JOINED_ITEMS: Final = re.compile(r"[\u201c-\u201f]\s*,\s*[\u201c-\u201f]")  # a list whose inner quotes are curly
+_CONTROL: Final = re.compile(r"[\0-\x1f]")
 T = TypeVar("T")
 
 
@@ -110,17 +113,17 @@ def parse(data: bytes) -> Card:
     try:
         if len(data) > BYTES_MAX:
             raise TextError(f"expected {BYTES_MAX} bytes at most")
-        document = typed_toml.parse(data)
+        toml, table = toml_file.text_of(data), toml_file.load(data)
     except TextError as error:
         hints = "".join(f". {hint}" for hint in _commented_headers(data, lambda key: True)[:1])
         return Card(errors=[f"nothing was applied: {FILE}: {error}{hints}"], is_toml=False)
-    card, table = Card(), document.table
+    card = Card()
     unknown_in_sections: list[str] = []
 
     def read(where: str, value: object, reader: Callable[[Any], T]) -> T | None:
         try:
             if value is not None:
-                _require_plain(where, value, document.doubts)
+                _require_plain(where, value, toml)
                 return reader(value)
         except CardError as error:
             card.errors.append(str(error))
@@ -170,7 +173,7 @@ def _commented_headers(data: bytes, is_suspect: Callable[[str], bool]) -> list[s
     before, where it causes an error that makes no sense to the user.
     """
     try:
-        lines = decode(data).content.splitlines() if len(data) <= BYTES_MAX else []
+        lines = decode(data).splitlines() if len(data) <= BYTES_MAX else []
     except TextError:
         return []
     hints, hint = [], ""
@@ -218,16 +221,18 @@ def _rows(key: str, value: object, errors: list[str]) -> Iterator[tuple[str, obj
         errors.append(f"{key}: expected [[{key}]], in double brackets")
 
 
-def _require_plain(where: str, value: object, doubts: Mapping[str, str]) -> None:
+def _require_plain(where: str, value: object, toml: str) -> None:
     """Refuse text that the editor may have changed, and the shipped file's example passwords."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            _require_plain(f"{where}.{key}", inner, doubts)
+            _require_plain(f"{where}.{key}", inner, toml)
     elif isinstance(value, list):
         for inner in value:
-            _require_plain(where, inner, doubts)
-    elif isinstance(value, str) and value in doubts:
-        raise CardError(f"{where}: {doubts[value]}")
+            _require_plain(where, inner, toml)
+    elif isinstance(value, str) and _JOINED_ITEMS.search(value):
+        raise CardError(f"{where}: contains curly quotes: turn off the editor's smart quotes and type it again")
+    elif isinstance(value, str) and _CONTROL.search(value) and json.dumps(value, ensure_ascii=False) in toml:
+        raise CardError(f"{where}: has a backslash that starts an escape such as \\n: put the text in 'single quotes'")
     elif value in PLACEHOLDERS and where.endswith(SECRET):
         raise CardError(f"{where}: this is the example text: replace it with a password of your own")
 
@@ -310,8 +315,7 @@ def _collector(where: str, row: object) -> Preset:
 
 def with_lock_as_comment(data: bytes) -> bytes:
     """Turn the line that lifts the lock into a comment. Raises TextError."""
-    parsed = typed_toml.parse(data)
-    return parsed.source.encode(_LOCK_LINE.sub("# ", parsed.toml))
+    return encode_like(data, _LOCK_LINE.sub("# ", toml_file.text_of(data)))
 
 
 def wiped(data: bytes, is_stored: Callable[[str, str], bool]) -> bytes:
@@ -320,9 +324,9 @@ def wiped(data: bytes, is_stored: Callable[[str, str], bool]) -> bytes:
     ``is_stored`` takes a section, and the name of its row or the key of its setting. Comments, encoding and line ends
     are preserved.
     """
-    parsed = typed_toml.parse(data)
+    toml_file.load(data)  # its errors quote no password
     try:
-        document = tomlkit.parse(parsed.toml)
+        document = tomlkit.parse(decode(data))
     except (tomlkit.exceptions.TOMLKitError, RecursionError):
         raise ValueError("the file cannot be edited") from None
     count = 0
@@ -334,7 +338,7 @@ def wiped(data: bytes, is_stored: Callable[[str, str], bool]) -> bytes:
                 count += _wipe_settings(table, "", is_stored)
             elif is_stored(section, str(table.get("name", ""))):
                 count += sum(_wipe(table, key, key) for key in list(table))
-    return parsed.source.encode(document.as_string()) if count else data
+    return encode_like(data, document.as_string()) if count else data
 
 
 def _wipe_settings(table: Any, above: str, is_stored: Callable[[str, str], bool]) -> int:

@@ -18,7 +18,7 @@ from gateway.appliance.provisioning.network import MANAGEMENT, MQTT
 from gateway.common.settings.groups.collector import is_sparkplug
 from gateway.common.settings.products import PRODUCTS
 from gateway.common.settings.table import TABLE
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.text import TextError
 
 _SETTINGS = {key.partition(".")[0] for key in TABLE}
@@ -44,7 +44,7 @@ def is_card(path: Path) -> bool:
     except OSError:
         return False
     try:
-        table = typed_toml.parse(data).table
+        table = toml_file.load(data)
     except TextError:  # guess, so that the card's reader names the cause
         return _CARD_LINE.search(data.replace(b"\0", b"")) is not None
     collectors = table.get("collector")

@@ -100,10 +100,9 @@ def _read(folder: Path, name: str, is_database: bool) -> CardFile:
     except PemError as error:
         return CardFile(name, None, str(error))
     try:
-        text = decode(data)
+        return CardFile(name, decode(data).encode())
     except TextError as error:
         return CardFile(name, None, str(error))
-    return CardFile(name, data if text.is_guessed else text.content.encode())
 
 
 def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Path) -> dict[str, Any]:

@@ -15,7 +15,8 @@ from gateway.appliance.provisioning.card_check import companions, problems, read
 from gateway.appliance.provisioning.network import CardError, parse_hostname
 from gateway.appliance.updates import publisher_lock
 from gateway.common.settings.file import edited
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
+from gateway.common.util.text import decode, encode_like
 
 _SECTOR: Final = 512
 _LABEL: Final = b"FOREBAY    "
@@ -93,18 +94,16 @@ def _find_template_lock(target: Path) -> int | None:
 
 
 def _with_lock(data: bytes, lock: bool) -> bytes:
-    document = typed_toml.parse(data)
-    return document.source.encode(edited(document.toml, {publisher_lock.CARD_KEY: lock}))
+    return encode_like(data, edited(decode(data), {publisher_lock.CARD_KEY: lock}))
 
 
 def _named(data: bytes, hostname: str) -> bytes:
     if not hostname:
         return data
-    document = typed_toml.parse(data)
-    if "hostname" not in document.table:
-        rest = _HOSTNAME_EXAMPLE.sub("", document.toml)  # uncommented, it would be a second key, and void the card
-        return document.source.encode(f'hostname = "{hostname}"\n{rest}')
-    return document.source.encode(edited(document.toml, {"hostname": hostname}))
+    if "hostname" not in toml_file.load(data):
+        rest = _HOSTNAME_EXAMPLE.sub("", decode(data))  # uncommented, it would be a second key, and void the card
+        return encode_like(data, f'hostname = "{hostname}"\n{rest}')
+    return encode_like(data, edited(decode(data), {"hostname": hostname}))
 
 
 def _mcopy(drive: str, *arguments: str) -> bytes:

@@ -13,8 +13,9 @@ from typing import Final
 
 from gateway.appliance.provisioning.host import HOSTNAME
 from gateway.appliance.provisioning.network import CardError
+from gateway.common.settings import earlier_toml
 from gateway.common.settings.plc.protocols import parse_address
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import make_folder, replace_durably, text_or_empty
 
 KEY: Final = "serial_console"
@@ -59,7 +60,7 @@ def wanted_ports(own: Path, usual: Sequence[str], command_line: str) -> list[str
 def is_used_by_input(port: Path, settings: Path) -> bool:
     """Tell whether an input names the port. Only the addresses are read, so other settings may be invalid."""
     try:
-        inputs = typed_toml.load(settings.read_bytes()).get("input", [])
+        inputs = toml_file.load(earlier_toml.brought_forward(settings.read_bytes())).get("input", [])
     except (OSError, ValueError):
         return False
     for row in inputs if isinstance(inputs, list) else []:

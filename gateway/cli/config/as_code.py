@@ -24,7 +24,7 @@ from gateway.cli.config.variables import VariableTable
 from gateway.cli.fleet import PLACEHOLDER, Member
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.broker import Status
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import replace
 from gateway.manage.editing.difference_lines import difference_lines
 from gateway.manage.operations import broker, desired_state
@@ -64,7 +64,7 @@ def export(
             create(out, [text.encode()], 0o666)
         cli.say(f"{out}: written", file=out)
     elif cli.as_json:
-        typer.echo(json_text(typed_toml.load(text.encode()), indent=2))
+        typer.echo(json_text(toml_file.load(text.encode()), indent=2))
     else:
         typer.echo(text.encode(), nl=False)  # UTF-8 in any locale
 
@@ -178,7 +178,7 @@ def _require_own_names(contents: Mapping[str, bytes], file: Path) -> None:
     """Raise UsageError if two gateways would get one name, under which their rows would replace each other."""
     owners: dict[str, str] = {}
     for gateway, content in contents.items():
-        name = str(typed_toml.load(content).get("name", ""))
+        name = str(toml_file.load(content).get("name", ""))
         if name and (other := owners.setdefault(name, gateway)) != gateway:
             raise UsageError(
                 f"{file}: {other} and {gateway} would both have the name {name}: "

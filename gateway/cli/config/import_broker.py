@@ -15,7 +15,7 @@ from gateway.cli.common.target import chosen_remote
 from gateway.common.errors import RefusedError
 from gateway.common.settings.file import create
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
-from gateway.common.util.text import TextError, decode, require_utf8
+from gateway.common.util.text import TextError, decode
 from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.manage.imports.convert import Imported, convert
 
@@ -120,7 +120,7 @@ def _validate(text: str, out: Path) -> None:
 def _read(broker: Broker, file: Path) -> Imported:
     """Read and convert the file. Raises UsageError."""
     try:
-        text = require_utf8(decode(file.read_bytes()))
+        text = decode(file.read_bytes())
     except OSError as error:
         raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     except TextError as error:

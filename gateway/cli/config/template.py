@@ -13,8 +13,8 @@ from typing import Any, Final, final
 from gateway.cli.config.variables import GATEWAY
 from gateway.cli.fleet import PLACEHOLDER
 from gateway.common.errors import UsageError
-from gateway.common.util import typed_toml
-from gateway.common.util.text import TextError, decode
+from gateway.common.util import toml_file
+from gateway.common.util.text import TextError
 
 _ESCAPED: Final = "$${"  # stands for the text ${
 _VARIABLE: Final = re.compile(rf"""{re.escape(_ESCAPED)}|\$\{{(?:[^{{}}"'\n]+\}})?|{re.escape(PLACEHOLDER)}""")
@@ -30,15 +30,14 @@ class Template:
     """``tables`` are those of the file, with markers. Raises TextError."""
 
     def __init__(self, data: bytes) -> None:
-        source = decode(data)
-        if not source.content.strip():
+        text = toml_file.text_of(data)
+        if not text.strip():
             raise TextError("is empty, as after a failed export: expected settings")
         self._prefix = str(10**15 + secrets.randbelow(10**15))
         self._marker = re.compile(rf"{self._prefix}([0-9]{{{_INDEX_DIGITS}}})")
         self._written: list[str] = []  # what the file has in the place of each marker
-        marked = _VARIABLE.sub(self._mark, source.content)
-        damage = bytes(4) if data.endswith(bytes(4)) else b""  # decoding drops it, but the TOML reader must see it
-        self.tables: dict[str, Any] = typed_toml.load(source.encode(marked) + damage if self._written else data)
+        marked = _VARIABLE.sub(self._mark, text)
+        self.tables: dict[str, Any] = toml_file.load(marked.encode())
 
     def _mark(self, variable: re.Match[str]) -> str:
         self._written.append(variable[0])

@@ -7,7 +7,7 @@ from gateway.cli.common.terminal import print_error
 from gateway.common.errors import UsageError
 from gateway.common.settings.groups.source_tags import read_source_tags, write_source_tags
 from gateway.common.settings.plc.tag_table import TagError, write_table
-from gateway.common.util.text import TextError, decode, require_utf8
+from gateway.common.util.text import TextError, decode
 from gateway.manage.operations import desired_state
 from gateway.manage.tag_editing.cells import texts_of
 from gateway.manage.tag_import.advice import without_options
@@ -30,7 +30,7 @@ def read_file(file: Path) -> bytes:
 def secret_in(file: Path) -> str:
     """Return the first line of a file. Raises UsageError, which does not quote it."""
     try:
-        secret = require_utf8(decode(read_file(file))).partition("\n")[0]
+        secret = decode(read_file(file)).partition("\n")[0]
     except TextError as error:
         raise UsageError(f"{file}: {error}") from None
     if not secret:
@@ -51,9 +51,7 @@ def plc_tags_in(file: Path, plc: Mapping[str, object]) -> str:
 def device_tags_in(file: Path) -> str:
     """Read the tag table of an MQTT device or a Sparkplug node. Raises UsageError."""
     try:
-        sheets = [
-            text for text in texts_of(read_file(file), lambda guess: print_error(f"{file.name}: {guess}")) if text
-        ]
+        sheets = [text for text in texts_of(read_file(file)) if text]
         if len(sheets) != 1:
             raise TagError("expected one table of tags")
         return write_source_tags(read_source_tags(sheets[0]))

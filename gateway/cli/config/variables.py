@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.cli.common.terminal import print_error
 from gateway.cli.config.user_files import read_file
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError, decode, find_header, plain
@@ -17,7 +16,6 @@ from gateway.manage.tag_import.grid import require_small
 from gateway.manage.tag_import.saved_cells import unwrapped
 
 GATEWAY: Final = "gateway"  # the column that names each row's gateway
-_GUESSED: Final = "it is not UTF-8, so its encoding was guessed: if letters are misspelt, save it as CSV in UTF-8"
 
 # What a spreadsheet saves for a formula that has failed, in its languages: #REF!, #NAME?, #DIV/0!, #N/A, #NV, Err:502
 _FORMULA_ERROR: Final = re.compile(r"#[¡¿]?[A-ZÀ-ÝА-Я/]+0?[!?]|#(N/?[ADV]|N/B|N\.A\.|Н/Д)|(Err|Fehler): ?5\d\d")
@@ -51,7 +49,7 @@ class VariableTable:
         data = read_file(self._file)
         if workbook.is_workbook(data):
             return workbook.sheets_of(data).values()
-        return [decode(data, lambda guess: print_error(f"note: {self._file}: {_GUESSED}"))]
+        return [decode(data)]
 
     def value(self, gateway: str, variable: str) -> str:
         """Return one cell, which is not empty. Raises UsageError."""

@@ -182,7 +182,7 @@ def tag_of(node: Node, prefix: str = "") -> Tag:
 
 
 def _text(file: Path) -> str:
-    return decode(_content(file), lambda guess: print_error(f"{file.name}: note: {guess}"))
+    return decode(_content(file))
 
 
 def _content(file: Path) -> bytes:

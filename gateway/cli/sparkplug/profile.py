@@ -10,7 +10,7 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import JsonOption, json_text, stdout, table
 from gateway.common.problems.problem import argument
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import EVIDENCE_KINDS, ProfileError
 from gateway.manage.operations import nodes
@@ -59,7 +59,7 @@ def add(
     """Store a custom profile on the gateway, replacing one of the same name. It applies immediately."""
     if faults := _faults(file):
         raise UsageError("; ".join(faults))
-    stored = cli.call(operations.add, file.stem, typed_toml.repaired(file.read_bytes()))
+    stored = cli.call(operations.add, file.stem, toml_file.text_of(file.read_bytes()))
     cli.say(f"{stored['name']}: added", **stored)
 
 

@@ -194,8 +194,7 @@ def _lines(path: Path) -> list[str]:
         raise AuthError(f"{path}: cannot be read: {error.strerror}") from None
     content = without_mark(data).decode(errors="surrogateescape")  # a damaged byte must cost only its own line
     with contextlib.suppress(TextError):
-        text = decode(data)
-        content = content if text.is_guessed else text.content
+        content = decode(data)
     return [line.rstrip() for line in content.splitlines()]
 
 

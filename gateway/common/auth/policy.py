@@ -11,9 +11,10 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
 from gateway.common.base.name_patterns import matches
+from gateway.common.settings import earlier_toml
 from gateway.common.settings.kinds import quoted
 from gateway.common.settings.rule_kinds import AclRules
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import locked, replace
 from gateway.common.util.text import TextError
 
@@ -154,7 +155,7 @@ class Access:
 
     def _read(self) -> dict[str, Any]:
         try:
-            return typed_toml.load(self.path.read_bytes())
+            return toml_file.load(earlier_toml.brought_forward(self.path.read_bytes()))
         except FileNotFoundError:
             return {}
         except OSError as error:

@@ -16,12 +16,13 @@ from gateway.common.changes import wording
 from gateway.common.changes.differences import Difference, compare
 from gateway.common.changes.snapshot import Values, digest, snapshot, values_of
 from gateway.common.installation import audit_log
+from gateway.common.settings import file as settings_file
 from gateway.common.settings.history_folder import keep_valid
 from gateway.common.settings.lock import settings_lock
-from gateway.common.settings.sources import SettingsError
+from gateway.common.settings.sources import SettingsError, current_bytes
 from gateway.common.settings.table import Settings
 from gateway.common.system.impersonate import refuse_planted_links
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import copy_owner, make_folder, remove_durably, replace
 from gateway.common.util.text import TextError
 from gateway.common.util.times import utc_ms
@@ -174,7 +175,12 @@ def note_loaded(settings: Settings) -> None:
     if path is None or not settings.data_dir.is_dir():
         return
     with contextlib.suppress(SettingsError, TextError), settings_lock(path, wait_s=0):
-        text = typed_toml.repaired(path.read_bytes())
+        data, edited_at = current_bytes(path), edited_ms(path)
+        text = toml_file.text_of(data)
         present = snapshot(values_of(text))
-        keep_valid(path, text)
-        Records(settings.data_dir).catch_up(present, edited_ms(path))
+        if data == path.read_bytes():
+            keep_valid(path, text)
+        else:  # the upgrade step; a read-only file is brought forward each time that it is read
+            with contextlib.suppress(SettingsError):
+                settings_file.write(path, text, settings_file.stamp())
+        Records(settings.data_dir).catch_up(present, edited_at)

@@ -21,9 +21,10 @@ from gateway.common.messages import Message, parts_of
 from gateway.common.settings.entry import SECRET_WORD, discreet
 from gateway.common.settings.history_folder import LAST_VALID, folder_of, keep_valid, save_version
 from gateway.common.settings.lock import settings_lock
+from gateway.common.settings.sources import current_bytes, parse
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
 from gateway.common.system.impersonate import as_root_for, refuse_planted_links
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import rename_durably, stage
 from gateway.common.util.text import TextError
 
@@ -98,10 +99,10 @@ def diffable(text: str) -> list[str]:
 
 
 def read(path: Path) -> str:
-    """Return the file's text with an editor's quirks repaired; empty if there is none. Raises SettingsError."""
+    """Return the file's text; empty if there is none. Raises SettingsError."""
     try:
         refuse_planted_links(path)
-        return typed_toml.repaired(path.read_bytes()) if path.exists() else ""
+        return toml_file.text_of(current_bytes(path)) if path.exists() else ""
     except OSError as error:
         raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
     except TextError as error:
@@ -168,6 +169,7 @@ def _validated(path: Path, text: str, sources: SettingsOrigins) -> Iterator[tupl
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
         try:
             try:
+                parse(text.encode(), str(path))  # a new text gets no upgrade step
                 settings = load(dataclasses.replace(sources, config=part))
             except SettingsError as error:
                 if parts := parts_of(error):

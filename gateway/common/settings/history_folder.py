@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from gateway.common.settings.earlier_toml import UPGRADED
 from gateway.common.settings.sources import SettingsError
 from gateway.common.system.impersonate import as_root_for
 from gateway.common.util.files import copy_owner, make_folder, sync_folder
@@ -44,7 +45,7 @@ def keep_valid(path: Path, text: str) -> None:
     """
     if sys.platform == "win32":
         return
-    content = text.encode()
+    content = UPGRADED + text.removeprefix("\ufeff").encode()
     with suppress(SettingsError, OSError), as_root_for(path), _opened(path) as folder:
         with suppress(FileNotFoundError):
             with open(os.open(LAST_VALID, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder), "rb") as kept:

@@ -6,7 +6,8 @@ from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.common.util import typed_toml
+from gateway.common.settings import earlier_toml
+from gateway.common.util import toml_file
 from gateway.common.util.text import TextError, without_mark
 
 SECRET_BYTES_MAX: Final = 1_048_576
@@ -36,10 +37,16 @@ class SettingsOrigins:
         return cls(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
 
 
+def current_bytes(path: Path) -> bytes:
+    """Return a settings file's content, brought forward if its upgrade step is still to come. Raises OSError."""
+    data = path.read_bytes()
+    return data if earlier_toml.is_upgraded(path) else earlier_toml.brought_forward(data)
+
+
 def read(path: Path) -> dict[str, Any]:
     """The tables of a settings file. Raises SettingsError."""
     try:
-        return parse(path.read_bytes(), str(path))
+        return parse(current_bytes(path), str(path))
     except OSError as error:
         raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
 
@@ -63,7 +70,7 @@ def read_secret(variable: str, path: str) -> str:
 def parse(data: bytes, where: str) -> dict[str, Any]:
     """Parse TOML; ``where`` names the source in errors. Raises SettingsError."""
     try:
-        return typed_toml.load(data)
+        return toml_file.load(data)
     except TextError as error:
         raise SettingsError(f"{where}: {error}") from None
 

@@ -36,7 +36,8 @@ def as_user(uid: int, gid: int) -> Iterator[None]:
         yield
         return
     # These are loaded on first use, from a folder that the owner may be unable to read.
-    for encoding in ("idna", "utf-8-sig", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be", "cp1252"):
+    unicode = ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
+    for encoding in ("idna", "cp1252", *unicode):
         codecs.lookup(encoding)
     group, groups = os.getegid(), os.getgroups()
     try:

@@ -16,8 +16,9 @@ from fnmatch import translate
 from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.common.settings import earlier_toml
 from gateway.common.settings.kinds import quoted
-from gateway.common.util import typed_toml
+from gateway.common.util import toml_file
 from gateway.common.util.json_schema import check
 from gateway.common.util.text import TextError
 
@@ -226,14 +227,14 @@ def schema() -> dict[str, Any]:
     return dict(json.loads((DEVICES / "schema.json").read_text(encoding="utf-8")))
 
 
-def read(path: Path) -> Profile:
+def read(path: Path, is_stored: bool = False) -> Profile:
     """Read and validate a profile. Raises ProfileError."""
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             raise ProfileError([f"{path}: too large for a profile ({FILE_BYTES_MAX} bytes at most)"])
-        values = typed_toml.load(data)
+        values = toml_file.load(earlier_toml.brought_forward(data) if is_stored else data)
     except OSError as e:
         raise ProfileError([f"{path}: cannot be read: {e.strerror or e}"]) from None
     except TextError as e:
@@ -269,7 +270,7 @@ def load(own: Path | None = None) -> tuple[dict[str, Profile], list[str]]:
             continue
         for path in sorted(folder.glob("*.toml")):
             try:
-                profile = read(path)
+                profile = read(path, is_stored=True)
             except ProfileError as e:
                 faults += e.faults
             else:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gateway.broker.imports.table import ImportFileError
-from gateway.common.util.text import TextError, decode, require_utf8
+from gateway.common.util.text import TextError, decode
 
 ACCESSES = ("read", "write", "readwrite", "deny")
 
@@ -107,7 +107,7 @@ def number(line: Line) -> int:
 def text_of(file: Path, line: Line) -> str:
     """Read the file that a line names. Raises ImportFileError."""
     try:
-        return require_utf8(decode(file.read_bytes()))
+        return decode(file.read_bytes())
     except OSError as error:
         raise ImportFileError(f"{line.where}: {line.key}: {file}: cannot be read: {error.strerror}") from None
     except TextError as error:

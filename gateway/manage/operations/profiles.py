@@ -13,7 +13,8 @@ from typing import Any, Final, NotRequired, TypedDict
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
-from gateway.common.util import typed_toml
+from gateway.common.settings import earlier_toml
+from gateway.common.util import toml_file
 from gateway.common.util.files import locked, remove_durably, replace
 from gateway.common.util.json_schema import check
 from gateway.manage.commission import profiles
@@ -68,7 +69,7 @@ def show(gateway: Gateway, name: str) -> ProfileFile:
     profile = found[names[0]]
     assert profile.path is not None
     values = json.loads(json.dumps(dataclasses.asdict(profile), default=str))
-    return {"profile": values, "text": typed_toml.repaired(profile.path.read_bytes())}
+    return {"profile": values, "text": toml_file.text_of(earlier_toml.brought_forward(profile.path.read_bytes()))}
 
 
 @operation("POST", "/profile", OPERATOR)
@@ -85,7 +86,7 @@ def add(gateway: Gateway, name: str, text: str) -> StoredProfile:
     with locked(path):
         if not path.exists() and len(list(path.parent.iterdir())) >= CUSTOM_MAX:
             raise RefusedError(f"{path.parent}: has {CUSTOM_MAX} profiles; remove one first")
-        replace(path, typed_toml.repaired(text.encode()).encode())
+        replace(path, text.encode())
     return {"name": name, "path": str(path)}
 
 

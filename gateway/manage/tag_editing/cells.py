@@ -3,7 +3,7 @@
 import io
 import re
 import unicodedata
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from itertools import islice
 
 from gateway.common.settings.groups.source_tags import SOURCE_HEADINGS
@@ -75,14 +75,14 @@ def with_stored_numbers(cells: Cells, before: Cells) -> Cells:
     }
 
 
-def texts_of(file: bytes | str, say_guess: Callable[[str], None]) -> list[str]:
+def texts_of(file: bytes | str) -> list[str]:
     """Return the text of a file, or of each sheet of a workbook. Raises TagError."""
     if len(file) > BYTES_MAX:
         raise TagError(f"it is larger than {BYTES_MAX >> 20} MiB")
     if isinstance(file, str):
         texts = [file]
     else:
-        texts = list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file, say_guess)]
+        texts = list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file)]
     for text in texts:
         require_small(text)
     return [unwrapped(text, is_download) for text in texts]

@@ -229,7 +229,7 @@ class DeviceTable:
         return [{"name": name, "is_identical": False} for name in sorted(names, key=natural_order)[:_OTHERS_MAX]]
 
     def read_file(self, file: bytes | str) -> list[Cells]:
-        texts = [with_own_headings(text, source_column_of) for text in texts_of(file, self._warn)]
+        texts = [with_own_headings(text, source_column_of) for text in texts_of(file)]
         lines = read_cells(next((text for text in texts if columns_in(text, source_column_of)), ""), source_column_of)
         return [cells for cells in lines if not self._only_inherits(cells)]
 

@@ -170,7 +170,7 @@ def _refusal(imported: Imported) -> str:
 def _first_table(file: bytes | str) -> tuple[str, list[str | None]]:
     """Return the text and the columns of a file that has some of our own headings."""
     with contextlib.suppress(TagError):  # the import says why it cannot be read
-        for text in texts_of(file, lambda guess: None):
+        for text in texts_of(file):
             if columns := columns_in(with_own_headings(text, column_of), column_of):
                 return text, columns
     return "", []

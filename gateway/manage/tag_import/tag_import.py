@@ -120,7 +120,7 @@ def _text_of(file: bytes | str, answers: Answers, account: Account) -> str:
         return _chosen_sheet(workbook.sheets_of(file), answers, account)
     if answers.sheet:
         raise TagError("it is no workbook, so leave out --sheet")
-    text = decode(file, lambda guess: account.remark(NOTE, "", guess)) if isinstance(file, bytes) else file
+    text = decode(file) if isinstance(file, bytes) else file
     text = text.lstrip("\ufeff")
     if not l5x.is_l5x(text):  # it is no table
         require_small(text)

@@ -25,7 +25,7 @@ def test_each_table_type_and_word_order_reaches_the_historian_and_only_reads_are
     rows += [f"low {kind};holding:{20 + at};{kind};low-first" for kind, (at, _) in NUMBERS.items()]
     rows += ["text;40041;string:8", "bit;40002.3", "coil;00004", "switch;10005", "off;discrete:0"]
     rows += ["oven;30008;int16;;0,1;-1;°C", "before;40050", "missing;40051", "after;40052", "beyond;input:100"]
-    (plant.folder / "tags.csv").write_bytes("\r\n".join(rows).encode("cp1252"))
+    (plant.folder / "tags.csv").write_bytes("\r\n".join(rows).encode("utf-8-sig"))
     added = plant.run(f"input add plc {modbus.address} --tags tags.csv")
     first_row = added.out.partition(" quality ")[2].splitlines()[1]
     assert "illegal address (exception 2)" in first_row

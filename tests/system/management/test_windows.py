@@ -94,7 +94,7 @@ def test_polish_names_reach_the_database_and_survive_each_export(windows, gatewa
         run("input show oven --tags --out tags.csv")
         redirected = run("input show oven --tags")
         Path("cmd.csv").write_bytes(redirected)
-        Path("powershell.csv").write_text(redirected.decode("cp852"), "utf-16")
+        Path("powershell.csv").write_text(redirected.decode(), "utf-16")
         for file in ("tags.csv", "cmd.csv", "powershell.csv"):
             run(f"input set oven --tags {file}")
             assert tags_on_gateway() == before, file

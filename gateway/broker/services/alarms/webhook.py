@@ -124,7 +124,7 @@ def _read_url(path: Path) -> str:
     """Read the webhook's URL from a file. Raises ValueError."""
     try:
         with path.open("rb") as file:
-            url = decode(file.read(_FILE_BYTES_MAX)).content.strip()
+            url = decode(file.read(_FILE_BYTES_MAX)).strip()
     except OSError as error:
         raise ValueError(f"alarms.webhook_file {path.absolute()}: {error.strerror}") from error
     if not is_webhook(url):

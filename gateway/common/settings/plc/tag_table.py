@@ -81,20 +81,14 @@ def parse_each(tags: Iterable[Tag], parse: Callable[[Tag], T]) -> list[T]:
     return parsed
 
 
-def decode(data: bytes, say_guess: Callable[[str], None] | None = None) -> str:
-    """Return the text of a file. ``say_guess`` gets a note if its encoding was guessed. Raises TagError."""
+def decode(data: bytes) -> str:
+    """Return the text of a file. Raises TagError."""
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise TagError("this kind of workbook cannot be read: save its sheet as CSV, or as xlsx without a password")
     try:
-        file = decode_text(data)
-        file.content.encode()  # fails for a byte that the code page lacks
+        return decode_text(data)
     except TextError as error:
         raise TagError(str(error)) from None
-    except UnicodeEncodeError:
-        raise TagError("its encoding is unknown: save it as CSV in UTF-8") from None
-    if say_guess is not None and (guess := file.guess):
-        say_guess(guess)
-    return file.content
 
 
 def read_table(text: str) -> list[Tag]:

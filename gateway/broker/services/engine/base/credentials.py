@@ -48,7 +48,7 @@ class Files:
     def __call__(self) -> Login:
         """Read the files and return the login. Raises EngineRefused."""
         with _named("nats.creds", self.creds) as creds:
-            token, sign = ("", None) if creds is None else _credentials(decode(creds.read_bytes()).content)
+            token, sign = ("", None) if creds is None else _credentials(decode(creds.read_bytes()))
         with _named("engine_password_file", self.password) as file:
             password = "" if file is None else without_mark(file.read_bytes()).decode().strip()
         return Login(self.user, password, self._tls() if self.tls else None, token, sign)

@@ -1,9 +1,18 @@
 import contextlib
+import hashlib
+import json
 from pathlib import Path
 
 import pytest
 
-from gateway.appliance.provisioning.applying import ERRORS, Outcome, apply, has_card_errors, note_start_error
+from gateway.appliance.provisioning.applying import (
+    ERRORS,
+    Outcome,
+    _card_toml,
+    apply,
+    has_card_errors,
+    note_start_error,
+)
 from gateway.appliance.provisioning.effects import Places, hostname
 from gateway.appliance.provisioning.fat import remounted
 from gateway.common.auth.passwords import Passwords
@@ -349,3 +358,26 @@ def test_each_stored_secret_is_erased_and_outlasts_later_edits(places: Places) -
 
     [error] = start(places, edited.replace("hooks.example", "other.example")).errors
     assert "type it again" in error and stored() == secrets
+
+
+TYPED_CARD = "# Süd\r\nhostname = \u201cline-4\u201d\r\nssh_keys = []\r\n".encode("cp1252")
+
+
+def test_card_that_0_9_0_has_accepted_stays_in_effect(places: Places) -> None:
+    start(places, 'hostname = "line-4"\nssh_keys = []\n')
+    (places.fat / "forebay.toml").write_bytes(TYPED_CARD)
+    (record,) = (path for path in places.own.iterdir() if path.is_file() and b'"is_toml"' in path.read_bytes())
+    saved = json.loads(record.read_bytes()) | {"card": hashlib.sha256(TYPED_CARD).hexdigest()}
+    del saved["is_toml"]
+    record.write_text(json.dumps(saved))
+    places.applied.write_text(saved["card"])
+    assert _card_toml(places, TYPED_CARD) == '# Süd\nhostname = "line-4"\nssh_keys = []\n'.encode()
+    assert start(places) == Outcome([], False, start(places).code) and hostname(places) == "line-4"
+
+
+def test_new_card_in_a_legacy_code_page_is_refused_at_every_boot(places: Places) -> None:
+    (places.fat / "forebay.toml").write_bytes(TYPED_CARD)
+    assert "line 1 is not UTF-8" in start(places).errors[0]
+    start(places)
+    assert _card_toml(places, TYPED_CARD) == TYPED_CARD
+    assert has_card_errors(places.fat) and hostname(places) != "line-4"

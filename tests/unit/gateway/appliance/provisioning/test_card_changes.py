@@ -97,7 +97,7 @@ def test_card_with_wiped_passwords_reports_them_as_missing_on_a_fresh_gateway(pl
 
 def test_open_wifi_network_must_be_enabled_explicitly(places: Places) -> None:
     assert "open = true" in start(places, '[wifi]\nssid = "guest"\n').errors[0]
-    assert edit(places, "\n", "\nopen = True\n") == []
+    assert edit(places, "\n", "\nopen = true\n") == []
     assert "key_mgmt=NONE" in (places.own / WIFI).read_text()
 
 

@@ -54,7 +54,7 @@ def test_only_a_plain_false_on_the_card_lifts_the_lock(root):
 
 
 def test_false_on_the_card_counts_once_so_that_a_reboot_cannot_lift_a_later_lock(root):
-    card = ' "lock_publishers" = False\r\n[[user]]\r\nname = "plc"\r\npassword = "plc-secret"\r\n'
+    card = ' "lock_publishers" = false\r\n[[user]]\r\nname = "plc"\r\npassword = "plc-secret"\r\n'
     assert boot(root, card, "utf-16") == []
     assert "plc-secret" not in (root / "settings/forebay.toml").read_text("utf-16")
     Updater(root).lock_publishers()

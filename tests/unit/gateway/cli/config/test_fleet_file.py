@@ -79,7 +79,7 @@ def test_value_in_a_tag_table_stays_one_cell() -> None:
 @pytest.mark.parametrize(
     "table",
     [
-        b"Gateway;PLC Address\r\n;\r\nLine-1 ; K\xfcche\r\n",
+        "Gateway;PLC Address\r\n;\r\nLine-1 ; Küche\r\n".encode(),
         "Our lines\n\nplc_address\tgateway\t\nKüche\tline-1\t\n".encode("utf-16"),
         '\ufeff"gateway,plc-address"\n"line-1,Küche"\n'.encode(),
         "| gateway | plc address |\n|---|---|\n| line-1 | Küche |\n".encode(),

@@ -174,7 +174,7 @@ def test_unreadable_input_and_unwritable_output_are_reported(forebay: Forebay, t
     assert forebay("config", "import", "emqx", "latin") == (
         2,
         "",
-        "forebay: latin: line 1 has non-ASCII characters, but the file is not UTF-8: save it with the encoding UTF-8\n",
+        'forebay: latin: line 1 is not UTF-8: save it as plain text with the encoding UTF-8 (in Excel: "CSV UTF-8")\n',
     )
     (tmp_path / "e.conf").write_text("mqtt.max_inflight = 64")
     (tmp_path / "f.toml").write_text("mine")

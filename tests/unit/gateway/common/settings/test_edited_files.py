@@ -45,7 +45,7 @@ def test_user_and_acl_files_are_read_however_an_editor_saved_them(tmp_path: Path
     with access.change():
         access.set_role("ann", "device")
     assert [rule.topic for rule in Access(access.path).rules] == ["a"]
-    save(tmp_path / "acl", "User\tann\nTopic Read line/#\n", encoding, newline)
+    save(tmp_path / "acl", "User\tann\nTopic Read line/#\n", encoding.replace("cp1252", "utf-8"), newline)
     taken = mosquitto.convert("Listener\t1\nACL_FILE acl\nallow_anonymous False\n", tmp_path).taken
     assert [(rule.username, rule.topic) for rule in taken["acl"].value] == [("ann", "line/#")]
 
@@ -60,7 +60,7 @@ def test_password_file_is_read_in_each_encoding(encoding: str) -> None:
     [
         (b'store.max_bytes = "1,500 MB"', "decimal point or separate thousands"),
         (b'data_dir = "data\\new"', "single quotes"),
-        ('data_dir = "Süd"'.encode("cp1252"), "data_dir: has non-ASCII characters, but the file is not UTF-8"),
+        ('data_dir = "Süd"'.encode("cp1252"), "line 1 is not UTF-8"),
         (b"{\\rtf1 listen}", "Rich Text"),
         (b"Listen = []", "did you mean listen"),
     ],
@@ -75,7 +75,7 @@ def test_error_for_an_ambiguously_encoded_settings_file_names_the_cause(
 
 def test_an_acl_rule_is_never_imported_with_a_guessed_encoding(tmp_path: Path) -> None:
     save(tmp_path / "acl", "topic deny Süd/#\n", "cp1252", "\n")
-    with pytest.raises(ImportFileError, match="line 2 has non-ASCII characters"):
+    with pytest.raises(ImportFileError, match="line 1 is not UTF-8"):
         mosquitto.convert("acl_file acl\n", tmp_path)
 
 

@@ -120,7 +120,7 @@ def test_history_of_previous_settings_files_is_bounded(file: Path) -> None:
 
 def test_unreadable_file_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "bad").write_bytes(b"\xff\xfea")
-    with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
+    with pytest.raises(SettingsError, match="line 1 is not UTF-8"):
         planned(tmp_path / "bad", {"durability": "os"})
     with pytest.raises(SettingsError, match="cannot be read"):
         read(tmp_path)

@@ -18,7 +18,7 @@ from gateway.common.settings.plc.tag_table import (
 TAGS = [Tag("Öl, heiß", "ns=2;s=Oil", unit="°C"), Tag("Speed", "ns=2;i=5")]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("separator", ",;\t")
 @pytest.mark.parametrize("before", ["", "Tags of line 4{0}{0}\r\n\r\n", "sep={0}\n"])
 @pytest.mark.parametrize("header", [("name", "address", "unit"), ("Tag Name", "NODE ID", " Units ")])

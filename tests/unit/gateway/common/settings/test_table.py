@@ -127,7 +127,7 @@ def test_unreadable_settings_files_raise_a_settings_error(tmp_path: Path) -> Non
             load(SettingsOrigins(path), {})
     binary = tmp_path / "binary"
     binary.write_bytes(b"\xff\xfea")
-    with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
+    with pytest.raises(SettingsError, match="line 1 is not UTF-8"):
         load(SettingsOrigins(binary), {})
 
 

@@ -1,10 +1,10 @@
 """Text files as editors save them."""
 
-from types import SimpleNamespace
-
 import pytest
 
-from gateway.common.util.text import TextError, decode, first_line, require_utf8
+from gateway.common.util.text import TextError, decode, encode_like, first_line
+
+TEXT = '# Straße 4\nname = "line-4"\n'
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
@@ -12,19 +12,14 @@ def test_password_keeps_its_spaces_in_any_encoding(encoding):
     assert first_line(" sü \r\nmore".encode(encoding)) == " sü ".encode()
 
 
-def test_guessed_encoding_may_affect_only_comments():
-    comments = "#ü\na # ü\nb // ü\n"
-    assert require_utf8(decode(comments.encode("cp1252"))) == comments
-    with pytest.raises(TextError, match="line 4 "):
-        require_utf8(decode(f"{comments}a/# ü".encode("cp1252")))
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_encodings_and_line_ends_are_read_and_preserved(encoding, newline):
+    data = TEXT.replace("\n", newline).encode(encoding)
+    assert decode(data) == TEXT and encode_like(data, TEXT) == data
 
 
-@pytest.mark.parametrize(
-    ("own", "saved", "word"), [("cp1250", 1250, "Ciśnienie"), ("cp932", 932, "温度"), ("cp65001", 1252, "Größe")]
-)
-def test_windows_guesses_its_own_code_page(monkeypatch, own, saved, word):
-    monkeypatch.setattr("gateway.common.util.text.sys", SimpleNamespace(platform="win32"))
-    monkeypatch.setattr("gateway.common.util.text.locale", SimpleNamespace(getencoding=lambda: own))
-    text = decode(word.encode(f"cp{saved}"))
-    assert text.content == word
-    assert f"Windows-{saved} was guessed" in text.guess
+@pytest.mark.parametrize("code_page", ["cp1252", "cp1250", "cp850", "mac_roman"])
+def test_legacy_code_page_is_refused_with_its_line_and_how_to_save_it(code_page):
+    with pytest.raises(TextError, match=r"line 3 is not UTF-8: save it .* UTF-8"):
+        decode(f"a\nb\n{TEXT}".encode(code_page))

@@ -156,7 +156,7 @@ def test_profile_error_names_the_file_key_and_expected_value(
     ("data", "said"),
     [
         (b"name = ", "not valid TOML"),
-        (b"\xff\xfea", "damaged UTF-16"),
+        (b"\xff\xfea", "is not UTF-8"),
         (b"a = " + b"[" * 100_000, "not valid TOML"),
         (b"a = " + b"9" * 5000, "not valid TOML"),
         (b"#" * (profiles.FILE_BYTES_MAX + 1), "too large"),

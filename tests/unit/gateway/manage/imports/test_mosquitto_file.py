@@ -24,7 +24,7 @@ def test_include_dir_in_an_included_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ImportFileError, match=r"a\.conf line 1: include_dir: expected in the first file only"):
         read("include_dir d\n", tmp_path)
     (tmp_path / "d" / "a.conf").write_bytes(b"\xff")
-    with pytest.raises(ImportFileError, match="line 1 has non-ASCII characters"):
+    with pytest.raises(ImportFileError, match="line 1 is not UTF-8"):
         read("include_dir d\n", tmp_path)
 
 

@@ -50,7 +50,7 @@ def as_number(cell, point):
 def as_csv(rows, separator, point):
     text = io.StringIO()
     csv.writer(text, delimiter=separator).writerows([as_number(cell, point) for cell in row] for row in rows)
-    return text.getvalue().encode("cp1252")
+    return text.getvalue().encode("utf-8-sig")
 
 
 def as_workbook(rows):

@@ -86,12 +86,11 @@ def as_a_spreadsheet_saves(text, separator):
     return saved.getvalue()
 
 
-@pytest.mark.parametrize(("separator", "encoding"), [(",", "utf-8-sig"), (";", "cp1252"), ("\t", "utf-16")])
+@pytest.mark.parametrize(("separator", "encoding"), [(",", "utf-8-sig"), (";", "utf-8"), ("\t", "utf-16")])
 def test_the_csv_list_gives_each_value_however_it_was_saved(separator, encoding):
     result = imported(as_a_spreadsheet_saves(CSV, separator).encode(encoding))
     assert types_of(result) == types_of(imported(CSV)) == CSV_TAGS
-    of_encoding = [""] if encoding == "cp1252" else []
-    assert [remark.place for remark in result.remarks] == [*of_encoding, "line 5 (Local:1:I)", "line 9 (Hidden)"]
+    assert [remark.place for remark in result.remarks] == ["line 5 (Local:1:I)", "line 9 (Hidden)"]
 
 
 def test_columns_that_are_added_to_the_csv_list_apply_or_stop_the_import():
