@@ -58,6 +58,11 @@ OF_ANSWERS: dict[str, str] = {
     rf"(faults|changed): status \| \.json\.(inflight|counters\.({_PACKET_COUNTS})): ": _END_ROW,
     rf"(faults|changed): .* \| \S*plantdb\S*\.({_DELIVERY_COUNTS}): ": _END_ROW,
     r"faults: output show plantdb \| \.json\.(queued|status\.values|status\.stored_at): ": _END_ROW,
+    # In this step, only a resend has entered messages.
+    r"changed: status \| \.json\.(store\.lasts_s|first_limit): ": "no longer count resent messages",
+    # The meter's level names the topics of its successor and of its copy, so its table applies to them already.
+    r"machines: source tags meter .* \| \.json\.change\.differences: ": "`own_levels`",
+    r"machines: source (copy|replace) meter .* \| \.json\.(change\.(effects|rows)|counters\[ai1\])": "`own_levels`",
 }
 
 

@@ -15,11 +15,19 @@ from gateway.broker.store.db.migrations import MIN_READER, SCHEMA
 from gateway.common.installation import privileged
 from tests.support.appliance.signed_bundles import bundle, needs_rauc
 from tests.support.process.harness import REPO
-from tests.support.process.managed_gateway import PASSWORD
+from tests.support.process.managed_gateway import PASSWORD, managed
 from tests.support.process.waiting import wait_for
 
 RAUC = "de.pengutronix.rauc"
 NOBODY = 65_534
+
+
+@pytest.fixture
+def gateway(forebay):
+    """A gateway whose setup file has left the publishers unlocked, saved as the login ``gw``."""
+    with managed("lock_publishers = false") as found:
+        assert forebay(*found.login("gw", "--setup-code", found.code), stdin=PASSWORD.encode()).code == 0
+        yield found
 
 
 @needs_rauc
