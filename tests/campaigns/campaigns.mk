@@ -40,7 +40,7 @@ campaign-tck: .venv/.dev .venv/.installed  ## run the Eclipse Sparkplug TCK from
 	PYTHONPATH='$(CURDIR)' .venv/bin/python -m tests.tck '$(TCK_KIT)' $(foreach one,$(TCK),'$(one)')
 
 campaign-plants: .venv/.peers .venv/.installed  ## copy, tag, replace and kill machines in 100 random plants (or SEEDS), and check the rows in PostgreSQL
-	FOREBAY_PLANT_SEEDS=$(or $(SEEDS),100) $(PYTEST) -n $(JOBS) tests/system/machines/test_random_plants.py
+	FOREBAY_PLANT_SEEDS=$(or $(SEEDS),100) $(PYTEST) -n $(JOBS) tests/system/machines/test_random_plants.py tests/system/machines/test_random_meters.py
 
 campaign-walk: .venv/.peers .venv/.installed  ## backfill, restore, truncate, rename and restart in 100 seeded walks (or SEEDS), and check the rows and gaps in PostgreSQL
 	FOREBAY_WALK_SEEDS=$(or $(SEEDS),100) $(PYTEST) -n $(JOBS) tests/campaigns/outputs/test_repair_walk.py
