@@ -57,7 +57,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/traffic", guard.wrap(pages.traffic)),
         Route("/source", guard.wrap(pages.source)),
         Route("/sources/tags", guard.wrap(tags.show, bytes_max=TAGS_BYTES_MAX), methods=["GET", "POST"]),
-        Route("/sources/tags.csv", guard.wrap(tags.download)),
+        Route("/sources/tags.xlsx", guard.wrap(tags.download)),
         Route("/source/trends.json", guard.wrap(data.trends)),
         Route("/machines.json", guard.wrap(data.groups)),
         Route("/values", guard.wrap(pages.values)),

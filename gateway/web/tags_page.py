@@ -87,7 +87,7 @@ class TagsPage:
     async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:
         place = _place(request)
         try:
-            file = await self._pages.run(tags.export, request, visitor, name=place.name, search=place.search)
+            file = await self._pages.run(tags.export_workbook, request, visitor, name=place.name, search=place.search)
         except HttpError as error:
             return self._pages.message(visitor, "Tags", "/sources", str(error), error.status)
         return respond(Outcome(file, []))

@@ -12,6 +12,7 @@ from gateway.manage.operations import desired_state
 from gateway.manage.tag_editing.cells import texts_of
 from gateway.manage.tag_import.advice import without_options
 from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.damaged_cells import require_sound
 from gateway.manage.tag_import.tag_import import import_tags
 
 
@@ -54,6 +55,9 @@ def device_tags_in(file: Path) -> str:
         sheets = [text for text in texts_of(read_file(file)) if text]
         if len(sheets) != 1:
             raise TagError("expected one table of tags")
-        return write_source_tags(read_source_tags(sheets[0]))
+        tags = read_source_tags(sheets[0])
+        for tag in tags:
+            require_sound(tag._asdict(), {})
+        return write_source_tags(tags)
     except TagError as error:
         raise UsageError(f"{file}: {error}") from None

@@ -12,8 +12,8 @@ from gateway.cli.config.user_files import read_file
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError, decode, find_header, plain
 from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.damaged_cells import require_split
 from gateway.manage.tag_import.grid import require_small
-from gateway.manage.tag_import.saved_cells import unwrapped
 
 GATEWAY: Final = "gateway"  # the column that names each row's gateway
 
@@ -92,7 +92,8 @@ def _is_header(cells: list[str]) -> bool:
 def _table_in(text: str) -> tuple[list[str], list[_Row]] | None:
     """Return the headings and the rows, or None if the text has no header. Raises TagError."""
     require_small(text)
-    found = find_header(unwrapped(text, _is_header), _is_header)
+    require_split(text, _is_header)
+    found = find_header(text, _is_header)
     if found is None:
         return None
     headings, lines = found

@@ -10,7 +10,7 @@ import typer
 from gateway.cli.common.editing import Editing, edit_command
 from gateway.cli.common.out_option import with_out
 from gateway.cli.common.terminal import print_error, print_note, shown, stdout, table
-from gateway.cli.common.transfer import open_upload
+from gateway.cli.common.transfer import create, open_upload
 from gateway.common.errors import UsageError
 from gateway.manage.operations import tags
 from gateway.manage.tag_import.large_file import BYTES_MAX
@@ -52,6 +52,10 @@ def source_tags(
     ] = None,
     replace: Annotated[bool, typer.Option("--replace", help="With --file: remove the tags that it lacks.")] = False,
     csv: Annotated[bool, typer.Option("--csv", help="Print the tags as a file for --file.")] = False,
+    xlsx: Annotated[
+        Path | None,
+        typer.Option("--xlsx", metavar="FILE", help="Save the tags as a workbook for --file."),
+    ] = None,
 ) -> None:
     """List a machine's tags with their last values, or change the tags of one or several machines.
 
@@ -60,7 +64,11 @@ def source_tags(
     if not (set_cells or add or remove or file or replace):
         if len(names) > 1:
             raise UsageError("expected one source to list, or an option such as --set for all of them")
-        _list(cli, names[0], search or "", csv)
+        if xlsx is None:
+            _list(cli, names[0], search or "", csv)
+        else:
+            create(xlsx, cli.call(tags.export_workbook, names[0], search or "").chunks, 0o666)
+            cli.say(f"{xlsx}: written", file=str(xlsx))
         return
     edits = [_change(text, search) for text in set_cells or ()]
     if search is not None and not any(edit.get("search") == search for edit in edits):

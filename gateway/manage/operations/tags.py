@@ -8,9 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated, Any, Final, TypedDict
 
 from gateway.common.auth.tokens import ADMIN, OPERATOR
-from gateway.common.errors import UsageError
+from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.source import name_for
 from gateway.common.settings.groups.source_tags import SourceTag
+from gateway.common.settings.plc.tag_table import TagError
 from gateway.manage.editing.row_editor import INPUTS, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.machine_rows import with_own_keys
@@ -31,6 +32,8 @@ from gateway.manage.tag_editing.table import (
     cells_of,
     positions_found,
 )
+from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.grid import without_formula
 
 PAGE_ROWS: Final = 100
 ROWS_MAX: Final = 1000  # of one answer
@@ -106,7 +109,7 @@ def list_(
 
 @operation("GET", "/sources/tags.csv", OPERATOR)
 def export(gateway: Gateway, name: str, search: str = "") -> Download:
-    """Download a machine's tags as CSV in UTF-8, to edit them in a spreadsheet."""
+    """Download a machine's tags as CSV in UTF-8. For a spreadsheet, take `/sources/tags.xlsx`."""
     [table] = _tables(gateway, [name])
     rows = list(_lines_of(table, positions_found(table, search)))
     columns = _used_columns(table, rows)
@@ -119,6 +122,25 @@ def export(gateway: Gateway, name: str, search: str = "") -> Download:
         writer.writerow(guarded(column, cells[column]) for column in columns)
     data = text.getvalue().encode("utf-8-sig")  # Excel needs the mark
     return Download(f"{name_for(table.name, ())}-tags.csv", iter([data]), len(data))
+
+
+@operation("GET", "/sources/tags.xlsx", OPERATOR)
+def export_workbook(gateway: Gateway, name: str, search: str = "") -> Download:
+    """Download a machine's tags as a workbook of text cells, to edit them in a spreadsheet."""
+    [table] = _tables(gateway, [name])
+    rows = list(_lines_of(table, positions_found(table, search)))
+    columns = _used_columns(table, rows)
+    lines = [[_in_workbook(cells[column]) for column in columns] for cells in rows]
+    try:
+        data = workbook.of_text_cells([columns, *lines])
+    except TagError as error:
+        raise RefusedError(f"the workbook cannot be written: {error}") from None
+    return Download(f"{name_for(table.name, ())}-tags.xlsx", iter([data]), len(data))
+
+
+def _in_workbook(cell: str) -> str:
+    """A text cell needs no guard against formulas, but its own apostrophe must not pass for such a guard."""
+    return without_formula(cell) if cell.startswith("'") else cell
 
 
 @operation("POST", "/sources/tags", ADMIN, upload_bytes_max=BYTES_MAX, edits=True)

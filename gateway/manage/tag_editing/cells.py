@@ -11,6 +11,7 @@ from gateway.common.settings.plc.scaling import number_of
 from gateway.common.settings.plc.tag_table import (
     TAGS_MAX,
     ColumnOf,
+    Lines,
     TagError,
     cells_of_lines,
     columns_of,
@@ -23,16 +24,17 @@ from gateway.manage.tag_editing.table import Cells
 from gateway.manage.tag_import import workbook
 from gateway.manage.tag_import.account import ROWS_MAX
 from gateway.manage.tag_import.columns import ALL_HEADINGS, GERMAN_HEADINGS
-from gateway.manage.tag_import.grid import COLUMNS_MAX, locate_header, require_small
+from gateway.manage.tag_import.damaged_cells import require_split
+from gateway.manage.tag_import.grid import (
+    COLUMNS_MAX,
+    is_total,
+    locate_header,
+    require_small,
+    unguarded,
+    without_formula,
+)
 from gateway.manage.tag_import.large_file import BYTES_MAX
 from gateway.manage.tag_import.remark_columns import is_download, own_headings
-from gateway.manage.tag_import.saved_cells import (
-    is_saved_form,
-    unguarded,
-    unwrapped,
-    without_formula,
-    without_thousands,
-)
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, doubtful_numbers, number_text
 
 
@@ -62,17 +64,12 @@ def composed(text: str) -> str:
 
 
 def guarded(column: str, cell: str) -> str:
-    """Return a cell as a download has it: no text can pass for a formula, and a number stays the same number."""
+    """Return a cell as a CSV download has it: no text can pass for a formula, and a number stays the same number."""
     is_number = column in (*NUMBER_COLUMNS, "no_value") and re.fullmatch(r"[+-]?[0-9.,]+([eE][+-]?[0-9]+)?", cell)
-    return without_thousands(cell) if is_number else without_formula(cell)
-
-
-def with_stored_numbers(cells: Cells, before: Cells) -> Cells:
-    """Take back what a spreadsheet has done to the cells of a file, such as saving the name 007 as 7."""
-    return {
-        column: before[column] if is_saved_form(cell, before.get(column, "")) else cell
-        for column, cell in cells.items()
-    }
+    if not is_number:
+        return without_formula(cell)
+    may_be_thousands = re.fullmatch(r"[+-]?[0-9]+[.,][0-9]{3}", cell)
+    return cell + "0" if may_be_thousands else cell
 
 
 def texts_of(file: bytes | str) -> list[str]:
@@ -85,7 +82,8 @@ def texts_of(file: bytes | str) -> list[str]:
         texts = list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file)]
     for text in texts:
         require_small(text)
-    return [unwrapped(text, is_download) for text in texts]
+        require_split(text, is_download)
+    return texts
 
 
 def headings_for(columns: Container[str]) -> dict[str, str]:
@@ -135,13 +133,21 @@ def read_cells(text: str, column_of: ColumnOf) -> list[Cells]:
     columns = columns_of(header, column_of, "correct its heading, or call it comment")
     identity = "address" if "address" in columns else "name"
     rows: list[Cells] = []
-    for cells in cells_of_lines(lines, header, columns, required=[identity]):
+    for cells in cells_of_lines(_without_sums(lines, columns), header, columns, required=[identity]):
         if len(rows) == TAGS_MAX:
             raise TagError(f"a machine can have {TAGS_MAX} tags")
         rows.append({column: unguarded(cell) for column, cell in cells.items()})
     if not rows:
         raise TagError("it has no tags")
     return rows
+
+
+def _without_sums(lines: Lines, columns: list[str | None]) -> Lines:
+    """Leave out a row such as Total that lacks the address which the table's other rows have."""
+    for number, cells in lines:
+        given = dict(zip(columns, cells, strict=False))
+        if "address" not in columns or given.get("address") or not is_total(given.get("name", ""), ""):
+            yield number, cells
 
 
 def _is_header(cells: list[str], column_of: ColumnOf) -> bool:

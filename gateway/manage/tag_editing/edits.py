@@ -5,14 +5,14 @@ from typing import Any, Final, NamedTuple, TypedDict, final
 
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError
-from gateway.manage.tag_editing.cells import composed, doubtful_among, plain_cell, with_stored_numbers
+from gateway.manage.tag_editing.cells import composed, doubtful_among, plain_cell
 from gateway.manage.tag_editing.device_table import DeviceTable
 from gateway.manage.tag_editing.table import Cells, EditedRow, MachineTable, cells_of, positions_found
-from gateway.manage.tag_import.saved_cells import StoredTexts, is_misread, misread_note
+from gateway.manage.tag_import.damaged_cells import StoredColumn, require_sound
+from gateway.manage.tag_import.grid import is_total
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, number_text, thousands_question
 
 FAULTS_MAX: Final = 200  # of one machine
-_MISREAD_MAX: Final = 10  # notes of one file
 
 
 class TagEdit(NamedTuple):
@@ -88,7 +88,8 @@ class EditedTable:
     def load(self, file: bytes | str, replaces: bool) -> None:
         """Merge a file: add its new tags, and change only the columns that it has. Or else replace all tags."""
         try:
-            loaded = self._as_stored(self.table.read_file(file))
+            loaded = [cells for cells in self.table.read_file(file) if not self._is_sum(cells)]
+            self._require_sound(loaded)
         except TagError as error:
             self._refuse(None, None, "", f"the file cannot be used: {error}")
             return
@@ -116,34 +117,32 @@ class EditedTable:
         if replaces:
             self._removed |= self._by_key.keys() - seen
 
-    def _as_stored(self, loaded: list[Cells]) -> list[Cells]:
-        """Take back what a spreadsheet has turned into numbers. Raises TagError."""
-        texts: dict[str, StoredTexts] = {
-            column: StoredTexts(row.before[column] for row in self._listed)
+    def _is_sum(self, cells: Cells) -> bool:
+        """A row such as Total is no tag, unless the machine has such a tag."""
+        name, address = cells.get("name", ""), cells.get("address", "")
+        may_be_sum = is_total(name, address) and not cells.get("unit")
+        is_sum = may_be_sum and not any((name or address) in row.before.values() for row in self._listed)
+        if is_sum:
+            self.table.notes.append(f"the row {name or address!r} is left out, as a sum")
+        return is_sum
+
+    def _require_sound(self, loaded: list[Cells]) -> None:
+        """Refuse what a spreadsheet has turned into numbers or dates. Raises TagError."""
+        stored: dict[str, StoredColumn] = {
+            column: StoredColumn(column, (row.before[column] for row in self._listed))
             for column in ("name", "address", "topic")
             if column in self.table.columns
         }
-        restored = []
-        misread: list[str] = []
         for cells in loaded:
-            is_by_name = self.table.is_plc or "address" not in cells
-            identity = [column for column in (["name"] if is_by_name else ["address", "topic"]) if column in cells]
-            cells = cells | {column: texts[column].original_of(cells[column]) for column in identity}
-            row = self._only_named(cells["name"]) if is_by_name else self._by_key.get(self.table.key_of(cells))
-            is_restored = self.table.is_plc and "address" in cells  # by the import
-            if row is not None and not is_restored:
-                misread += [
-                    f"{row.key}: {misread_note(column, cell, row.before[column])}"
-                    for column, cell in cells.items()
-                    if is_misread(cell, row.before.get(column, ""))
-                ]
-                cells = with_stored_numbers(cells, row.before)
-            restored.append(cells)
-        if len(misread) > _MISREAD_MAX:
-            misread[_MISREAD_MAX:] = [f"{len(misread) - _MISREAD_MAX} more cells stay as they are, for the same reason"]
-        self.table.notes += misread
-        self.table.warnings += misread
-        return restored
+            if self.table.is_plc and "address" in cells:  # the import has checked it
+                continue
+            for column in cells.keys() & ({"address", "topic"} if "address" in cells else {"name"}):
+                stored[column].require_sound(cells[column])
+            row = self._by_key.get(self.table.key_of(cells)) if "address" in cells else self._only_named(cells["name"])
+            try:
+                require_sound(cells, {} if row is None else row.before)
+            except TagError as error:
+                raise TagError(f"tag {(cells.get('address') or cells['name'])[:60]!r}: {error}") from None
 
     def _only_named(self, name: str) -> EditedRow | None:
         rows = self._by_name.get(composed(name), [])

@@ -5,13 +5,14 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final, NamedTuple
 
-from gateway.common.settings.plc.tag_table import SEPARATORS, TagError, rows_of
+from gateway.common.settings.plc.tag_table import SEPARATORS, TagError, plain, rows_of
+from gateway.common.util.safe_csv import may_be_formula
 from gateway.manage.tag_import.account import NOTE, ROWS_MAX, UNREADABLE, Account, LimitError
-from gateway.manage.tag_import.saved_cells import unguarded
 
 LINES_MAX: Final = 200_000  # with the empty ones, and the start values of a source
 COLUMNS_MAX: Final = 256
 CELLS_MAX: Final = 1_500_000
+_TOTALS: Final = ("total", "totals", "grandtotal", "sum", "summe", "gesamt", "gesamtergebnis", "ergebnis")
 _TITLE_ROWS_MAX: Final = 60
 _HEADING_CHARS_MAX: Final = 600
 
@@ -41,6 +42,21 @@ class Grid(NamedTuple):
 class HeaderPlace(NamedTuple):
     separator: str
     line: int  # 0 if the file has no header
+
+
+def without_formula(cell: str) -> str:
+    """Keep a spreadsheet from running a text that a device has chosen. ``unguarded`` takes this back."""
+    return f"'{cell}" if may_be_formula(cell.lstrip("'")) else cell
+
+
+def unguarded(cell: str) -> str:
+    is_guarded = cell.startswith("'") and without_formula(cell[1:]) == cell
+    return cell[1:] if is_guarded else cell
+
+
+def is_total(name: str, address: str) -> bool:
+    """Tell whether a line is the sum below a table. A tag that is named Total has an address too."""
+    return not (name and address) and plain(name or address).rstrip(":") in _TOTALS
 
 
 def require_small(text: str) -> None:

@@ -10,13 +10,13 @@ from gateway.common.settings.plc.tag_table import Tag, TagError, cells_by_field,
 from gateway.manage.tag_import.account import NOTE, QUESTION, UNREADABLE, Account
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.columns import IGNORED, Header, question_comments
-from gateway.manage.tag_import.grid import Grid
+from gateway.manage.tag_import.damaged_cells import StoredColumn, require_sound
+from gateway.manage.tag_import.grid import Grid, is_total
 from gateway.manage.tag_import.register_addresses import completed, has_manual_notation, table_in
 from gateway.manage.tag_import.register_map import is_hexadecimal, question_sint, question_texts
 from gateway.manage.tag_import.remark_columns import is_download, own_headings
 from gateway.manage.tag_import.rows import Row
 from gateway.manage.tag_import.s7_layout import block_number
-from gateway.manage.tag_import.saved_cells import StoredTexts, is_misread, is_saved_form, misread_note
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, number_text, question_scales
 
 _DOCUMENTED_HEADINGS: Final = {*map(plain, Tag._fields), "comment", "access", ""}
@@ -60,10 +60,15 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
             account.remark(NOTE, f"column {heading!r}", "not used")
     stored = _StoredTags(answers.stored(), account)
     for line in grid.lines:
-        with account.reading(line.number, line.cell(fields.index("name"))):
+        name = line.cell(fields.index("name"))
+        if is_total(name, line.cell(fields.index("address"))):
+            account.remark_on_line(NOTE, line.number, "", "left out, as a sum")
+            continue
+        with account.reading(line.number, name):
             cells = cells_by_field(fields, line.cells)
             cells |= {column: number_text(cells[column]) for column in NUMBER_COLUMNS if column in cells}
-            tag = stored.restored(line.number, Tag(**cells))
+            tag = Tag(**cells)
+            stored.check(line.number, tag)
             account.add(line.number, tag if answers.scheme == ENIP else completed(tag, answers.table))
     _question_as_manual(grid, answers, account)
     question_comments(grid, _header(grid).roles, account)
@@ -74,43 +79,28 @@ class _StoredTags:
 
     def __init__(self, tags: list[Tag], account: Account) -> None:
         self._by_name = {tag.name: tag for tag in tags}
-        self._names = StoredTexts(self._by_name)
-        self._addresses = StoredTexts(tag.address for tag in tags)
+        self._names = StoredColumn("name", self._by_name)
+        self._addresses = StoredColumn("address", (tag.address for tag in tags))
         self._account = account
 
-    def restored(self, line: int, tag: Tag) -> Tag:
+    def check(self, line: int, tag: Tag) -> None:
         """Raises TagError."""
-        before = self._by_name.get(self._names.original_of(tag.name))
+        self._names.require_sound(tag.name)
+        before = self._by_name.get(tag.name)
+        cells = tag._asdict()
+        if _is_whole_register(tag) and (before is None or "." in before.address):
+            del cells["address"]  # with such a type, it is no bit that has lost its .0
+        elif before is None and tag.address.isdigit():  # it may be a renamed tag
+            self._addresses.require_sound(tag.address)
+        elif before is None:
+            self._addresses.require_no_saved_form(tag.address)
+        require_sound(cells, {} if before is None else before._asdict())
         if before is None:
-            self._require_own_address(tag)
-            return tag
-        restored = Tag(*(old if is_saved_form(cell, old) else cell for cell, old in zip(tag, before, strict=True)))
-        if _is_whole_register(tag) and tag.type.lower() != before.type.lower() and "." in before.address:
-            restored = restored._replace(address=tag.address)  # with the new type, it means the whole register
-        if restored.address != tag.address:
-            cause = "it keeps its address, which a spreadsheet has saved as a number"
-            advice = "; for bit 1, write .01" if "." in before.address else ""
-            self._account.remark_on_line(NOTE, line, before.name, cause + advice)
-        for column, cell, old in zip(Tag._fields, tag, before, strict=True):
-            if is_misread(cell, old):
-                self._account.remark_on_line(NOTE, line, before.name, misread_note(column, cell, old))
-        if restored.address == before.address:
-            self._account.known_addresses.add(before.name)
-        elif question := _question_on_move(restored, before):
-            self._account.remark_on_line(
-                QUESTION, line, before.name, f"{question}, in a column that is formatted as text"
-            )
-        return restored
-
-    def _require_own_address(self, tag: Tag) -> None:
-        """A tag with a new name may be a renamed one."""
-        originals = self._addresses.saved_as(tag.address)
-        is_stored_register = tag.address.isdigit() and tag.address in self._addresses
-        if originals and not _is_whole_register(tag) and not is_stored_register:
-            raise TagError(
-                f"a spreadsheet may have saved the address {originals[0]} as {tag.address}: format the column as text, "
-                "and write the address in full, with .01 for bit 1"
-            )
+            return
+        if tag.address == before.address:
+            self._account.known_addresses.add(tag.name)
+        elif question := _question_on_move(tag, before):
+            self._account.remark_on_line(QUESTION, line, tag.name, f"{question}, in a column that is formatted as text")
 
 
 def _is_whole_register(tag: Tag) -> bool:

@@ -8,7 +8,8 @@ from gateway.common.settings.plc import s7_tags
 from gateway.common.settings.plc.tag_table import Tag, TagError, plain
 from gateway.manage.tag_import.account import NOTE, UNREADABLE, Account
 from gateway.manage.tag_import.columns import BLANKS, IGNORED, Header, is_header, is_positional
-from gateway.manage.tag_import.grid import Grid, Line
+from gateway.manage.tag_import.damaged_cells import require_sound
+from gateway.manage.tag_import.grid import Grid, Line, is_total
 from gateway.manage.tag_import.register_addresses import table_in
 
 _CELL_CHARS_MAX: Final = 2048
@@ -53,11 +54,14 @@ def read_rows(grid: Grid, header: Header, account: Account) -> list[Row]:
                 row = Row(line.number, _cells(line, header, width), section_table)
                 if row["name"].lower() in ("reserved", "reserve") or plain(row["type"]) in ("pad", "reserved"):
                     account.remark_on_line(NOTE, line.number, "", "left out, as reserved")
+                elif is_total(row["name"], row["address"]):
+                    account.remark_on_line(NOTE, line.number, "", "left out, as a sum")
                 elif row["name"].startswith("#") and not s7_tags.is_address(row["address"]):
                     raise TagError("it looks like a comment")
                 elif not row["name"] or not row["address"]:
                     raise TagError(f"the {'address' if row['name'] else 'name'} is missing")
                 else:
+                    require_sound(row.tag()._asdict(), {})
                     rows.append(row)
     return rows
 

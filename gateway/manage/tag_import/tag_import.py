@@ -33,6 +33,7 @@ from gateway.manage.tag_import import (
 )
 from gateway.manage.tag_import.account import NOTE, QUESTION, UNREADABLE, Account, Imported
 from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.damaged_cells import require_split
 from gateway.manage.tag_import.grid import (
     HeaderPlace,
     locate_header,
@@ -43,7 +44,6 @@ from gateway.manage.tag_import.grid import (
 from gateway.manage.tag_import.large_file import BYTES_MAX, TagFile
 from gateway.manage.tag_import.remark_columns import is_download
 from gateway.manage.tag_import.rows import read_rows
-from gateway.manage.tag_import.saved_cells import unwrapped
 from gateway.manage.tag_import.scales import note_scales_in_text, with_scale
 
 
@@ -136,9 +136,7 @@ def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) ->
     else:
         named = columns.parse_columns(answers.columns)
         chosen = [
-            name
-            for name in names
-            if _header_place(unwrapped(sheets[name], is_download), named) or studio5000.csv_header(sheets[name])
+            name for name in names if _header_place(sheets[name], named) or studio5000.csv_header(sheets[name])
         ] or names
     if not names:
         return ""
@@ -174,7 +172,7 @@ def _require_enip(answers: Answers) -> None:
 
 def _read_table(text: str, answers: Answers, account: Account) -> None:
     named = columns.parse_columns(answers.columns)
-    text = unwrapped(text, is_download)
+    require_split(text, is_download)
     place = _header_place(text, named)
     if place is None:
         place, named = _implied_header(text)

@@ -16,8 +16,11 @@ from typing import Any, Final, final
 import openpyxl
 from openpyxl.utils import range_boundaries
 
+from gateway.common.settings.plc.tag_table import plain
 from gateway.common.system import out_of_memory
 from gateway.manage.tag_import.account import LimitError
+from gateway.manage.tag_import.columns import ALL_HEADINGS
+from gateway.manage.tag_import.damaged_cells import SAVED_AS_NUMBER
 from gateway.manage.tag_import.grid import CELLS_MAX, COLUMNS_MAX, LINES_MAX
 
 _MEMORY_BYTES_MAX: Final = 128 << 20
@@ -33,6 +36,7 @@ _SHARED_STRINGS_MAX: Final = 200_000
 _SHEETS_MAX: Final = 200
 _UNCALCULATED: Final = "#UNCALCULATED"  # a formula without a stored result must not pass for an empty cell
 _MERGED: Final = re.compile(rb"""mergeCell\s+ref=["']([A-Z]+[0-9]+:[A-Z]+[0-9]+)""")
+_BIT_1_OR_10: Final = re.compile(r"[0-9]{5,6}\.1")  # a Modbus address
 _FORMULA: Final = re.compile(rb"[<:]f[ >/]")
 
 Rows = list[list[str]]
@@ -45,6 +49,7 @@ class _Reader:
         self._data = data
         self._values = self._open(data_only=True)
         self._formulas: Any = None
+        self._spaced: set[str] = set()  # texts that end with a space on purpose, as a node id may
         self._visited = 0
         self._cells = 0
         self._chars = 0
@@ -64,6 +69,8 @@ class _Reader:
         del xml
         sheet.reset_dimensions()  # the declared ones may be wrong, or huge
         rows: Rows = []
+        address_columns: set[int] = set()
+        self._spaced.clear()
         for number, cells in enumerate(sheet.iter_rows(), 1):
             self._visited += len(cells) + _CELLS_PER_ROW
             if self._visited > _VISITED_MAX:
@@ -74,6 +81,14 @@ class _Reader:
             if number > LINES_MAX:
                 raise LimitError(f"it has more than {LINES_MAX} rows")
             row = [_cell_text(cell) for cell in cells[: filled[-1] + 1]]
+            for at in filled:
+                if cells[at].data_type != "n":
+                    if ALL_HEADINGS.get(plain(row[at])) == "address":
+                        address_columns.add(at)
+                    if cells[at].number_format == "@" and row[at].endswith(" "):
+                        self._spaced.add(row[at])
+                elif at in address_columns and _BIT_1_OR_10.fullmatch(row[at]):
+                    row[at] += SAVED_AS_NUMBER
             self._count(len(row), sum(map(len, row)))
             rows.extend([] for _ in range(len(rows) + 1, number))
             rows.append(row)
@@ -83,10 +98,12 @@ class _Reader:
             self._fill_down(rows, reference.decode())
         width = min(max(map(len, rows), default=0), COLUMNS_MAX)
         text = io.StringIO()
-        writer = csv.writer(text, delimiter="\t", lineterminator="\n")
+        usual = csv.writer(text, delimiter="\t", lineterminator="\n")
+        quoting = csv.writer(text, delimiter="\t", lineterminator="\n", quoting=csv.QUOTE_ALL)
         for row in rows:
             padding = [""] * (width - len(row)) if any(row) else []
             self._count(len(padding), 0)
+            writer = usual if self._spaced.isdisjoint(row) else quoting
             writer.writerow(row + padding if any(row) else ())
         return text.getvalue().rstrip("\n")
 

@@ -162,7 +162,7 @@ def test_no_output_contains_a_secret(planted: Planted, tmp_path: Path) -> None:
         clean(planted, " ".join(words), forebay(*words))
     for path in addresses():
         answer = page.get(path)
-        refusals = {"/session/queue.csv": (403,), "/sources/tags": (422,), "/sources/tags.csv": (422,)}
+        refusals = {"/session/queue.csv": (403,), "/sources/tags": (422,), "/sources/tags.xlsx": (422,)}
         assert answer.status in refusals.get(path, (200, 303, 404, 405, 409)), path
         clean(planted, path, answer.text + str(answer.headers.items()) or path)
     assert "127.0.0.1" in page.get("/settings").text, "it is the page, not the login"

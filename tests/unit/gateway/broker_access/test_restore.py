@@ -343,3 +343,11 @@ def test_history_of_a_backup_replaces_the_one_beside_the_database(data, tmp_path
     ]
     reading = Reading(new, Selection())
     assert ([stored.message.topic for stored in reading], not reading.missing()) == ([b"saved"], has_manifest)
+
+
+def test_settings_that_only_0_9_0_could_read_are_restored_as_valid_toml(data: Path, tmp_path: Path) -> None:
+    settings = data / "forebay.toml"
+    settings.write_bytes("# Süd\r\nname = \u201cline-4\u201d\r\n".encode("cp1252"))
+    take(data, {settings: settings}, tmp_path / "backup", "", "", quiet)
+    restore(tmp_path / "backup", data, "old", True)
+    assert settings.read_text() == '# Süd\nname = "line-4"\n'

@@ -19,7 +19,7 @@ def test_the_saved_unit_id_and_word_order_replace_those_of_a_template(forebay, t
     assert "247" in settings.read_text()
 
 
-def test_the_saved_addresses_repair_those_that_a_spreadsheet_has_turned_into_numbers(forebay, tmp_path):
+def test_addresses_that_a_spreadsheet_has_turned_into_numbers_are_refused(forebay, tmp_path):
     settings, file = tmp_path / "forebay.toml", tmp_path / "tags.csv"
     settings.write_text('data_dir = "data"\n')
     file.write_text("name,address\nDoor,40001.10\nHeating,00004\n")
@@ -28,7 +28,7 @@ def test_the_saved_addresses_repair_those_that_a_spreadsheet_has_turned_into_num
     before = settings.read_text()
     file.write_text("name,address\nDoor,40001.1\nHeating,4\n")
     changed = forebay("input", "set", "oven", *common)
-    assert changed.code == 0 and "spreadsheet" in changed.err and settings.read_text() == before
+    assert changed.code == 2 and "spreadsheet" in changed.err and settings.read_text() == before
 
 
 def test_browsing_a_file_takes_the_options_that_its_refusal_names(forebay, tmp_path):

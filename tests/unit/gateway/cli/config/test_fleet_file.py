@@ -81,7 +81,6 @@ def test_value_in_a_tag_table_stays_one_cell() -> None:
     [
         "Gateway;PLC Address\r\n;\r\nLine-1 ; Küche\r\n".encode(),
         "Our lines\n\nplc_address\tgateway\t\nKüche\tline-1\t\n".encode("utf-16"),
-        '\ufeff"gateway,plc-address"\n"line-1,Küche"\n'.encode(),
         "| gateway | plc address |\n|---|---|\n| line-1 | Küche |\n".encode(),
     ],
 )
@@ -97,6 +96,7 @@ def test_table_loads_as_people_save_it(table: bytes) -> None:
         ('"${x:-none}"', "gateway,x\nline-1,hush", "is unknown"),
         ('"hush${x"', "gateway,x\nline-1,hush", "expected a variable such as"),
         ('"${x}"', "gateway,x\nline-2,hush", "no row has line-1"),
+        ('"${x}"', '"gateway,x"\n"line-1,hush"', "each line into one cell"),
         ('"${x}"', "gateway,x\nline-1,", "line 2: line-1 has no value for x"),
         ('"${x}"', "gateway,x\nline-1,hush\nline-1,hush", "lines 2 and 3"),
         ('"${x}"', "gateway,x\nline-1,a,hush", "line 2: a cell is in no column"),

@@ -40,6 +40,8 @@ def test_saved_file_is_merged_again(forebay, tmp_path):
     file.write_text(file.read_text().replace("40002", "40003"))
     assert "address of Fan from 40002 to 40003" in forebay(*command, "--file", str(file)).out
     assert "Temp" in forebay(*command).out
+    assert forebay(*command, "--xlsx", str(tmp_path / "tags.xlsx")).code == 0
+    assert "nothing was changed" in forebay(*command, "--file", str(tmp_path / "tags.xlsx"), "--replace").out
 
 
 def test_input_set_shows_the_tag_that_it_has_changed():

@@ -1,7 +1,8 @@
-"""A downloaded tag table loads as no change, whatever a spreadsheet has done to it."""
+"""A tag table that a spreadsheet has saved loads as it was meant, or is refused with the cause."""
 
 import base64
 import csv
+import datetime
 import io
 import json
 import re
@@ -40,41 +41,25 @@ def stored(gateway):
     return [",".join(filter(None, tag)) for tag in gateway.settings.input[0].tags]
 
 
-def as_number(cell, point):
-    if not re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", cell):
-        return {"true": "TRUE" if point == "." else "WAHR"}.get(cell, cell)
-    number = float(cell)
-    return (f"{number:.5E}" if 0 < number < 1e-4 else f"{number:.10g}").replace(".", point)
-
-
-def as_csv(rows, separator, point):
+def as_csv(rows, separator, encoding="utf-8-sig"):
     text = io.StringIO()
-    csv.writer(text, delimiter=separator).writerows([as_number(cell, point) for cell in row] for row in rows)
-    return text.getvalue().encode("utf-8-sig")
+    csv.writer(text, delimiter=separator).writerows(rows)
+    return text.getvalue().encode(encoding)
 
 
 def as_workbook(rows):
     book, file = openpyxl.Workbook(), io.BytesIO()
     for row in rows:
-        book.active.append([float(cell) if re.fullmatch(r"-?[0-9.]+", cell) else cell for cell in row])
+        book.active.append(row)
     book.save(file)
     return file.getvalue()
 
 
-def in_one_column(rows):
-    """A German Excel does not split a line at its commas."""
-    lines = []
-    for *cells, remark in rows:
-        csv.writer(text := io.StringIO()).writerow(cells)
-        lines.append([text.getvalue().strip(), remark])
-    return as_csv(lines, ";", ",")
-
-
 SAVERS = {
-    "English": lambda rows: as_csv(rows, ",", "."),
-    "German": lambda rows: as_csv(rows, ";", ","),
+    "English": lambda rows: as_csv(rows, ","),
+    "German": lambda rows: as_csv(rows, ";"),
+    "Unicode text": lambda rows: as_csv(rows, "\t", "utf-16"),
     "workbook": as_workbook,
-    "one column": in_one_column,
 }
 
 
@@ -101,7 +86,71 @@ def test_no_cell_of_a_download_is_a_formula(machine):
     assert "'=1+4" in cells and {cell for cell in cells if cell.startswith(tuple("=+-@"))} <= {"-40"}
 
 
-@pytest.mark.parametrize("heading", ["Remarks", "Bemerkung", "Checked by"])
+def test_the_workbook_has_only_text_cells_and_loads_with_its_edit(machine):
+    book = openpyxl.load_workbook(io.BytesIO(b"".join(tags.export_workbook.function(*machine).chunks)))
+    cells = [cell for row in book.active.iter_rows() for cell in row if cell.value]
+    assert {(cell.data_type, cell.number_format) for cell in cells} == {("s", "@")}
+    assert book.active.column_dimensions["B"].number_format == "@"
+    book.save(file := io.BytesIO())
+    assert not load(*machine, file.getvalue())["is_changed"]
+    next(cell for cell in cells if cell.value == "=1+4").value = "µm"
+    book.save(file := io.BytesIO())
+    before = downloaded(*machine)
+    assert load(*machine, file.getvalue())["is_changed"]
+    assert downloaded(*machine) == [["µm" if cell == "'=1+4" else cell for cell in row] for row in before]
+
+
+@pytest.mark.parametrize("saver", SAVERS)
+@pytest.mark.parametrize("total", [["Total"], ["", "Summe:"]])
+def test_a_title_capitals_decimal_commas_empty_rows_and_a_total_change_nothing(machine, saver, total):
+    header, *rows = downloaded(*machine)
+    for row in rows:
+        row[header.index("scale")] = row[header.index("scale")].replace(".", ",")
+    file = SAVERS[saver]([["Tags of line 4"], [], [heading.upper() for heading in header], [], *rows, [], total])
+    assert not load(*machine, file)["is_changed"]
+
+
+@pytest.mark.parametrize("separator", ",;")
+@pytest.mark.parametrize("code_page", ["cp1252", "cp850", "mac_roman"], ids=["CSV", "MS-DOS", "Macintosh"])
+def test_a_legacy_csv_is_refused_with_how_to_save_it(machine, separator, code_page):
+    header, *rows = downloaded(*machine)
+    rows[0][header.index("unit")] = "°C"
+    with pytest.raises(UsageError, match=r"line 2 is not UTF-8.*CSV UTF-8"):
+        load(*machine, as_csv([header, *rows], separator, code_page))
+
+
+@pytest.mark.parametrize("point", ".,")
+def test_cells_that_were_saved_as_numbers_are_refused(machine, point):
+    def as_number(cell):
+        return f"{float(cell):.10g}".replace(".", point) if re.fullmatch(r"[0-9]+(\.[0-9]+)?", cell) else cell
+
+    with pytest.raises(UsageError, match="a spreadsheet may have saved the"):
+        load(*machine, SAVERS["German"]([map(as_number, row) for row in downloaded(*machine)]))
+
+
+@pytest.mark.parametrize("heading", ["address", "Modbus address"])
+@pytest.mark.parametrize(
+    ("address", "cause"), [(40008.10, "saved as a number"), (datetime.date(2027, 3, 4), "address into the date")]
+)
+def test_a_new_address_that_is_a_number_or_a_date_is_refused(tmp_path, heading, address, cause):
+    with pytest.raises(UsageError, match=cause):
+        load(oven(tmp_path), "oven", as_workbook([["name", heading], ["New", address]]))
+
+
+def test_lines_that_were_kept_in_one_cell_are_refused(machine):
+    file = as_csv([[",".join(row), "remark"] for row in downloaded(*machine)], ";")
+    with pytest.raises(UsageError, match="each line into one cell"):
+        load(*machine, file)
+
+
+def test_a_tag_can_be_named_total(tmp_path):
+    gateway = oven(tmp_path)
+    save(gateway, "oven", text="name,address\nTotal,40030")
+    save(gateway, "oven", text="name,unit\nTotal,kWh")
+    assert "Total,40030,kWh" in stored(gateway)
+
+
+@pytest.mark.parametrize("heading", ["Bemerkung", "Checked by"])
 @pytest.mark.parametrize("saver", SAVERS)
 def test_a_saved_download_with_remarks_changes_nothing(machine, saver, heading):
     header, *rows = downloaded(*machine)
@@ -147,22 +196,22 @@ def with_cell(machine, column, cell):
     ("column", "cell", "saved"),
     [("scale", "0.001", "1"), ("scale", "1.125", "11250"), ("offset", "-0.125", "-125"), ("deadband", "0.125", "125")],
 )
-def test_a_point_that_was_taken_for_thousands_changes_nothing_and_says_so(machine, column, cell, saved):
+def test_a_point_that_was_taken_for_thousands_is_refused(machine, column, cell, saved):
     if column == "deadband" and machine[1] == "meter":
         column = "scale"  # a device's table has no deadband
     load_as = with_cell(machine, column, cell)
     assert any(cell + "0" in row for row in downloaded(*machine))
     assert not load_as(cell + "0")["is_changed"]
-    result = load_as(saved)
-    assert not result["is_changed"]
-    assert any(f"the {column} stays {cell}" in note and "--set" in note for note in result["warnings"])
+    with pytest.raises(UsageError, match=f"may have saved the {column} {cell} as {saved}"):
+        load_as(saved)
     assert load_as("7")["is_changed"]
 
 
-def test_a_table_of_names_keeps_a_misread_scale_but_an_edit_changes_it(tmp_path):
+def test_a_table_of_names_refuses_a_misread_scale_but_an_edit_changes_it(tmp_path):
     gateway = oven(tmp_path)
     save(gateway, "oven", {"tag": "Fine", "cells": {"scale": "0.001"}})
-    assert not save(gateway, "oven", text="name,scale\nFine,1")["is_changed"]
+    with pytest.raises(UsageError, match="spreadsheet"):
+        save(gateway, "oven", text="name,scale\nFine,1")
     assert save(gateway, "oven", {"tag": "Fine", "cells": {"scale": "1"}})["is_changed"]
 
 
@@ -177,8 +226,9 @@ def test_a_table_of_names_keeps_a_misread_scale_but_an_edit_changes_it(tmp_path)
         ("name", "MAR1", "1-Mar"),
     ],
 )
-def test_a_garbled_text_or_a_date_changes_nothing(machine, column, cell, saved):
-    assert not with_cell(machine, column, cell)(saved)["is_changed"]
+def test_a_garbled_text_or_a_date_is_refused(machine, column, cell, saved):
+    with pytest.raises(UsageError, match=f"a spreadsheet .* the {column}"):
+        with_cell(machine, column, cell)(saved)
 
 
 @pytest.mark.parametrize(("line", "advice"), [("Door,40008.1", "40008.10"), ("Lid,40008", "40008.0")])
@@ -199,7 +249,6 @@ def test_two_stored_tags_in_one_byte_load_again(tmp_path):
         ("Door,40001.01,", "Door,40001.01"),
         ("Fan,40001.10,", "Fan,40001.10"),
         ("Lid,40001,uint16", "Lid,40001,uint16"),
-        ("Lid,40001,bool", "Lid,40001.0,bool"),
         ("Heating,00005,", "Heating,00005"),
         ("Heating,00005,\n```", "Heating,00005"),
     ],

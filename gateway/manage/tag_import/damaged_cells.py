@@ -1,0 +1,116 @@
+"""Refuse the cells of a tag table that a spreadsheet has turned into numbers or dates."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from decimal import Decimal
+from typing import Final
+
+from gateway.common.settings.plc.tag_table import TagError
+
+# The reader of a workbook appends this to an address that is a number, and so may have lost a zero at its end.
+SAVED_AS_NUMBER: Final = " (saved as a number: format the column as text)"
+_REMEDY: Final = "download the tags as a workbook, whose cells are text. If you mean this change, make it in the editor"
+_NUMBER_COLUMNS: Final = ("scale", "offset", "deadband", "no_value")
+_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,40}([.,][0-9]{1,40})?([eE][+-]?[0-9]{1,2})?")
+_GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}([.,' \xa0\u202f][0-9]{3})+")
+_MAY_LOSE_POINT: Final = re.compile(r"[+-]?[0-9]{1,40}[.,][0-9]{3,40}")
+_SHORTENED: Final = re.compile(r"[0-9]([.,][0-9]+)?E\+[0-9]{2}")  # as 4012345678901 is shown
+_ROUNDED_DIGITS_MIN: Final = 5  # a spreadsheet shows at least so many digits of a number
+_MONTH: Final = "(jan|feb|m[aä]r|mrz|apr|ma[yi]|jun|jul|aug|sep|o[ck]t|nov|de[cz])"
+_DATE: Final = re.compile(
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}( [0-9:]{8})?|[0-9]{1,2}/[0-9]{1,2}/([0-9]{2}){1,2}|[0-9]{2}\.[0-9]{2}\.([0-9]{2}){1,2}"
+    rf"|[0-9]{{1,2}}(-|\. ){_MONTH}|{_MONTH}[- ][0-9]{{2}}",
+    re.IGNORECASE,
+)
+_TRUTHS: Final = {"true": ("TRUE", "WAHR"), "false": ("FALSE", "FALSCH")}
+
+
+class StoredColumn:
+    """The names, the addresses or the topics that a machine has so far."""
+
+    def __init__(self, column: str, cells: Iterable[str]) -> None:
+        self._column = column
+        self._cells = set(cells)
+        self._by_saved_form = {form: cell for cell in sorted(self._cells, key=len) for form in _saved_forms(cell)}
+
+    def require_sound(self, cell: str) -> None:
+        """Refuse a new cell that may be the damaged form of a stored cell. Raises TagError."""
+        if cell not in self._cells:
+            self.require_no_saved_form(cell)
+
+    def require_no_saved_form(self, cell: str) -> None:
+        """Refuse a cell that may be the damaged form of a longer one, even if it is stored too. Raises TagError."""
+        originals = (self._by_saved_form[form] for form in _readings(cell) if form in self._by_saved_form)
+        require_sound({self._column: cell}, {self._column: max(originals, key=len, default="")})
+
+
+def require_sound(cells: Mapping[str, str], before: Mapping[str, str]) -> None:
+    """Check a line of a file against the tag's stored cells, of which a new tag has none. Raises TagError."""
+    for column, cell in cells.items():
+        stored = before.get(column, "")
+        if cell == stored:
+            continue
+        if cell.endswith(SAVED_AS_NUMBER):
+            raise TagError(f"the {column} may have lost a zero at its end: {cell}")
+        if _DATE.fullmatch(cell):
+            raise TagError(f"a spreadsheet has turned the {column} into the date {cell}: {_REMEDY}")
+        if column not in _NUMBER_COLUMNS and _SHORTENED.fullmatch(cell):
+            raise TagError(f"a spreadsheet has shortened the {column} to {cell}: {_REMEDY}")
+        if _has_other_value(cell, stored) if column in _NUMBER_COLUMNS else _readings(cell) & _saved_forms(stored):
+            raise TagError(f"a spreadsheet may have saved the {column} {stored} as {cell}: {_REMEDY}")
+
+
+def require_split(text: str, is_header: Callable[[list[str]], bool]) -> None:
+    """Refuse a table whose lines a spreadsheet has kept whole, as a German Excel does with commas. Raises TagError."""
+    first_line = text.lstrip("\ufeff").partition("\n")[0]
+    for separator, others in ((",", ";\t"), (";", ",\t")):
+        first_cell, *added = re.split(f"[{others}]", first_line)
+        is_quoted_whole = re.fullmatch(r'"[^"]*"\r?', first_cell)
+        if (added or is_quoted_whole) and is_header(first_cell.strip('"\r').split(separator)):
+            raise TagError(f"a spreadsheet has put each line into one cell: open it with {separator} as separator")
+
+
+def _saved_forms(stored: str) -> set[str | Decimal]:
+    """Return the texts and the numbers that a spreadsheet may make of a text."""
+    forms: set[str | Decimal] = {*_TRUTHS.get(stored.lower(), ()), *_without_point(stored)}
+    if _NUMBER.fullmatch(stored):
+        forms.add(_number(stored))
+    if not stored.isascii():  # such as Â°C for °C
+        forms.add(stored.encode(errors="replace").decode("cp1252", "replace").strip())
+    return forms
+
+
+def _readings(cell: str) -> set[str | Decimal]:
+    """Return a cell's text, and the numbers for which a spreadsheet writes that text."""
+    readings: set[str | Decimal] = {cell}
+    has_typed_zeros = re.search("^0[0-9]|[.,][0-9]*0$", cell)
+    if _NUMBER.fullmatch(cell) and not has_typed_zeros:
+        readings.add(_number(cell))
+    if _GROUPED.fullmatch(cell):
+        readings.add(_digits(cell))
+    return readings
+
+
+def _has_other_value(cell: str, stored: str) -> bool:
+    """Tell whether a spreadsheet may have rounded a stored number, or dropped its point."""
+    if _NUMBER.fullmatch(cell) and _NUMBER.fullmatch(stored):
+        saved, exact = _number(cell), _number(stored)
+        if saved == exact:
+            return False
+        _, digits, exponent = saved.as_tuple()
+        if len(digits) >= _ROUNDED_DIGITS_MIN and 2 * abs(saved - exact) <= Decimal(1).scaleb(int(exponent)):
+            return True
+    return not _readings(cell).isdisjoint(_without_point(stored))
+
+
+def _without_point(number: str) -> set[Decimal]:
+    """A German spreadsheet takes the point of 0.125 for a thousands mark. A CSV download has 0.1250 there."""
+    return {_digits(number), _digits(number + "0")} if _MAY_LOSE_POINT.fullmatch(number) else set()
+
+
+def _digits(number: str) -> Decimal:
+    return Decimal(re.sub("[^-0-9]", "", number))
+
+
+def _number(text: str) -> Decimal:
+    return Decimal(text.replace(",", "."))
