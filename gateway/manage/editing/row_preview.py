@@ -4,7 +4,6 @@ The series service decides in the same way which series end and begin. docs/desi
 """
 
 import dataclasses
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
@@ -36,7 +35,6 @@ ROWS_MAX: Final = 200  # of one machine
 MACHINES_MAX: Final = 20  # whose rows are shown
 _NAMES_MAX: Final = 5
 _CHARS_MAX: Final = 200  # of a text value
-_NUMBER: Final = re.compile(r"\s*[-+]?[0-9]*[.,]?[0-9]+([eE][-+]?[0-9]+)?\s*")
 
 
 class _Field(NamedTuple):
@@ -97,7 +95,7 @@ def _described(
     found = RowPreview([], {}, [], [])
     for section, rows in comparison.by_section(changed, known).items():
         _add_section(found, section, rows, changed)
-    found.notes.extend(comparison.unscaled_texts(changed))
+    found.notes.extend(comparison.unscaled_texts())
     read = index_of({field.topic for field in comparison.fields})
     unsent = dict.fromkeys(example.filter for example in examples)
     if lacking := [filter for filter in unsent if read.overlaps(filter)]:
@@ -203,29 +201,16 @@ class _Comparison:
         topic = _place_of(field.topic)
         return {"topic": topic, "address": field.address, "before": before, "after": after, "is_changed": is_changed}
 
-    def unscaled_texts(self, changed: ChangedSources) -> list[str]:
+    def unscaled_texts(self) -> list[str]:
         """Name the values that have a scale or an offset, although they are no numbers."""
-        quoted: dict[str, dict[str, None]] = {}
-        others: dict[str, None] = {}
+        texts: dict[str, None] = {}
         for field, outcome in self._after.items():
-            tags, value = self._later.tags_for(field.topic), outcome.read.value
+            tags, value = self._later.tags_for(field.topic), outcome.read.charted()
             rule = None if tags is None or not isinstance(value, str | bool) else tags.rule_of(field.address)
-            if rule is None or not rule.is_scaled or not rule.is_stored:
-                continue
-            if isinstance(value, str) and _NUMBER.fullmatch(value) and not field.topic.startswith(SPARKPLUG):
-                quoted.setdefault(_rule_around(field.topic, changed)[0].name, {})[field.address] = None
-            else:
-                others[field.address] = None
-        notes = [
-            f"The scale and offset do not apply to {first_few(list(addresses), _NAMES_MAX)}, since the number is sent "
-            f"in quotes and stored as text. To read it as a number: forebay source set {name} --quoted-numbers"
-            for name, addresses in quoted.items()
-        ]
-        if others:
-            notes.append(
-                f"The scale and offset do not apply to {first_few(list(others), _NAMES_MAX)}: it is no number."
-            )
-        return notes
+            if rule is not None and rule.is_scaled and rule.is_stored:
+                texts[field.address] = None
+        names = first_few(list(texts), _NAMES_MAX)
+        return [f"The scale and offset do not apply to {names}: it is no number."] if texts else []
 
 
 def _options_around(filters: list[str], *versions: Sequence[SourceRule]) -> list[SourceOptions]:
@@ -262,10 +247,11 @@ def _outcomes(messages: list[StoredMessage], settings: Settings, options: Source
 def _row_of(outcome: _Outcome | None) -> StoredRow | None:
     if outcome is None or (stored := outcome.stored) is None:
         return None
+    value = stored.charted() if stored.is_scaled_text() else stored.value  # the text of a number in quotes stays
     return {
         "series": _place_of(outcome.series_topic),
         "name": stored.name,
-        "value": stored.value[:_CHARS_MAX] if isinstance(stored.value, str) else stored.value,
+        "value": value[:_CHARS_MAX] if isinstance(value, str) else value,
         "unit": stored.unit,
         "quality": stored.quality,
         "time": stored.time or outcome.arrived,

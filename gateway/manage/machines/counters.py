@@ -118,10 +118,11 @@ def _numbers_in(gateway: Gateway, messages: Iterable[StoredMessage]) -> dict[tup
             continue
         birth_topic = "" if data_topic(topic) == topic else topic
         for read, tagged in values.pairs(stored, topic, rules._replace(tags=today.tags_for(topic) or rules.tags)):
-            if isinstance(tagged.value, int | float) and not isinstance(tagged.value, bool):
+            value = tagged.charted()
+            if isinstance(value, int | float) and not isinstance(value, bool):
                 known = found.get((series, read.name))
                 own = known.values if known is not None and known.name == tagged.name else []
-                own.append(tagged.value)
+                own.append(value)
                 found[series, read.name] = Number(
                     series, tagged.name, read.name, tagged.unit, own, birth_topic, stored.arrived, data_topic(topic)
                 )
@@ -198,8 +199,8 @@ def first_counts(gateway: Gateway, present: Sequence[Part], counters: Sequence[N
         for part in (part for part in present if is_of_source(part.filter, topic)):
             series = data_topic(tag_set_of(part.filter, part.stored_head, ()).for_topic(topic).topic)
             for read, _ in values.pairs(stored, topic, rules_of(topic, place_of(stored.message, stored.arrived))):
-                if isinstance(read.value, int | float):
-                    found.setdefault((series, read.name), read.value)
+                if isinstance(number := read.charted(), int | float):
+                    found.setdefault((series, read.name), number)
     return found
 
 

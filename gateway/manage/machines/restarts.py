@@ -88,10 +88,11 @@ class CountHistory:
         for stored in (stored for stored in messages if not ends_in(stored.message.props)):
             topic = stored.message.topic.decode(errors="replace")
             for value in self._values.of(stored, topic, Rules(self._options.for_topic(topic), None)).values:
-                is_number = isinstance(value.value, int | float) and not isinstance(value.value, bool)
+                number = value.charted()
+                is_number = isinstance(number, int | float) and not isinstance(number, bool)
                 if is_number and value.quality != BAD and not value.historical:
                     field = Field(data_topic(topic), value.name)
-                    yield field, CountReading(stored.arrived, self._as_counted(field, Decimal(repr(value.value))))
+                    yield field, CountReading(stored.arrived, self._as_counted(field, Decimal(repr(number))))
 
     def _as_counted(self, field: Field, number: Decimal) -> Decimal:
         plc = self._inputs.get(field.topic)
