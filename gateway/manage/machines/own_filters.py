@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from gateway.broker.machines.records import MachineRecord, Records
+from gateway.broker.machines.records import MachineRecord, Records, Sent
 from gateway.broker.machines.sources import ANY, node_of
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import SPARKPLUG, breadth_of
@@ -42,6 +42,25 @@ def own_topics(records: Records, source: SourceSummary) -> list[str]:
         elif not any(one.login and one not in own for one in sent) or not source["login"]:
             found[topic] = any(one.times.was_collected for one in own)
     return sorted(found, key=lambda topic: (not found[topic], topic.startswith("stat/")))
+
+
+def unshared_topics(records: Records, source: SourceSummary) -> list[str]:
+    """Return a machine's own topics, without those of the other machines that use its login or its connection."""
+    record = record_of(records, source)
+    if record is None:
+        return own_topics(records, source)
+    declared = record.rule.filters if record.rule else ()
+
+    def is_of_another(sent: Sent) -> bool:
+        owner = records.owner_of(sent)
+        if owner is record:
+            return False
+        if owner.rule is None or not owner.rule.has_topics:
+            return bool(record.clients)  # a login without a client of its own stands for all its clients
+        is_around_this_machine = any(covers(theirs, own) for theirs in owner.rule.filters for own in declared)
+        return not is_around_this_machine
+
+    return [topic for topic in own_topics(records, source) if not any(map(is_of_another, records.sent_within(topic)))]
 
 
 def filters_for(records: Records, source: SourceSummary, topics: Sequence[str]) -> list[str]:

@@ -6,17 +6,20 @@ import tomlkit
 
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
 from gateway.common.errors import UsageError
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.messages import message
 from gateway.common.settings.groups.source import LINKS, SourceRule
-from gateway.common.settings.groups.source_parts import Part
+from gateway.common.settings.groups.source_parts import Part, with_later_parts
+from gateway.common.settings.groups.source_tags import SourceTag
 from gateway.common.settings.plc.tag_table import write_table
 from gateway.common.status.sources import ADDED, DEVICE, SourceSummary
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
+from gateway.manage.machines.claims import NAMED_MAX, Claim, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import (
+    Move,
     example_for,
     fitted,
     levels_of_new_device,
@@ -28,7 +31,7 @@ from gateway.manage.machines.device_moves import (
 from gateway.manage.machines.machine_rows import says_nothing
 from gateway.manage.machines.own_filters import free_levels, own_parts, record_of
 from gateway.manage.machines.source_directory import find_source
-from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
+from gateway.manage.machines.source_lookup import machines_on_login, read_overview, read_records, require_source
 from gateway.manage.operation import operation
 
 _OWN_SOURCE_KEYS: Final = (
@@ -96,8 +99,9 @@ def copy(
         edit.add(SOURCES, row)
     edit.save()
 
-    if source["kind"] == DEVICE and other is None:
-        gateway.warn(f"a login is not copied: add a device with the name {to}")
+    login = source["login"] or ""
+    if source["kind"] == DEVICE and other is None and not machines_on_login(gateway, login):
+        gateway.warn(f"a login is not copied: unless {to} shares the login {login}, add a device with the name {to}")
     if source["input"] and (problem := missing_memory(gateway.settings.input, gateway.settings.output)):
         gateway.warn(problem)
     return {"name": to, "original": source["name"], "topic": topic or node}
@@ -167,12 +171,35 @@ def _keys_of_device(
     gateway.draft.examples += [
         example_for(old, moved[old]) for old in new if old in moved and moved[old].filter == new[old].filter
     ]
+    levels = levels_of_new_device(given, move, rule.own_levels if rule else ()) if tags and move else []
+    levels = free_levels(records, claim.parts, levels)
     if not typed.is_node:
         stored = {part.filter: part.stored_head for part in claim.parts}
         tags = with_topics_of(tags, {moved.get(old, old).stored_head: stored[own.filter] for old, own in new.items()})
+        tags = _for_topics_of_copy(gateway, tags, with_later_parts(claim.parts, levels), move)
     gateway.draft.notes += claim.notes
     if not (rule and rule.has_table) and not any(part.series for part in claim.parts) and tags == claim.inherit():
         tags = []  # it stays in the group whose table the original has
-    levels = levels_of_new_device(given, move, rule.own_levels if rule else ()) if tags and move else []
-    levels = free_levels(records, claim.parts, levels)
-    return keys_of_parts(claim.parts) | key_of_tags(tags) | {"own_levels": levels or None}
+    return keys_of_parts(claim.parts) | key_of_tags(tags) | {"own_levels": levels if tags and levels else None}
+
+
+def _for_topics_of_copy(
+    gateway: Gateway, tags: list[SourceTag], parts: tuple[Part, ...], move: Move | None
+) -> list[SourceTag]:
+    """Leave out the rows for topics that the copy lacks, such as those of the other plugs on a shared login."""
+
+    def is_of_copy(topic: str) -> bool:
+        return not topic or any(overlap(topic, own) for part in parts for own in (part.filter, part.stored_filter))
+
+    kept: dict[tuple[str, str], SourceTag] = {}
+    left_out: dict[str, None] = {}
+    for tag in tags:
+        topic = move.applied(tag.topic) if move and not is_of_copy(tag.topic) else tag.topic
+        if is_of_copy(topic):
+            kept.setdefault((tag.address, topic), tag._replace(topic=topic))
+        else:
+            left_out[tag.topic] = None
+    if left_out:
+        topics = first_few(list(left_out), NAMED_MAX)
+        gateway.draft.notes.append(f"The tags that apply only to {topics} are not copied.")
+    return list(kept.values())

@@ -13,7 +13,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machines.claims import Claim, key_of_tags, keys_of_parts
 from gateway.manage.machines.device_moves import Move
 from gateway.manage.machines.machine_rows import keys_of_first_topics, new_row, with_keys
-from gateway.manage.machines.own_filters import free_levels, naming_levels, own_parts, own_topics, record_of
+from gateway.manage.machines.own_filters import free_levels, naming_levels, own_parts, record_of, unshared_topics
 from gateway.manage.machines.source_lookup import read_overview, read_records, require_source
 from gateway.manage.machines.table_faults import intruders_of
 from gateway.manage.operation import operation
@@ -90,7 +90,7 @@ def _proposed(records: Records, source: SourceSummary) -> list[str]:
         ):
             shared.add(part)
     kept = [part for part in parts if part.is_former or part not in shared]
-    topics = [topic for topic in own_topics(records, source) if not any(covers(part.filter, topic) for part in kept)]
+    topics = [own for own in unshared_topics(records, source) if not any(covers(part.filter, own) for part in kept)]
     return [part.filter for part in (*kept, *own_parts(records, source, topics)) if not part.is_former]
 
 

@@ -10,7 +10,7 @@ from typing import Final, final
 from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import node_of, topics_text
 from gateway.common.base.acl import covers
-from gateway.common.base.source_tags import ALL_PARTS, breadth_of
+from gateway.common.base.source_tags import ALL_PARTS, SPARKPLUG, breadth_of
 from gateway.common.base.topics import matches, overlap
 from gateway.common.base.wording import first_few, natural_order
 from gateway.common.errors import RefusedError, UsageError
@@ -34,7 +34,7 @@ from gateway.manage.machines import machine_rows
 from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, keys_of_parts
 from gateway.manage.machines.counter_names import is_named_like_counter
 from gateway.manage.machines.device_moves import in_force, is_device_row, series_topic_of
-from gateway.manage.machines.own_filters import naming_levels, own_parts, own_topics, record_of
+from gateway.manage.machines.own_filters import naming_levels, own_parts, record_of, unshared_topics
 from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
 from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.sent_values import SentValues, sent_values
@@ -119,14 +119,36 @@ class DeviceTable:
             yield f"It does not apply to the sources with a table of their own: {first_few(own_tables, _NAMES_MAX)}."
         outside = [
             topic
-            for topic in own_topics(records, self._source)
+            for topic in unshared_topics(records, self._source)
             if not any(overlap(part.filter, topic) for part in self._with_later) and not records.table_around(topic)
         ]
         if outside:
+            text = "This table applies to {filters}. The values on {outside} are stored as they are sent."
+            yield text.format(filters=filters, outside=topics_text(outside, _NAMES_MAX)) + self._how_to_add_topics()
+        yield from self._notes_on_shared_login()
+
+    def _how_to_add_topics(self) -> str:
+        """The page has a link instead."""
+        return "" if self._gateway.caller.address else f" To add them: forebay source topics {argument(self.name)}"
+
+    def _notes_on_shared_login(self) -> Iterator[str]:
+        """A further client of a login is a machine of its own, to which the table of that login does not apply."""
+        records = self._records
+        without_table = (sent for sent in records.sent_within("#") if sent.login and not self._has_table(sent.topic))
+        lacking: dict[str, set[str]] = {}  # the machines, by the one whose login they share
+        for sent in without_table:
+            first = records.of_login(sent.login)
+            has_tags = first is not None and first.rule is not None and bool(first.rule.tags)
+            if first and has_tags and sent.sender is not first and self._record in (first, sent.sender):
+                lacking.setdefault(first.title, set()).add(sent.sender.title)
+        for title, machines in lacking.items():
             yield (
-                f"This table applies to {filters}. The values on {topics_text(outside, _NAMES_MAX)} are stored as they "
-                f"are sent. To add them: forebay source topics {argument(self.name)}"
+                f"The tags of {title} do not apply to {first_few(sorted(machines), _NAMES_MAX)}: each client of a "
+                f"login is a machine of its own. To give a machine the same tags, copy {title} to its topics."
             )
+
+    def _has_table(self, topic: str) -> bool:
+        return self._gateway.settings.source_options.tags_for(topic) is not None
 
     def _narrower_table(self, topic: str) -> str:
         """Name the other source whose table applies to one of these topics, or return ""."""
@@ -215,8 +237,19 @@ class DeviceTable:
         for position in positions:
             tag = self._tags[position]
             last = max(self._sent_for(tag), key=lambda value: value["time"] or 0, default=None)
-            found.append(None if last is None else _as_stored(tag, last))
+            found.append(None if last is None else _as_stored(self._with_count(tag, last), last))
         return found
+
+    def _with_count(self, tag: SourceTag, last: LiveValue) -> SourceTag:
+        """Give a row the offset with which its last value is stored, which has the counts of former meters."""
+        topic = _data_topic_of(last["source"]) if self._parts[0].is_node else last["source"]
+        tags = self._gateway.settings.source_options.tags_for(topic)
+        rule = None if tags is None else tags.rule_of(tag.address)
+        if rule is None:
+            return tag
+        _, _, scale, offset, *_ = rule.cells()
+        _, _, own_scale, *_ = rule_of(tag).cells()
+        return tag._replace(offset=offset) if scale == own_scale else tag
 
     def others(self) -> list[OtherMachine]:
         is_node = self._parts[0].is_node
@@ -390,6 +423,12 @@ def _inherited(address: str, topic: str, stored: dict[str, list[SourceTag]]) -> 
     """Return what applies to a value without a row for this very topic: a wider row, or else nothing."""
     others = [tag for tag in stored.get(address, ()) if tag.topic != topic]
     return in_force(others, address, topic)._replace(topic=topic)
+
+
+def _data_topic_of(source: str) -> str:
+    """``source`` is GROUP/NODE[/DEVICE]."""
+    group, _, rest = source.partition("/")
+    return f"{SPARKPLUG}{group}/{'DDATA' if '/' in rest else 'NDATA'}/{rest}"
 
 
 def _as_stored(tag: SourceTag, last: LiveValue) -> LastValue:

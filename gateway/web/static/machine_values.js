@@ -87,11 +87,19 @@
     return card;
   };
 
-  const cardOf = (value, isAmbiguous) => {
+  // The levels of its topic that tell a value from the others of its name, such as the plug2 of tele/plug2/SENSOR.
+  const placeOf = (value, shown) => {
+    const others = shown.filter((other) => other !== value && other.name === value.name).map((other) => other.source.split("/"));
+    const levels = value.source.split("/");
+    const own = levels.filter((level, at) => others.some((other) => other[at] !== level));
+    return others.length ? own.join("/") || levels.at(-1) : "";
+  };
+
+  const cardOf = (value, place) => {
     value.card ??= newCard(value);
     const [heading, big, spark, ends, remark] = value.card.children;
     const [past, isSwitch] = [pastOf(value), ["true", "false"].includes(value.value)];
-    write(heading, (value.name || "message") + (isAmbiguous ? ` (${value.source.split("/").at(-1)})` : ""));
+    write(heading, (value.name || "message") + (place ? ` (${place})` : ""));
     const text = value.trend.length ? withCommas(value.rounded) : value.rounded;
     write(big.firstChild, text === "null" || text === "" ? "no value" : text);
     big.title = value.value;
@@ -117,8 +125,7 @@
     // In the machine's own order, but numbers first, since only they have a trend.
     found.sort((a, b) => !a.trend.length - !b.trend.length);
     const [first, others] = [found.slice(0, CARDS), found.slice(CARDS)];
-    const isAmbiguous = (value) => first.some((other) => other !== value && other.name === value.name);
-    arrange(cards, first.map((value) => cardOf(value, isAmbiguous(value))));
+    arrange(cards, first.map((value) => cardOf(value, placeOf(value, first))));
     drawTopics(document.getElementById("branches"), others.slice(0, mostRows), machine, watch.now);
     table.hidden = !others.length;
     showAll.parentNode.hidden = others.length <= mostRows;

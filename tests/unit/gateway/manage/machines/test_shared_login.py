@@ -1,6 +1,7 @@
 """A command for one of the machines that share a login leaves the others alone."""
 
 import time
+import tomllib
 
 import pytest
 
@@ -73,3 +74,41 @@ def test_a_plug_whose_topics_lack_its_client_id_can_be_renamed(plant):
     plant.run("source rename DVES_000002 kettle")
     plant.run("source ignore kettle")
     assert set(plant.json("source show kettle")["topics"]) == set(TOPICS["DVES_000002"])
+
+
+@pytest.fixture
+def hub(tmp_path):
+    """One client of the login plugs sends for two plugs, and each plug has a tag of its own."""
+    rows = "name,address,topic,unit\\n,total,,kWh\\nOne,power,tele/plug1/SENSOR,\\nTwo,power,tele/plug2/SENSOR,"
+    source = f'name = "plugs"\ntopic = "tele/plug1/SENSOR"\nalso = [{{topic = "tele/plug2/SENSOR"}}]\ntags = "{rows}"\n'
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"\nboard = "none"\n[[source]]\n{source}')
+    with VirtualGateway(tmp_path) as gateway:
+        gateway.run("device add plugs --generate")
+        gateway.run("collector add other historian --topic tele/+/SENSOR")
+        yield gateway
+
+
+def send_as_plugs(gateway, **plugs_by_client):
+    wires = {client: gateway.wire(client, user="plugs") for client in plugs_by_client}
+    for _ in range(12):
+        for client, plugs in plugs_by_client.items():
+            for plug in plugs:
+                wires[client].publish_done(f"tele/plug{plug}/SENSOR", b'{"power": 21.5, "total": 3}')
+        gateway.machine.skip(100)
+    time.sleep(10)
+
+
+def test_copy_of_one_plug_has_no_tags_of_the_others_and_keeps_its_topic(hub, tmp_path):
+    copied = hub.run("source copy plugs plug4 --topic tele/plug4/SENSOR")
+    assert "tele/plug2/SENSOR are not copied" in copied.out + copied.err
+    _, copy = tomllib.loads((tmp_path / "forebay.toml").read_text())["source"]
+    assert "plug4/SENSOR" in copy["tags"] and "kWh" in copy["tags"] and "plug2" not in copy["tags"]
+    send_as_plugs(hub, hub=[1, 2, 3, 4])
+    assert sorted(hub.json("source topics plugs")["topics"]) == [f"tele/plug{n}/SENSOR" for n in (1, 2, 3)]
+
+
+def test_further_client_of_a_login_is_said_to_lack_its_tags(hub):
+    send_as_plugs(hub, hub=[1, 2])
+    send_as_plugs(hub, hub=[1, 2], p5=[5])
+    for name in ("plugs", "p5"):
+        assert "The tags of plugs do not apply to" in hub.run(f"source tags {name}").err

@@ -234,12 +234,25 @@ def test_name_with_a_space_at_its_end_is_not_taken_for_another(tmp_path):
     assert blamed(gateway, "meter", {"tag": "Temp ", "cells": {"name": "Second"}}) == [("Temp ", "address")]
 
 
-@pytest.mark.parametrize(("sent", "remark"), [("412", "source set meter --quoted-numbers"), ("on", "it is no number")])
-def test_scale_on_a_text_is_said_to_do_nothing(tmp_path, sent, remark):
-    gateway = meter(tmp_path, ("meters/1/data", {"ai1": sent}))
+def test_scale_on_a_number_in_quotes_is_previewed(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/data", {"ai1": "412"}))
+    save(gateway, "meter", {"tag": "ai1", "cells": {"scale": "0.01"}})
+    assert previewed(gateway) == [('ai1 "412"', "ai1 4.12")] and "notes" not in gateway.draft.change
+
+
+@pytest.mark.parametrize(("row", "stored_value"), [("", "12414"), ("ai1,0.001", "12.414")])
+def test_last_value_has_the_counts_of_former_meters(tmp_path, row, stored_value):
+    count = '{field = "ai1", add = "12002", since = "2027-01-05T10:00:00Z", topic = "meters/1/data"}'
+    gateway = meter(tmp_path, text=f'{METER}tags = "address,scale\\n{row}"\ncounts = [{count}]\n')
+    last = tags.list_.function(gateway, "meter")["rows"][0]["last"]
+    assert (last["value"], last["sent"]) == (stored_value, "412")
+
+
+def test_scale_on_a_text_is_said_to_do_nothing(tmp_path):
+    gateway = meter(tmp_path, ("meters/1/data", {"ai1": "on"}))
     save(gateway, "meter", {"tag": "ai1", "cells": {"scale": "0.01"}})
     first, second = gateway.draft.change["notes"]
-    assert remark in first and "changes no row" in second and not gateway.draft.change["effects"]
+    assert "it is no number" in first and "changes no row" in second and not gateway.draft.change["effects"]
 
 
 def test_first_table_keeps_the_rows_of_a_wider_one_and_can_take_them_back(tmp_path):
