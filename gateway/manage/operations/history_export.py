@@ -30,6 +30,7 @@ from gateway.common.util.times import parse_time, utc_ms
 from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.source_lookup import is_known
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import Download, operation
 from gateway.manage.operations.queues import in_chunks, json_line
@@ -80,13 +81,16 @@ def export(
         header, notes = [], _json_notes(reading) if gateway.caller.address else iter(())
     first = list(islice(lines, 1))
     if refuse_empty and not first:
-        raise RefusedError(_why_empty(gateway, selection, reading))
+        raise RefusedError(_why_empty(gateway, selection, reading, source))
     chunks = in_chunks(chain(header, first, lines, notes))
     return Download(f"history.{format}", chain([next(chunks)], chunks))  # a missing store fails here, not mid-stream
 
 
-def _why_empty(gateway: Gateway, selection: Selection, reading: Reading) -> str:
+def _why_empty(gateway: Gateway, selection: Selection, reading: Reading, source: str) -> str:
     nothing = "the gateway has no values of this period, machine and topic filter, so there is nothing to export"
+    with suppress(RefusedError):  # it has no readable records
+        if source and not is_known(gateway, source):
+            nothing += f"; no known machine or topic has the name {source}"
     with suppress(NoBrokerError, RefusedError):
         begins = gateway.ask(commands.history)["since"]
         if begins is None:

@@ -1,11 +1,13 @@
 """The forms that deal with a gap in the report: resend and acknowledge."""
 
+import contextlib
 from typing import Final
 
 from gateway.common.base.destinations import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.common.status.history import OFF, UNUSED
 from gateway.common.status.report import NO_SUBSCRIBER, TABLE_LOST, GapRow, describe
 from gateway.common.status.resend import ALL_SOURCES, Resend
+from gateway.common.util.times import parse_time, utc_ms
 from gateway.common.util.units import count
 from gateway.manage.delivery.gap_ids import gap_kind, is_named
 from gateway.manage.delivery.report_events import machines_text
@@ -30,6 +32,10 @@ _KEEP_FIRST: Final = "The gateway keeps no history, so there is nothing to resen
 _ONLY_BY_CHOICE: Final = (
     "By default, the rows are written as they were last written. "
     "The table applies only if you choose today's reading options and tags."
+)
+_OTHER_PERIODS: Final = (
+    "Outside the period below, today's tags would change further rows. "
+    "Before you widen the period, check that they do not store a value twice."
 )
 _DIFFERENCE_COLUMNS: Final = (
     "Destination",
@@ -162,17 +168,32 @@ async def _cautions(job: Job, destinations: list[str]) -> list[Note]:
 
 async def _differences(job: Job, destinations: list[str]) -> Content:
     """Show what the second way of writing does, for each period that was read by other rules."""
-    rows = []
+    rows, notes = [], []
+    first, last = _linked_period(job)
     for name in destinations:
         for found in await job.peek(resend.preview, destination=name, since=_BEGINNING, reread=_reread(job)) or []:
+            if found["to"] < first or found["from"] > last:
+                whole = link("Show all periods", "/resend", to=name, reading=_TODAY, reread=job.query.get(REREAD, ""))
+                notes = [Note(_OTHER_PERIODS, link=whole)]
+                continue
             until = clock_of(found["to"])
             period = f"{clock_of(found['from'])} to {until}" if found["from"] else f"until {until}"
             lists = [*list_texts(found), names_text(found, found.get("doubled", []))]
             rows.append((named(name), found["source"] or "all", period, *(text or "none" for text in lists)))
     if not rows:
-        return Content()
+        return Content(notes)
     table = Table("What today's reading options and tags would change", _DIFFERENCE_COLUMNS, rows)
-    return Content([] if job.query.get(REREAD) else [Note(_ONLY_BY_CHOICE)], [table])
+    return Content(notes if job.query.get(REREAD) else [Note(_ONLY_BY_CHOICE), *notes], [table])
+
+
+def _linked_period(job: Job) -> tuple[int, int]:
+    """Return the period that the link gives, in UTC ms. Without such a link, any period may be typed."""
+    now = utc_ms()
+    if job.query.get("since") or "from" in job.query:
+        period = _asked_period(job)
+        with contextlib.suppress(ValueError):  # the field shows that error
+            return parse_time(str(period["since"]), now), parse_time(str(period.get("until") or now), now)
+    return 0, now
 
 
 def _period(job: Job) -> Values:

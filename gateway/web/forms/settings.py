@@ -6,11 +6,11 @@ from typing import Final
 
 from gateway.common.settings.entry import Entry
 from gateway.common.settings.groups.bridge import AUTO, AutoBoolean
-from gateway.common.settings.kinds import Boolean, Choice, ValueKind
+from gateway.common.settings.kinds import Boolean, Choice, Duration, Size, ValueKind
 from gateway.common.settings.table import TABLE, Settings, SettingsError
 from gateway.common.util.masking import MASK
 from gateway.manage.editing.settings_edit import ADMIN_SETTINGS, Saved
-from gateway.manage.editing.typed_values import typed_value
+from gateway.manage.editing.typed_values import from_toml, typed_value
 from gateway.manage.operations import config
 from gateway.web.everyday_settings import EVERYDAY, label_of, plain
 from gateway.web.forms import fields, storage
@@ -33,6 +33,7 @@ LISTED_ON: Final = {  # the tables that have forms
     "output": "/destinations",
 }
 _OF_THIS_SITE: Final = ("http.", "tls.")  # a change of these settings may restart the web process
+_DECIMAL_UNITS: Final = (("TB", 10**12), ("GB", 10**9), ("MB", 10**6))
 _AS_TYPED: Final = fields.FieldKind("text", empty="")
 _FIELDS: Final = tuple(Field(PREFIX + name, label_of(name), _AS_TYPED, aka=(name,)) for name in TABLE)
 
@@ -116,7 +117,16 @@ def _options(entry: Entry) -> list[tuple[str, str]]:
 
 
 def _as_shown(name: str, toml: str) -> str:
-    return plain(toml) if name in EVERYDAY else toml
+    if name not in EVERYDAY:
+        return toml
+    is_bytes = isinstance(TABLE[name].kind, Size) and toml.isdecimal()
+    return _with_decimal_unit(int(toml)) if is_bytes else plain(toml)
+
+
+def _with_decimal_unit(size: int) -> str:
+    """Give a size its unit if that loses no digit: 1500000000 is 1500MB."""
+    exact = (f"{size // factor}{unit}" for unit, factor in _DECIMAL_UNITS if size and size % factor == 0)
+    return next(exact, str(size))
 
 
 def _text_of(settings: Settings, name: str) -> str:
@@ -134,9 +144,11 @@ def meant(name: str, text: str) -> object:
     """Return the value that a setting's field stands for. Raises FieldError."""
     kind = TABLE[name].kind
     try:
-        return _value(kind, text)
+        value = _value(kind, text)
     except (ValueError, RecursionError):
         raise FieldError(PREFIX + name, f"expected {kind.allowed}") from None
+    is_bare_duration = isinstance(kind, Duration) and text.strip().replace(".", "", 1).isdecimal()
+    return from_toml(kind.show(kind.parse(value))) if is_bare_duration else value  # the review then shows its unit
 
 
 def _value(kind: ValueKind, text: str) -> object:

@@ -18,7 +18,15 @@ _BY_MQTT: Final = "kind=topic|node"
 _TOPICS_NAMED: Final = 5
 _ONE_TOPIC: Final = "Such as meters/SN2002/#. One topic is enough: its others move likewise. Empty if it stays."
 _ADDED: Final = "A source or a login. It is merged into this machine."
-_COUNTERS: Final = "One name on each line. After the swap, the count goes on from the former device's last value."
+_COUNTERS: Final = (
+    "One name on each line. Leave it empty until the new meter has sent a value, unless that is a PLC at a new address."
+)
+_NOT_FALLEN: Final = "No count has fallen so far, so come back after the swap if the {kind} stays."
+_ENTER_COUNTER: Final = {  # by the kind of machine
+    "address": "With a new address, enter the name of each count that is to go on",
+    "topic": "If the new meter already sends on another topic, enter the name of each count that is to go on",
+    "node": "If the new meter already sends as another node, enter the name of each count that is to go on",
+}
 
 
 async def _source(job: Job) -> Content:
@@ -67,7 +75,7 @@ async def _present_device(job: Job) -> Content:
             Note(f"These counts have begun again, and are entered below to go on from where they were: {listed}.")
         )
     elif counters:
-        notes.append(Note(f"Another meter has another count. To continue a count, enter its name below: {listed}."))
+        notes.append(Note(f"{_NOT_FALLEN.format(kind=kind)} {_ENTER_COUNTER[kind]}: {listed}."))
     values["counters"] = outlook["restarted"] or values["counters"]
     return Content(notes, values=values | {"kind": kind, "added": outlook["added"] or None})
 
@@ -76,6 +84,8 @@ async def _replaced(_: Job, replaced: replacement.Replaced) -> Content:
     name, counters = replaced["name"], replaced["counters"]
     notes = [as_note(text) for text in replaced["notes"]]
     notes += [Note(replacement.counter_offer(counter)) for counter in counters]
+    if counters:
+        notes.append(Note("Continue a count once the new meter has sent a value."))
     links = [
         link(f"Continue the count of {counter}", "/sources/replace", name=name, counters=counter)
         for counter in dict.fromkeys(counter["name"] for counter in counters)

@@ -387,6 +387,7 @@ def test_a_restore_into_another_gateway_goes_wholly_there_and_spares_the_first(
     place = "var" if option == "--data-dir" else str(config)
     result = forebay("restore", str(tmp_path / "backup"), option, place, "--replace")
     assert result.code == 0 and "warning" not in result.err, result.err
+    assert f"forebay run --local --config {config}" in result.out + result.err
     assert forebay("user", "add", "saw", "--generate", "-c", str(config)).code == 0
     assert forebay("user", "list", "-c", str(config)).out == "press (device)\nsaw (device)\n"
     assert config.read_text().startswith("# Ours.") and (second / "var/forebay.db").exists()

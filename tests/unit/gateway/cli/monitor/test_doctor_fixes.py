@@ -104,7 +104,9 @@ class GatewayToFix(ConfiguredGateway):
         polled, asked = Control(settings.control_socket), Control(settings.control_socket)
         try:
             return (
-                await PageState(settings, mock.Mock(spec=Access, log=None), Poll(polled), asked, Log(io.StringIO())).view("flows")
+                await PageState(
+                    settings, mock.Mock(spec=Access, log=None), Poll(polled), asked, Log(io.StringIO())
+                ).view("flows")
             ).view
         finally:
             polled.close()

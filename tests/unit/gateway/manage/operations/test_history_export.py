@@ -85,3 +85,9 @@ def test_a_period_before_the_history_gives_a_browser_a_message_and_no_file(tmp_p
     write_history(tmp_path, [[("press", b"1", T0)]])
     with small_log(tmp_path / DATABASE), pytest.raises(RefusedError, match="nothing to export"):
         export.function(prepared(tmp_path), str(T0 - HOUR), str(T0 - 9), format=format, refuse_empty=True)
+
+
+def test_an_empty_export_says_that_the_name_of_the_machine_is_unknown(tmp_path):
+    write_history(tmp_path, [[("tele/plug2/SENSOR", b"1", T0)]])
+    with small_log(tmp_path / DATABASE), pytest.raises(RefusedError, match="machine or topic has the name plug2"):
+        export.function(prepared(tmp_path), str(T0), str(T0 + 9), source="plug2", refuse_empty=True)

@@ -156,3 +156,16 @@ def test_warning_stands_above_the_button_that_applies_a_change():
     frame |= {"form": form, "view": View(Content(), texts={}, question=question), "warnings": [Note("A neighbour")]}
     page = Pages().page("form", frame | {"paging": Paging(form.path, {}, "", "")})
     assert page.count("A neighbour") == 1 and page.index('bad">A neighbour') < page.index("Yes, apply it")
+
+
+@pytest.mark.parametrize(("link", "listed"), [({}, 2), ({"since": str(NOON + 1)}, 1), ({"since": str(NOON + 9001)}, 0)])
+async def test_preview_has_only_the_periods_that_the_linked_resend_touches(link, listed):
+    changed = {"source": "meter", "has_more": False, "overwritten": ["kwh"], "left": [], "added": []}
+    site = Site(
+        (report.report, {"destinations": [{"name": "db", "kind": "session", "ended": False}], "gaps": []}),
+        (history.show, {"state": "on", "holes": []}),
+        (resend.preview, [changed | {"from": 0, "to": NOON}, changed | {"from": NOON, "to": NOON + 9000}]),
+    )
+    content = (await site.open("/resend", **link)).content
+    assert sum(len(table.rows) for table in content.tables) == listed
+    assert any("Outside the period" in note.text for note in content.notes) == (listed < 2)

@@ -185,3 +185,9 @@ def test_an_everyday_setting_is_typed_and_shown_without_toml(name: str, typed: s
     kind = TABLE[name].kind
     saved = kind.parse(meant(name, typed))
     assert saved == kind.parse(value) and plain(kind.show(saved)) == typed
+
+
+async def test_review_gives_a_bare_duration_its_unit_and_a_size_keeps_a_unit(tmp_path: Path) -> None:
+    async with Rig(tmp_path, config='store.max_bytes = "1,5 GB"\n') as rig:
+        assert 'name="set.store.max_bytes" value="1500MB"' in (await rig.get("/settings")).text
+        assert "to 15s" in (await review(rig, {"set.alarms.offline_after": "15"})).text

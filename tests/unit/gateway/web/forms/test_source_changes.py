@@ -70,3 +70,9 @@ async def test_preview_that_is_shown_again_says_why(monkeypatch, agreed, remarks
     posted = {"topic": "m/SN3/#", "was": "{}", "confirmed": agreed}
     view = await site_with_meter().open("/sources/replace", posted, name="meter")
     assert view.question and sum("has changed meanwhile" in line for line in jobs[0].remarks) == remarks
+
+
+async def test_form_does_not_ask_for_a_counter_before_a_swap_on_the_same_topic():
+    view = await site_with_meter(counters=[TOTAL]).open("/sources/replace", name="meter")
+    assert "come back after the swap if the topic stays" in view.content.notes[-1].text
+    assert not view.texts["counters"]
