@@ -76,13 +76,11 @@ def _options(
     ] = "",
     url: Annotated[str, typer.Option(metavar="https://HOST:PORT", help="Run the command on this gateway.")] = "",
     token_file: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="With --url: file containing an API token.", show_default=False)
+        Path | None, typer.Option(metavar="FILE", help="With --url: file containing an API token.")
     ] = None,
     ca: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE", help="With --url: CA certificate (PEM) used to verify the gateway.", show_default=False
-        ),
+        typer.Option(metavar="FILE", help="With --url: CA certificate (PEM) used to verify the gateway."),
     ] = None,
 ) -> None:
     from gateway.cli.common import logins  # the help needs none of these

@@ -42,7 +42,7 @@ def collect(
     filters: list[str],
     into: Annotated[
         Path,
-        typer.Option("--into", "-o", metavar="FILE", help="Output: .db (SQLite), .jsonl or .csv.", show_default=False),
+        typer.Option("--into", "-o", metavar="FILE", help="Output: .db (SQLite), .jsonl or .csv."),
     ],
     expiry: Annotated[str, typer.Option("--expiry", help="Session expiry interval: 2h, 7d, never.")] = "never",
     batch: Annotated[int, typer.Option("--batch", min=1, max=30_000, help="Maximum messages per commit.")] = 1000,

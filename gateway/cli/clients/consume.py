@@ -30,7 +30,6 @@ def consume(
             min=1,
             max=65535,
             help="Serve Prometheus metrics on this port of 127.0.0.1.",
-            show_default=False,
         ),
     ] = None,
     check: Annotated[bool, typer.Option("--check", help="Validate the consumer without running it.")] = False,

@@ -24,9 +24,7 @@ IdOption = Annotated[str, typer.Option("--id", "-i", help="Client id (default: r
 def pub(
     broker: BrokerOptions,
     topic: str,
-    message: Annotated[
-        str | None, typer.Argument(help="Payload (default: one message per line of stdin).", show_default=False)
-    ] = None,
+    message: Annotated[str | None, typer.Argument(help="Payload (default: one message per line of stdin).")] = None,
     qos: QosOption = 1,
     retain: Annotated[bool, typer.Option("--retain", "-r", help="Publish as a retained message.")] = False,
     client_id: IdOption = "",

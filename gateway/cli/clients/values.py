@@ -42,7 +42,7 @@ def show_values(
     broker: BrokerOptions,
     topic: Annotated[str, typer.Argument(help="Topic of the sample, or a filter for live messages.")],
     payload: Annotated[
-        str | None, typer.Argument(help="Sample payload; - reads stdin (default: live messages).", show_default=False)
+        str | None, typer.Argument(help="Sample payload; - reads stdin (default: live messages).")
     ] = None,
     count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
     as_json: JsonOption = False,

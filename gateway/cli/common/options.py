@@ -23,12 +23,9 @@ ConfigOption = Annotated[
         "-c",
         envvar="FOREBAY_CONFIG",
         help="Settings file, TOML.",
-        show_default=False,
     ),
 ]
-DataDirOption = Annotated[
-    str | None, typer.Option("--data-dir", help="Folder of the database and the control socket.", show_default=False)
-]
+DataDirOption = Annotated[str | None, typer.Option("--data-dir", help="Folder of the database and the control socket.")]
 ListenOption = Annotated[
     list[str] | None,
     typer.Option("--listen", metavar="HOST:PORT", help="Override the listen address; may be repeated."),

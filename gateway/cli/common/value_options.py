@@ -58,7 +58,7 @@ def with_value_options(help: str = "", changes: bool = False) -> Callable[[Comma
 
         parameters = [parameter for parameter in signature.parameters.values() if parameter.name != "values"]
         if help:
-            switch = typer.Option("--values/--no-values", help=help, show_default=False, rich_help_panel=_PANEL)
+            switch = typer.Option("--values/--no-values", help=help, rich_help_panel=_PANEL)
             parameters.append(_parameter("values", bool | None, switch, None))
         parameters += [_option(name, changes) for name in names]
         vars(run)["__signature__"] = signature.replace(parameters=parameters)

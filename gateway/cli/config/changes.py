@@ -17,7 +17,7 @@ from gateway.manage.operations import changes as operations
 @command()
 def changes(
     cli: Invocation,
-    number: Annotated[int | None, typer.Argument(help="Show every value of this change.", show_default=False)] = None,
+    number: Annotated[int | None, typer.Argument(help="Show every value of this change.")] = None,
     count: Annotated[int, typer.Option("--count", "-n", min=1, max=RECORDS_MAX, help="Number of changes.")] = 20,
 ) -> None:
     """List who changed which settings, and from what to what, newest last."""
@@ -51,7 +51,7 @@ def undo(
     cli: Editing,
     number: Annotated[
         int | None,
-        typer.Argument(help="From forebay changes. Default: the last that is not undone.", show_default=False),
+        typer.Argument(help="From forebay changes. Default: the last that is not undone."),
     ] = None,
     discard: Annotated[bool, typer.Option("--discard", help="Allow it to delete queued messages.")] = False,
 ) -> None:

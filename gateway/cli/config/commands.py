@@ -72,7 +72,7 @@ def check(
 def show(
     names: Annotated[
         list[str] | None,
-        typer.Argument(metavar="KEY", show_default=False, autocompletion=completion.keys),
+        typer.Argument(metavar="KEY", autocompletion=completion.keys),
     ] = None,
     config: ConfigOption = None,
     listen: ListenOption = None,

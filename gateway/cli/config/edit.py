@@ -24,7 +24,7 @@ DiscardOption = Annotated[bool, typer.Option("--discard", help="Allow a limit th
 
 
 def get(
-    name: Annotated[str, typer.Argument(metavar="KEY", show_default=False, autocompletion=completion.keys)],
+    name: Annotated[str, typer.Argument(metavar="KEY", autocompletion=completion.keys)],
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     sets: SetOption = None,
@@ -45,7 +45,7 @@ def set_(
     cli: Editing,
     assignments: Annotated[
         list[str],
-        typer.Argument(metavar="KEY=VALUE", show_default=False, autocompletion=completion.assignments),
+        typer.Argument(metavar="KEY=VALUE", autocompletion=completion.assignments),
     ],
     discard: DiscardOption = False,
 ) -> None:
@@ -66,7 +66,7 @@ def set_(
 @edit_command()
 def unset(
     cli: Editing,
-    names: Annotated[list[str], typer.Argument(metavar="KEY", show_default=False, autocompletion=completion.keys)],
+    names: Annotated[list[str], typer.Argument(metavar="KEY", autocompletion=completion.keys)],
     discard: DiscardOption = False,
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""

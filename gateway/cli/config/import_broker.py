@@ -29,9 +29,7 @@ class Broker(enum.StrEnum):
 def import_settings(
     broker: Annotated[Broker, typer.Argument(help="Broker to import from.")],
     file: Annotated[Path, typer.Argument(help="TBMQ: variables, yml or compose. EMQX: HOCON. mosquitto: its conf.")],
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="Output file (default: stdout).", show_default=False)
-    ] = None,
+    out: Annotated[Path | None, typer.Option("--out", "-o", help="Output file (default: stdout).")] = None,
     force: Annotated[
         bool,
         typer.Option(

@@ -53,7 +53,7 @@ def export(
     since: Annotated[
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ],
-    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).")] = None,
     until: Annotated[str, typer.Option(metavar="TIME", help="The time before which it ends, in the same forms.")] = "",
     topic: Annotated[str, typer.Option(metavar="FILTER", help="Only the topics that match.")] = "#",
     source: Annotated[str, typer.Option(metavar="NAME", help="Only this source, GROUP/NODE or prefix.")] = "",
@@ -145,8 +145,8 @@ def _count_rows(file: Path, is_csv: bool) -> int:
 @with_out()
 def values(
     cli: Invocation,
-    source: Annotated[str, typer.Argument(help="A source's name, GROUP/NODE or a topic.", show_default=False)],
-    tag: Annotated[str, typer.Argument(help="The name of the value.", show_default=False)],
+    source: Annotated[str, typer.Argument(help="A source's name, GROUP/NODE or a topic.")],
+    tag: Annotated[str, typer.Argument(help="The name of the value.")],
     since: Annotated[
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ] = "1h",

@@ -30,8 +30,8 @@ app = typer.Typer(help=f"Add databases as destinations: {ALL_DATABASES}.", no_ar
 
 _OPTIONS: Final = key_options(FIELDS)
 _TOPIC_HELP: Final = "Topic filter whose values it stores; may be repeated."
-NameArgument = Annotated[str, typer.Argument(help="Name of the destination.", show_default=False)]
-UrlOption = Annotated[str | None, typer.Option("--url", metavar="URL", help="Another address.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Name of the destination.")]
+UrlOption = Annotated[str | None, typer.Option("--url", metavar="URL", help="Another address.")]
 TokenFileOption = Annotated[
     Path | None,
     typer.Option(help="Read the API token from the first line of this file; - = stdin.", rich_help_panel=FOR_INFLUXDB),
@@ -57,9 +57,9 @@ TagOption = Annotated[
 def add(
     options: Keys,
     cli: Editing,
-    kind: Annotated[str, typer.Argument(metavar="|".join(TYPES), help="The kind of database.", show_default=False)],
+    kind: Annotated[str, typer.Argument(metavar="|".join(TYPES), help="The kind of database.")],
     name: NameArgument,
-    url: Annotated[str, typer.Argument(help=FIELDS["url"].plain_help, show_default=False)],
+    url: Annotated[str, typer.Argument(help=FIELDS["url"].plain_help)],
     topics: Annotated[list[str], typer.Option("--topic", "-t", metavar="FILTER", help=_TOPIC_HELP)],
     password_file: PasswordFileOption = None,
     token_file: TokenFileOption = None,

@@ -82,7 +82,6 @@ ClientArgument = Annotated[
     typer.Argument(
         metavar="CLIENT",
         help="Client id, name of a destination, or $share/GROUP/FILTER.",
-        show_default=False,
         autocompletion=completion.sessions,
     ),
 ]
@@ -137,7 +136,7 @@ def reason_of(row: QueuedRow) -> str:
 def export(
     cli: Invocation,
     client_id: ClientArgument,
-    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).")] = None,
     format: Annotated[
         Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
@@ -233,7 +232,7 @@ def requeue(
 @with_options(BrokerOptions)
 def replay(
     broker: BrokerOptions,
-    file: Annotated[Path, typer.Argument(help="JSON lines from forebay queue export.", show_default=False)],
+    file: Annotated[Path, typer.Argument(help="JSON lines from forebay queue export.")],
     prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
     yes: YesOption = False,
     *,

@@ -19,9 +19,7 @@ from gateway.manage.operations import sessions
 
 app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.", no_args_is_help=True)
 
-SessionArgument = Annotated[
-    str, typer.Argument(metavar="CLIENT_ID", show_default=False, autocompletion=completion.sessions)
-]
+SessionArgument = Annotated[str, typer.Argument(metavar="CLIENT_ID", autocompletion=completion.sessions)]
 
 
 @command(app, "list")
@@ -139,9 +137,7 @@ def ignore(
 def reassign(
     cli: Invocation,
     client_id: SessionArgument,
-    user: Annotated[
-        str, typer.Argument(help="The new owner.", show_default=False, autocompletion=completion.users)
-    ] = "",
+    user: Annotated[str, typer.Argument(help="The new owner.", autocompletion=completion.users)] = "",
     anonymous: Annotated[bool, typer.Option("--anonymous", help="Leave the session without an owner.")] = False,
 ) -> None:
     """Give a session and its queue to another user. A connected client is disconnected."""

@@ -101,7 +101,6 @@ def size_command(
             "--batching/--no-batching",
             help="The destinations acknowledge in batches, later than half a second "
             "(default: if the settings have Telegraf or Redpanda Connect).",
-            show_default=False,
         ),
     ] = None,
     sparkplug: Annotated[
@@ -119,7 +118,6 @@ def size_command(
         typer.Option(
             "--mapping/--no-mapping",
             help="A mapping takes the messages (default: if they are plain, and the running gateway has one).",
-            show_default=False,
         ),
     ] = None,
     sparkplug_host: Annotated[
@@ -128,7 +126,6 @@ def size_command(
             "--sparkplug-host/--no-sparkplug-host",
             help="A Sparkplug host gets the messages, so all are written "
             "(default: if they are Sparkplug or mapped, and the running gateway has one).",
-            show_default=False,
         ),
     ] = None,
     compression: Annotated[
@@ -153,7 +150,6 @@ def size_command(
         typer.Option(
             "--board",
             help=f"One of {', '.join(board_names())} (default: this board, or x86).",
-            show_default=False,
             autocompletion=board_names,
         ),
     ] = "",
@@ -162,7 +158,6 @@ def size_command(
         typer.Option(
             "--btrfs/--no-btrfs",
             help="The data folder is on btrfs, which multiplies small writes (default: if this gateway's is).",
-            show_default=False,
         ),
     ] = None,
     endurance: Annotated[str, typer.Option("--endurance", help="Write endurance of the storage, such as 40TiB.")] = "",

@@ -18,17 +18,13 @@ from gateway.common.errors import RefusedError
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
 
-BoardOption = Annotated[
-    str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
-]
+BoardOption = Annotated[str, typer.Option("--board", help="Target board: a folder name under images/.")]
 
 
 @app.command()
 def build(
     board: BoardOption,
-    packages: Annotated[
-        list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.", show_default=False)
-    ],
+    packages: Annotated[list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.")],
     out: Annotated[Path, typer.Option("--out", help="Output folder; each board gets a subfolder.")] = OUT,
     signing: SigningOption = None,
     tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),

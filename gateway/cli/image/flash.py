@@ -32,19 +32,15 @@ from gateway.common.util.units import span
 
 
 def flash_command(
-    image: Annotated[Path, typer.Argument(metavar="IMAGE", help="Plain, .zst, .xz or .gz.", show_default=False)],
-    target: Annotated[
-        Path | None, typer.Argument(metavar="DEVICE", help="A whole disk, or a file.", show_default=False)
-    ] = None,
+    image: Annotated[Path, typer.Argument(metavar="IMAGE", help="Plain, .zst, .xz or .gz.")],
+    target: Annotated[Path | None, typer.Argument(metavar="DEVICE", help="A whole disk, or a file.")] = None,
     force: Annotated[
         str,
         typer.Option(
             "--force", metavar="NAME", help="Overwrite the disk with this name even if it is fixed or mounted."
         ),
     ] = "",
-    bmap: Annotated[
-        Path | None, typer.Option("--bmap", help="Block map (default: the one next to the image).", show_default=False)
-    ] = None,
+    bmap: Annotated[Path | None, typer.Option("--bmap", help="Block map (default: the one next to the image).")] = None,
     card: Annotated[
         Path | None,
         typer.Option("--card", metavar="FILE", help="Validate this file and write it as the setup file."),
@@ -58,7 +54,6 @@ def flash_command(
         typer.Option(
             "--lock-publishers/--no-lock-publishers",
             help="Let only the setup file or root add a signer of updates. That is the default.",
-            show_default=False,
         ),
     ] = None,
 ) -> None:

@@ -49,11 +49,9 @@ from gateway.values.model import QUALITY_NAMES
 app = typer.Typer(help=f"Read PLCs over {ALL_PROTOCOLS}.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
-NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
-GroupOption = Annotated[
-    str | None, typer.Option(metavar="TEXT", help="Its line or hall, such as 'Line 2'.", show_default=False)
-]
-PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]
+GroupOption = Annotated[str | None, typer.Option(metavar="TEXT", help="Its line or hall, such as 'Line 2'.")]
+PlcArgument = Annotated[str, typer.Argument(help="Name of a source, or the address of a PLC.")]
 
 
 @edit_command(app)
@@ -64,7 +62,7 @@ def add(
     tag_options: TagOptions,
     cli: Editing,
     name: NameArgument,
-    address: Annotated[str, typer.Argument(help=FIELDS["address"].plain_help, show_default=False)],
+    address: Annotated[str, typer.Argument(help=FIELDS["address"].plain_help)],
     password_file: PasswordFileOption = None,
     group: GroupOption = None,
 ) -> None:
@@ -89,7 +87,7 @@ def set_input(
     tag_options: TagOptions,
     cli: Editing,
     name: NameArgument,
-    address: Annotated[str | None, typer.Option(metavar="URL", help="Another address.", show_default=False)] = None,
+    address: Annotated[str | None, typer.Option(metavar="URL", help="Another address.")] = None,
     remove_tag: Annotated[
         list[str] | None, typer.Option(metavar="NAME", help="Stop reading a tag; may be repeated.")
     ] = None,
@@ -200,12 +198,8 @@ def try_input(
 def browse(
     options: Keys,
     cli: Invocation,
-    plc: Annotated[
-        str, typer.Argument(help="Name of a source, the address of a PLC, or a file of tags.", show_default=False)
-    ],
-    node: Annotated[
-        str, typer.Argument(help="A node id, a path below Objects, or a program or tag.", show_default=False)
-    ] = "",
+    plc: Annotated[str, typer.Argument(help="Name of a source, the address of a PLC, or a file of tags.")],
+    node: Annotated[str, typer.Argument(help="A node id, a path below Objects, or a program or tag.")] = "",
     recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Include all levels.")] = False,
     csv: Annotated[bool, typer.Option("--csv", help="Print the variables as a file for --tags.")] = False,
     match: MatchOption = None,

@@ -34,7 +34,6 @@ ColumnsOption = Annotated[
         metavar="ROLE=HEADING,...",
         help="What the file's columns mean, such as 'address=Reg,divisor=Gain'; may be repeated.",
         rich_help_panel=_TAGS,
-        show_default=False,
     ),
 ]
 TableOption = Annotated[
@@ -44,7 +43,6 @@ TableOption = Annotated[
         metavar="NAME",
         help="Where the file's addresses lie: holding, input, coil, discrete, first-digit, or a block such as DB5.",
         rich_help_panel=_TAGS,
-        show_default=False,
     ),
 ]
 TypesOption = Annotated[
@@ -53,12 +51,11 @@ TypesOption = Annotated[
         metavar="NAME=TYPE,...",
         help="What the file's types mean, such as 'INT=int32,Temp=int16*0.1,default=uint16'; may be repeated.",
         rich_help_panel=_TAGS,
-        show_default=False,
     ),
 ]
 SheetOption = Annotated[
     str,
-    typer.Option(metavar="NAME", help="The workbook's sheet with the tags.", rich_help_panel=_TAGS, show_default=False),
+    typer.Option(metavar="NAME", help="The workbook's sheet with the tags.", rich_help_panel=_TAGS),
 ]
 UdtOption = Annotated[
     list[Path] | None,
@@ -66,7 +63,6 @@ UdtOption = Annotated[
         metavar="FILE",
         help="The user types that the file lacks, as an S7 source or as L5X; may be repeated.",
         rich_help_panel=_TAGS,
-        show_default=False,
     ),
 ]
 MatchOption = Annotated[
@@ -119,7 +115,6 @@ class TagOptions:
             "--skip-unreadable",
             help="List the file's lines and columns that cannot be read, and import the rest.",
             rich_help_panel=_TAGS,
-            show_default=False,
         ),
     ] = False
     folder: Annotated[

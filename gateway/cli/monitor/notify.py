@@ -16,7 +16,7 @@ from gateway.manage.operations import broker, config
 
 app = typer.Typer(help="Choose who is told of alarms, and send a test.", no_args_is_help=True)
 
-Url = Annotated[str, typer.Argument(help="The address that the service gave you.", show_default=False)]
+Url = Annotated[str, typer.Argument(help="The address that the service gave you.")]
 
 
 class Channel(enum.StrEnum):
@@ -30,7 +30,7 @@ class Channel(enum.StrEnum):
 @edit_command(app)
 def email(
     cli: Editing,
-    recipients: Annotated[list[str], typer.Argument(help="Their e-mail addresses.", show_default=False)],
+    recipients: Annotated[list[str], typer.Argument(help="Their e-mail addresses.")],
     server: Annotated[str, typer.Option("--smtp", metavar="HOST[:PORT]", help="The mail server; the port is 587.")],
     user: Annotated[str, typer.Option("--smtp-user", metavar="NAME", help="Log in, and ask for a password.")] = "",
     password_file: Annotated[Path | None, typer.Option(help="Read that password from this file.")] = None,

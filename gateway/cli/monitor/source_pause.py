@@ -10,7 +10,7 @@ from gateway.cli.common.terminal import shown
 from gateway.common.util.times import is_relative, parse_time, zone_text
 from gateway.manage.operations import pauses
 
-NameArgument = Annotated[str, typer.Argument(help="Name of the source.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]
 AllOption = Annotated[bool, typer.Option("--all", help="All machines, also those that were never added.")]
 
 

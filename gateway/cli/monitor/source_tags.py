@@ -23,7 +23,7 @@ _NEXT_CELL_AFTER_ADDRESS: Final = re.compile(r",\s*([A-Za-z_-]+)=")
 @with_out()
 def source_tags(
     cli: Editing,
-    names: Annotated[list[str], typer.Argument(help="One source, or several for a change.", show_default=False)],
+    names: Annotated[list[str], typer.Argument(help="One source, or several for a change.")],
     search: Annotated[
         str | None,
         typer.Option(metavar="TEXT", help="Only the tags with this text in their name or address, or such as 'Zone*'."),

@@ -61,7 +61,7 @@ def init(
 @command(app)
 def ca(
     cli: Invocation,
-    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).")] = None,
     folder: FolderOption = None,
 ) -> None:
     """Download the CA certificate that clients need to verify the gateway, and show its fingerprint."""

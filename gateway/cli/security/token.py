@@ -13,7 +13,7 @@ app = typer.Typer(
     no_args_is_help=True,
 )
 
-NameArgument = Annotated[str, typer.Argument(help="Token name.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Token name.")]
 
 
 @command(app)

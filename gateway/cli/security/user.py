@@ -18,7 +18,7 @@ from gateway.manage.wording.login_text import cut_off_text
 
 app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
 
-NameArgument = Annotated[str, typer.Argument(show_default=False, autocompletion=completion.users)]
+NameArgument = Annotated[str, typer.Argument(autocompletion=completion.users)]
 ROLE_HELP = f"{', '.join([*ROLES, VIEWER, ADMIN])}, or a role named in ACL rules; none = no role."
 RoleOption = Annotated[str | None, typer.Option("--role", help=f"{ROLE_HELP} Default for a new user: device.")]
 ClientIdOption = Annotated[str, typer.Option("--client-id", help="Client id. Supports * and ? wildcards.")]
@@ -92,9 +92,7 @@ def ban(
     cli: Invocation,
     name: Annotated[
         str,
-        typer.Argument(
-            help="User name. Supports * and ? wildcards.", show_default=False, autocompletion=completion.users
-        ),
+        typer.Argument(help="User name. Supports * and ? wildcards.", autocompletion=completion.users),
     ] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
@@ -107,7 +105,7 @@ def ban(
 @command(app)
 def unban(
     cli: Invocation,
-    name: Annotated[str, typer.Argument(help="User name or pattern, exactly as banned.", show_default=False)] = "",
+    name: Annotated[str, typer.Argument(help="User name or pattern, exactly as banned.")] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
 ) -> None:

@@ -37,13 +37,11 @@ app.command()(probe)
 
 @app.command("decode")
 def decode_file(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="The payload; - = stdin.", show_default=False)],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="The payload; - = stdin.")],
     hexadecimal: Annotated[bool, typer.Option("--hex", help="The file holds hex digits instead of bytes.")] = False,
     birth: Annotated[
         Path | None,
-        typer.Option(
-            "--birth", help="NBIRTH or DBIRTH that gives aliases their names and datatypes.", show_default=False
-        ),
+        typer.Option("--birth", help="NBIRTH or DBIRTH that gives aliases their names and datatypes."),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON, with values as strings, bytes as hex.")] = False,
 ) -> None:

@@ -34,7 +34,7 @@ OutageOption = Annotated[float, _seconds("--outage", 0, "Length of the outage.")
 
 
 def probe(
-    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", show_default=False)],
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE")],
     client_id: Annotated[
         str, typer.Option("--client-id", help="MQTT client id, if the will does not identify the node.")
     ] = "",

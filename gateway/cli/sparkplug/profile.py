@@ -54,7 +54,7 @@ def show(cli: Invocation, name: str) -> None:
 @command(app)
 def add(
     cli: Invocation,
-    file: Annotated[Path, typer.Argument(help="Profile file; its name is the profile's name.", show_default=False)],
+    file: Annotated[Path, typer.Argument(help="Profile file; its name is the profile's name.")],
 ) -> None:
     """Store a custom profile on the gateway, replacing one of the same name. It applies immediately."""
     if faults := _faults(file):
@@ -66,7 +66,7 @@ def add(
 @command(app)
 def use(
     cli: Invocation,
-    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", show_default=False)],
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE")],
     name: Annotated[str, typer.Argument(help="A profile, or none. Without it, the choices are listed.")] = "",
 ) -> None:
     """Choose the profile of a node's product, and show its advice."""
@@ -90,9 +90,7 @@ def remove(cli: Invocation, name: str) -> None:
 
 
 @app.command()
-def check(
-    files: Annotated[list[Path], typer.Argument(metavar="FILE", show_default=False)], as_json: JsonOption = False
-) -> None:
+def check(files: Annotated[list[Path], typer.Argument(metavar="FILE")], as_json: JsonOption = False) -> None:
     """Validate profile files. Exit code 2 if any is invalid."""
     found = [(path, _faults(path)) for path in files]
     if as_json:

@@ -28,36 +28,29 @@ FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong add
 PAUSE_MS: Final = 2000  # a busy host takes up to a second from the first births to its rebirth request
 REPORT_S: Final = 10.0
 
-ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.", show_default=False)]
+ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.")]
 UplinkOption = Annotated[
     str | None,
     typer.Option(
         "--uplink",
         metavar="NAME",
         help="Use this uplink's broker (from --config) as the destination.",
-        show_default=False,
         autocompletion=completion.uplinks,
     ),
 ]
 ToPortOption = Annotated[int, typer.Option("--to-port", min=1, max=65535)]
-ToUserOption = Annotated[
-    str | None, typer.Option("--to-user", help="User name at the destination.", show_default=False)
-]
+ToUserOption = Annotated[str | None, typer.Option("--to-user", help="User name at the destination.")]
 ToPasswordFileOption = Annotated[
     Path | None,
-    typer.Option(
-        "--to-password-file", help="File with the destination password on its first line.", show_default=False
-    ),
+    typer.Option("--to-password-file", help="File with the destination password on its first line."),
 ]
 ToTlsOption = Annotated[
-    Path | None, typer.Option("--to-tls-ca", help="Use TLS to the destination, with this CA (PEM).", show_default=False)
+    Path | None, typer.Option("--to-tls-ca", help="Use TLS to the destination, with this CA (PEM).")
 ]
-StateOption = Annotated[Path, typer.Option("--state", help="File for bdSeq and births.", show_default=False)]
+StateOption = Annotated[Path, typer.Option("--state", help="File for bdSeq and births.")]
 PrimaryOption = Annotated[
     str | None,
-    typer.Option(
-        "--primary-host", help="Wait for this primary host to be online at the destination.", show_default=False
-    ),
+    typer.Option("--primary-host", help="Wait for this primary host to be online at the destination."),
 ]
 SourceOption = Annotated[
     list[str] | None,
@@ -85,7 +78,7 @@ ExpiryOption = Annotated[str, typer.Option("--expiry", help="Expiry of the local
 @with_options(BrokerOptions)
 def republish(
     broker: BrokerOptions,
-    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="Edge node to publish as.", show_default=False)],
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="Edge node to publish as.")],
     state: StateOption,
     to: ToOption = None,
     uplink: UplinkOption = None,

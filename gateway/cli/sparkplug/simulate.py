@@ -244,9 +244,7 @@ def simulate(
     ] = None,
     duration: Annotated[float | None, typer.Option("--duration", min=0, help="Exit after this many seconds.")] = None,
     group: Annotated[str, typer.Option("--group", help="Group id.")] = "Simulation",
-    primary_host: Annotated[
-        str | None, typer.Option("--primary-host", help="Wait for this host to be online.", show_default=False)
-    ] = None,
+    primary_host: Annotated[str | None, typer.Option("--primary-host", help="Wait for this host to be online.")] = None,
     keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
     *,

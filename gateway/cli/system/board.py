@@ -30,9 +30,7 @@ _IMAGES_WITHOUT_RTC_DRIVER = ("rpi5",)
 def board_command(
     name: Annotated[
         str,
-        typer.Argument(
-            metavar="NAME", help="Board to show (default: this machine).", show_default=False, autocompletion=names
-        ),
+        typer.Argument(metavar="NAME", help="Board to show (default: this machine).", autocompletion=names),
     ] = "",
     as_list: Annotated[bool, typer.Option("--list", help="List the known boards.")] = False,
     config: ConfigOption = None,

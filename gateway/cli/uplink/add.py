@@ -46,12 +46,10 @@ def add(
     keys: Keys,
     stamp: TimestampOptions,
     cli: Editing,
-    name: Annotated[str, typer.Argument(help="Name of the destination.", show_default=False)],
+    name: Annotated[str, typer.Argument(help="Name of the destination.")],
     addresses: Annotated[
         list[str],
-        typer.Argument(
-            metavar="ADDRESS", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order.", show_default=False
-        ),
+        typer.Argument(metavar="ADDRESS", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order."),
     ],
     out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Send these topics; may be repeated.")] = None,
     inward: Annotated[

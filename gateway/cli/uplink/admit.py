@@ -16,9 +16,7 @@ from gateway.manage.operations import line_gateways
 @edit_command()
 def admit(
     cli: Editing,
-    name: Annotated[
-        str, typer.Argument(help="Name of the line, such as lyon/line-4; also its user.", show_default=False)
-    ],
+    name: Annotated[str, typer.Argument(help="Name of the line, such as lyon/line-4; also its user.")],
     topics: Annotated[
         list[str] | None,
         typer.Option("--topic", "-t", metavar="FILTER", help="Topics that a new user sends; may be repeated."),
@@ -72,7 +70,7 @@ def _print_command(admitted: line_gateways.Admitted) -> None:
 
 
 @edit_command()
-def dismiss(cli: Editing, name: Annotated[str, typer.Argument(help="Name of the line.", show_default=False)]) -> None:
+def dismiss(cli: Editing, name: Annotated[str, typer.Argument(help="Name of the line.")]) -> None:
     """Stop expecting a line gateway, and stop trusting its times. Its user stays."""
     cli.call(line_gateways.dismiss, name)
     cli.say(f"{name}: dismissed", name=name)

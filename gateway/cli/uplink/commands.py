@@ -35,18 +35,14 @@ app.command("dismiss")(dismiss)
 
 _POLL_S = 0.5  # between two lines of progress
 
-NameArgument = Annotated[
-    str, typer.Argument(help="Name of the destination.", show_default=False, autocompletion=completion.uplinks)
-]
+NameArgument = Annotated[str, typer.Argument(help="Name of the destination.", autocompletion=completion.uplinks)]
 
 
 @app.command("test")
 def check_uplink(
     name: Annotated[
         str,
-        typer.Argument(
-            help="Name of the destination in the settings.", show_default=False, autocompletion=completion.uplinks
-        ),
+        typer.Argument(help="Name of the destination in the settings.", autocompletion=completion.uplinks),
     ],
     topics: Annotated[
         list[str] | None,
@@ -175,7 +171,7 @@ def remove(
 def rename(
     cli: Editing,
     name: NameArgument,
-    to: Annotated[str, typer.Argument(help="New name of the destination.", show_default=False)],
+    to: Annotated[str, typer.Argument(help="New name of the destination.")],
 ) -> None:
     """Rename a destination and keep its queue, or move an orphaned queue to an existing one."""
     renamed = cli.call(uplinks.rename, name, to)

@@ -18,9 +18,7 @@ from gateway.common.util.units import size
 from gateway.manage.operations import queues, sessions, uplinks
 from gateway.mqtt.reasons import reason_name
 
-NameArgument = Annotated[
-    str, typer.Argument(help="Name of the destination.", show_default=False, autocompletion=completion.uplinks)
-]
+NameArgument = Annotated[str, typer.Argument(help="Name of the destination.", autocompletion=completion.uplinks)]
 
 
 @command()
