@@ -12,7 +12,7 @@ import functools
 import re
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.destinations import COLLECTOR, SUBSCRIBER, DestinationId, destination_of, destination_of_user
@@ -86,7 +86,7 @@ class Key(NamedTuple):
 class Problem:
     name: str  # unique, and stored with an active alarm
     message: str
-    step: str  # what to do next
+    step: str = "{fix}"  # what to do next; by default, the check says it
     ends: str = ""  # when it ends, for the reference
     has_alarm: bool = True  # otherwise it is a warning or a note of doctor, which the health ignores
     level: str = ATTENTION  # of the health while it lasts. A row with OK only announces something that is over.
@@ -123,6 +123,10 @@ class Problem:
     def alarm(self) -> str:
         """The name of its alarm."""
         return self.alarm_name or self.code
+
+    def variant(self, *, name: str, **differences: Any) -> "Problem":
+        """Return another row with this row's code, whose guide the reference names only once."""
+        return replace(self, name=name, health_code=self.code, guide="", **differences)
 
     def found(self, subject: str = "", /, *, label: str = "", **fields: Any) -> "Found":
         """Describe one case. The fields are JSON values. If the subject is a destination's client id, ``label`` is the

@@ -21,6 +21,7 @@ from gateway.common.problems.rows.parts import (
 )
 from gateway.common.status.health import FAILING
 
+_to_form: Final = functools.partial(Link, "Change the destination", "/collectors/edit?name={subject}", needs_admin=True)
 COLLECTOR_OFFLINE: Final = Problem(
     name="collector_offline",
     summary="{subject} is offline, so its messages wait on the gateway",
@@ -57,12 +58,7 @@ COLLECTOR_UNDRAINED: Final = Problem(
     begins="nobody reads a collector's queue, although its login is connected under another client id",
     ends="when a client takes the queue",
     recovery="the queue of {subject} is no longer passed over",
-    link=Link(
-        "Change the destination",
-        "/collectors/edit?name={subject}",
-        "Set its client ID to {queue}, or enter its own here.",
-        True,
-    ),
+    link=_to_form("Set its client ID to {queue}, or enter its own here."),
     general_step="set the client id that `forebay collector show NAME` prints; or accept its own with `forebay "
     "collector set NAME --client-id ID`",
     destination_state="not fetching",
@@ -130,12 +126,7 @@ COLLECTOR_UNDATED: Final = Problem(
     ends="when the collector gets times, or `accept_undated` is set",
     begins="a Factry collector that gets no times takes a payload without a `timestamp` field over a minute late",
     recovery="the times of the destination {subject} need no more attention",
-    link=Link(
-        "Change the destination",
-        "/collectors/edit?name={subject}",
-        "Choose payloads with times, or accept payloads without one.",
-        True,
-    ),
+    link=_to_form("Choose payloads with times, or accept payloads without one."),
 )
 _behind: Final = functools.partial(
     Problem,
@@ -177,43 +168,31 @@ MESSAGES_WAITING: Final = Problem(
     alarm_name="messages_waiting",
     message="{count} messages wait for the destination {subject}, but its subscriptions or ACL rules do not match "
     "them: subscribe it to {topics}",
-    step="{fix}",
     general_step="subscribe it to the topics that `forebay collector list` shows, and allow them in the ACL",
     ends="when they are delivered or dropped",
     begins="messages in a [kept queue](collectors.md#what-is-queued) match none of the collector's "
     "subscriptions, or its ACL denies them",
     recovery="no more messages wait for a subscription of the destination {subject}",
-    link=Link(
-        "Change the destination",
-        "/collectors/edit?name={subject}",
-        "Let it subscribe to its topics, or change them.",
-        True,
-    ),
+    link=_to_form("Let it subscribe to its topics, or change them."),
     diagnosis=Diagnosis(
         "they stay queued until it subscribes to {topics}, and its ACL rules allow that", where=COLLECTOR
     ),
     destination_state="not subscribed",
 )
-ENGINE_AWAITS_SUBSCRIPTION: Final = Problem(
+ENGINE_AWAITS_SUBSCRIPTION: Final = MESSAGES_WAITING.variant(
     name="engine_awaits_subscription",
-    about=destinations.COLLECTOR,
-    health_code="subscription_missing",
-    alarm_name="messages_waiting",
     message="the destination {subject} gets nothing from NATS or Kafka until it subscribes to all its topics: "
     "subscribe it to {topics}",
     step="subscribe it to {topics}",
     general_step="subscribe it to the topics that `forebay collector list` shows",
     ends="when it subscribes to them, or disconnects",
     begins="a collector with `keep_queue` reads from NATS or Kafka, and is not subscribed to all its topics",
-    recovery=MESSAGES_WAITING.recovery,
-    link=MESSAGES_WAITING.link,
-    destination_state="not subscribed",
+    diagnosis=None,
 )
 SUBSCRIPTION_MISSING: Final = surveyed(
     name="subscription_missing",
     level=FAILING,
     message="{subject} is not subscribed to {topics}",
-    step="{fix}",
     general_step="subscribe it to the topics that `forebay collector list` shows",
     begins="a collector is not subscribed to all its topics",
     ends="when it subscribes to them",
@@ -228,7 +207,6 @@ SUBSCRIPTION_REFUSED: Final = surveyed(
     name="subscription_refused",
     level=FAILING,
     message="{subject} may not subscribe to {topics}, so it misses these values",
-    step="{fix}",
     general_step="correct its filter, or allow it: `forebay acl allow read FILTER --user NAME`; if it has too many, "
     "raise `mqtt.max_subscriptions`",
     begins="a collector's subscription was refused",
@@ -245,7 +223,6 @@ SUBSCRIPTION_REFUSED: Final = surveyed(
 SUBSCRIPTION_QOS0: Final = surveyed(
     name="subscription_qos0",
     message="{subject} subscribes to {topics} at QoS 0",
-    step="{fix}",
     general_step="in the destination's program, set the QoS of its subscriptions to 1",
     begins="a collector subscribes at QoS 0, so nothing is queued for it",
     ends="when it subscribes at QoS 1",
@@ -309,7 +286,6 @@ COLLECTOR_POISONED: Final = surveyed(
 COLLECTOR_CLEAN_SESSION: Final = surveyed(
     name="collector_clean_session",
     message="{subject} connects with {flag}",
-    step="{fix}",
     general_step="in the destination's program, turn clean session off, or persistent session on",
     begins="a collector's session ends with its connection",
     ends=CLIENT_CORRECTED,
@@ -348,7 +324,6 @@ COLLECTOR_NO_EXPIRY: Final = surveyed(
 COLLECTOR_RANDOM_ID: Final = surveyed(
     name="collector_random_id",
     message="the client id {subject} changes at every start",
-    step="{fix}",
     general_step="give it a fixed client id, and delete its old queues with `forebay sessions remove CLIENT_ID`",
     begins="a collector's client id changes at every start",
     ends="when it has a fixed client id, and its old sessions are removed",
@@ -441,7 +416,6 @@ SUBSCRIPTION_STALE: Final = warning(
     name="subscription_stale",
     message="{subject} is still subscribed to {topics}, but no longer requests it",
     why="a persistent session keeps a filter until it unsubscribes, so matching messages are still delivered",
-    step="{fix}",
     meaning="A persistent session still holds a filter that its client no longer asks for.",
 )
 COLLECTOR_STUCK: Final = warning(
@@ -457,14 +431,12 @@ WINDOW_SMALL: Final = warning(
     name="window_small",
     message="{subject} has filled its inflight window of {window}, with {queued} more messages queued",
     why="it acknowledges in batches that are larger than the window",
-    step="{fix}",
     meaning="The inflight window is too small for the collector's batches.",
 )
 CONNECTION_SILENT: Final = warning(
     name="connection_silent",
     message="{subject} exceeded its keep alive timeout {silences} times",
     why="the link fails silently, or the client does not send PINGREQ in time",
-    step="{fix}",
     meaning="A client has had three or more keep alive timeouts.",
     where=NETWORK,
 )

@@ -5,10 +5,11 @@ from typing import Final
 
 from gateway.common.problems.problem import Link, Problem
 from gateway.common.problems.rows.parts import to_destinations, warning
-from gateway.common.status.health import FAILING, OK
+from gateway.common.status.health import ATTENTION, FAILING, OK
 
 _GAP_MESSAGE: Final = "{amount} missing{whose}{since}: {why} ({causes}){outlook}"
 _ACKNOWLEDGE: Final = "accept the loss: `forebay report --acknowledge YOUR_COMMENT --gap {kind}`"
+_to_gaps: Final = functools.partial(Link, "Show the gaps", "/report#gaps")
 _gap: Final = functools.partial(
     Problem,
     surveyed=True,
@@ -23,7 +24,7 @@ GAP: Final = _gap(
     step="read the gaps in `forebay report`; once their cause has ended, " + _ACKNOWLEDGE,
     begins="the [report](report.md) of the last seven days has an open gap of known size",
     ends="when it is acknowledged, or seven days old",
-    link=Link("Show the gaps", "/report#gaps", "Read the cause. Once it has ended, acknowledge the gap."),
+    link=_to_gaps("Read the cause. Once it has ended, acknowledge the gap."),
     destination_state="has a gap",
     guide="every-day/report.md#what-to-do-about-a-gap",
 )
@@ -34,10 +35,8 @@ GAP_RESENDABLE: Final = _gap(
     "`forebay resend --since {start} --until {end} {arg}`; or " + _ACKNOWLEDGE,
     begins="the same, while there is a history",
     ends="when it is filled or acknowledged, or seven days old",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "Resend the period: that brings back the messages that the history still has. Or acknowledge the gap.",
+    link=_to_gaps(
+        "Resend the period: that brings back the messages that the history still has. Or acknowledge the gap."
     ),
     destination_state="has a gap",
 )
@@ -48,33 +47,24 @@ GAP_UNDECLARED: Final = _gap(
     "`forebay report`, and resend the messages or " + _ACKNOWLEDGE,
     begins="the same, for a session that was not added as a destination",
     ends="when the session is ignored, or as any other gap",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "If Destinations lists that subscriber and nobody needs it, delete its queue. Then acknowledge the gap.",
+    link=_to_gaps(
+        "If Destinations lists that subscriber and nobody needs it, delete its queue. Then acknowledge the gap."
     ),
     destination_state="has a gap",
 )
-GAP_UNDECLARED_UNCERTAIN: Final = _gap(
+GAP_UNDECLARED_UNCERTAIN: Final = GAP_UNDECLARED.variant(
     name="gap_undeclared_uncertain",
     step="if nobody needs that subscriber: `forebay sessions ignore {arg}`; otherwise read the gaps in "
     "`forebay report`, and " + _ACKNOWLEDGE,
     begins="an open gap of such a session has an unknown size",
-    ends="when the session is ignored, or as any other gap",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "If Destinations lists that subscriber and nobody needs it, delete its queue. Then acknowledge the gap.",
-    ),
     destination_state="may have a gap",
+    level=ATTENTION,
 )
-GAP_UNCERTAIN: Final = _gap(
+GAP_UNCERTAIN: Final = GAP.variant(
     name="gap_uncertain",
-    step="read the gaps in `forebay report`; once their cause has ended, " + _ACKNOWLEDGE,
     begins="an open gap has an unknown size, as after a power cut",
-    ends="when it is acknowledged, or seven days old",
-    link=Link("Show the gaps", "/report#gaps", "Read the cause. Once it has ended, acknowledge the gap."),
     destination_state="may have a gap",
+    level=ATTENTION,
 )
 GAP_RESTORE: Final = _gap(
     name="gap_restore",
@@ -82,7 +72,7 @@ GAP_RESTORE: Final = _gap(
     "otherwise read them in `forebay report`, and " + _ACKNOWLEDGE,
     begins="the gateway was restored from a backup, which lacks the later messages",
     ends="when it is filled or acknowledged, or seven days old",
-    link=Link("Show the gaps", "/report#gaps", "Resend from the old card if it is readable, or acknowledge the gap."),
+    link=_to_gaps("Resend from the old card if it is readable, or acknowledge the gap."),
     destination_state="may have a gap",
 )
 GAP_NO_SUBSCRIBER: Final = _gap(
@@ -95,11 +85,7 @@ GAP_NO_SUBSCRIBER: Final = _gap(
     "the gap: `forebay report --acknowledge YOUR_COMMENT --gap KIND`",
     begins="an uplink's backlog has found no subscriber at the remote broker, and there is a history",
     ends="when it is acknowledged, or seven days old",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "Once the subscribers of that broker are back, resend the period. Then acknowledge the gap.",
-    ),
+    link=_to_gaps("Once the subscribers of that broker are back, resend the period. Then acknowledge the gap."),
     destination_state="has a gap",
 )
 GAP_TABLE_LOST: Final = _gap(
@@ -110,11 +96,7 @@ GAP_TABLE_LOST: Final = _gap(
     "`forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
     begins="an output's database has lost rows, and there is a history",
     ends="when the gateway has written them again, or it is acknowledged, or seven days old",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "Resend only if the automatic repair is off or has failed. Then acknowledge the gap.",
-    ),
+    link=_to_gaps("Resend only if the automatic repair is off or has failed. Then acknowledge the gap."),
     destination_state="has a gap",
 )
 _misdated: Final = functools.partial(
@@ -129,7 +111,7 @@ MISDATED: Final = _misdated(
     step="correct the times of these rows in the database, or accept them: `forebay report --acknowledge "
     "YOUR_COMMENT --gap {kind}`",
     begins="the clock is set by 2 s or more after it has [dated delivered values](values.md#a-wrong-clock)",
-    link=Link("Show the gaps", "/report#gaps", "Correct these rows in the database. Then acknowledge the gap."),
+    link=_to_gaps("Correct these rows in the database. Then acknowledge the gap."),
     destination_state="has wrong times",
     guide="what-happens.md#the-gateways-clock-is-wrong",
 )
@@ -138,11 +120,7 @@ MISDATED_RESENDABLE: Final = _misdated(
     step="delete these rows, and write them again with `forebay resend --correct-times --since {earliest} {arg}`; "
     "then, or to keep them as they are: `forebay report --acknowledge YOUR_COMMENT --gap {kind}`",
     begins="the same, if the history can correct them",
-    link=Link(
-        "Show the gaps",
-        "/report#gaps",
-        "Delete these rows, and resend the period with corrected times. Then acknowledge the gap.",
-    ),
+    link=_to_gaps("Delete these rows, and resend the period with corrected times. Then acknowledge the gap."),
     destination_state="has wrong times",
 )
 # These announce a loss at once, and outlast it. The health counts its gap instead, since that can be closed.
@@ -156,7 +134,7 @@ MESSAGES_DROPPED: Final = Problem(
     begins="a message is [dropped](../design/guarantees.md), except as `qos0_offline`, `congested`, `acl`, "
     "`loop`, `backpressure`, `discarded` or `session_end`",
     recovery="no more messages are being dropped",
-    link=Link("Show the gaps", "/report#gaps", "Read the gaps."),
+    link=_to_gaps("Read the gaps."),
     guide="every-day/report.md#what-to-do-about-a-gap",
 )
 _not_queued: Final = functools.partial(
@@ -227,6 +205,5 @@ QUEUE_DROPS: Final = warning(
     code="messages_dropped",
     message="messages for {subject} were dropped: {counts}",
     why="counted since its queue began; forebay size estimates the limits for an outage",
-    step="{fix}",
     meaning="Messages of a persistent session were dropped. The finding gives the reasons.",
 )

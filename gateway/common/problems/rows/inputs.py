@@ -1,10 +1,12 @@
 """The PLCs that the gateway reads."""
 
+import functools
 from typing import Final
 
 from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
 from gateway.common.problems.rows.parts import EXPIRING_FAULT, WRONG_CLOCK_FAULT
 
+_to_form: Final = functools.partial(Link, "Change the source", "/inputs/edit?name={subject}", needs_admin=True)
 INPUT_OFFLINE: Final = Problem(
     name="input_offline",
     delay_s=OFFLINE_AFTER,
@@ -14,36 +16,23 @@ INPUT_OFFLINE: Final = Problem(
     begins="an [input](inputs.md) cannot read its PLC",
     recovery="the source {subject} is no longer offline",
     ends_by_removal=True,
-    link=Link(
-        "Change the source",
-        "/inputs/edit?name={subject}",
-        "Check the PLC and its network, or correct its address.",
-        True,
-    ),
+    link=_to_form("Check the PLC and its network, or correct its address."),
     source_state="offline",
     machine_fault=Fault("is offline", "are offline", is_outage=True, state="offline"),
     spares_data=True,
     guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
 )
-INPUT_HALTED: Final = Problem(
+INPUT_HALTED: Final = INPUT_OFFLINE.variant(
     name="input_halted",
-    health_code="input_offline",
-    delay_s=OFFLINE_AFTER,
-    message=INPUT_OFFLINE.message,
     step="the fault is on the gateway, not at the PLC: read the gateway's log, and check its memory, disk and load",
-    ends=INPUT_OFFLINE.ends,
     begins="an input's [process](inputs.md#processes) has ended, hangs or cannot start, or the broker does not take "
     "its messages",
-    recovery=INPUT_OFFLINE.recovery,
-    ends_by_removal=True,
     link=Link(
         "Show the diagnostics",
         "/diagnostics",
         "The fault is on the gateway, not at the PLC. Read the log, and check the memory, the disk and the load.",
     ),
-    source_state="offline",
     machine_fault=Fault("is not read, for a fault on the gateway", "are not read, for a fault on the gateway"),
-    spares_data=True,
 )
 INPUT_TAGS_FAILING: Final = Problem(
     name="input_tags_failing",
@@ -54,12 +43,7 @@ INPUT_TAGS_FAILING: Final = Problem(
     ends="when it reads all of them",
     begins="a PLC keeps refusing some tags of an input, or their bytes are no value",
     recovery="the source {subject} has no more failing tags",
-    link=Link(
-        "Change the source",
-        "/inputs/edit?name={subject}",
-        "Check a device that is busy or does not answer. Correct or remove wrong tags.",
-        True,
-    ),
+    link=_to_form("Check a device that is busy or does not answer. Correct or remove wrong tags."),
     source_state="tags failing",
     machine_fault=Fault("has tags that cannot be read", "have tags that cannot be read"),
     spares_data=True,
@@ -75,9 +59,7 @@ INPUT_SHORTFALL: Final = Problem(
     ends="when it delivers them again, or with its working hours",
     begins="an input keeps [delivering](inputs.md#shortfalls) under 90% of its values with good quality",
     recovery="the source {subject} no longer delivers too few values",
-    link=Link(
-        "Change the source", "/inputs/edit?name={subject}", "Remove that cause, or adjust the source to it.", True
-    ),
+    link=_to_form("Remove that cause, or adjust the source to it."),
     source_state="values missing",
     machine_fault=Fault("delivers too few values", "deliver too few values"),
     spares_data=True,
@@ -89,7 +71,7 @@ INPUT_CERTIFICATE_EXPIRING: Final = Problem(
     begins="the certificate of an input's PLC expires soon",
     ends="when it is renewed, or the input still works after that date",
     recovery="the PLC of the source {subject} has a new certificate, or works with its expired one",
-    link=Link("Change the source", "/inputs/edit?name={subject}", "Renew it on the PLC, and trust the new one.", True),
+    link=_to_form("Renew it on the PLC, and trust the new one."),
     source_state="at risk",
     machine_fault=EXPIRING_FAULT,
     spares_data=True,

@@ -104,7 +104,6 @@ DEVICE_LIMIT: Final = surveyed(
 DISK_BUDGET: Final = surveyed(
     name="disk_budget",
     message="the disk limit of {limit} is too small for an outage of {outage}",
-    step="{fix}",
     general_step="run `forebay config set store.max_bytes=SIZE`, with more than the longest outage needs; if the disk "
     "lacks that room, free some space or use a larger disk",
     begins="the quota would be full before an outage is over, at the rate without the 15 busiest minutes"

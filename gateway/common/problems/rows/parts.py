@@ -10,7 +10,9 @@ SETTLE_S: Final = 300  # time to finish setting something up, or for a fault to 
 surveyed: Final = functools.partial(Problem, surveyed=True, delay_s=SETTLE_S)
 
 
-def _of_doctor(*, name: str, message: str, step: str, meaning: str, link: Link = EXPLAIN, **diagnosis: Any) -> Problem:
+def _of_doctor(
+    *, name: str, message: str, meaning: str, step: str = "{fix}", link: Link = EXPLAIN, **diagnosis: Any
+) -> Problem:
     """Make a row that only doctor shows. The further keywords, such as ``why``, are the fields of ``Diagnosis``."""
     shown = Diagnosis(**diagnosis)
     return Problem(name=name, message=message, step=step, meaning=meaning, link=link, diagnosis=shown, has_alarm=False)

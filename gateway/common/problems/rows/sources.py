@@ -6,8 +6,6 @@ from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
 from gateway.common.problems.rows.parts import to_destinations, to_setting
 from gateway.common.status.health import FAILING
 
-_SILENT_FAULT: Final = Fault("is silent", "are silent", is_outage=True, state="silent")
-_UNCOLLECTED_FAULT: Final = Fault("reaches no destination", "reach no destination")
 SOURCE_SILENT: Final = Problem(
     name="source_silent",
     message="the source {subject} has sent nothing for more than {silence}, since {since}",
@@ -23,7 +21,7 @@ SOURCE_SILENT: Final = Problem(
         "Check the machine and its connection. If it is gone, remove the source. If it is off on purpose, pause it.",
     ),
     source_state="silent",
-    machine_fault=_SILENT_FAULT,
+    machine_fault=Fault("is silent", "are silent", is_outage=True, state="silent"),
     spares_data=True,
     guide="fix/troubleshoot.md#a-machine-or-a-line-is-silent",
 )
@@ -43,21 +41,14 @@ LINE_SILENT: Final = Problem(
     spares_data=True,
     guide="fix/troubleshoot.md#a-machine-or-a-line-is-silent",
 )
-INPUT_SILENT: Final = Problem(
+INPUT_SILENT: Final = SOURCE_SILENT.variant(
     name="input_silent",
-    health_code="source_silent",
-    message="the source {subject} has sent nothing for more than {silence}, since {since}",
     step="check the PLC and its network; `forebay input test {name}` tries it again",
     ends="at its next message",
     begins="the same, for an input",
-    recovery="the source {subject} is no longer silent",
-    ends_by_removal=True,
     link=Link(
         "Change the source", "/inputs/edit?name={name}", "Check the PLC and its network, or correct the source.", True
     ),
-    source_state="silent",
-    machine_fault=_SILENT_FAULT,
-    spares_data=True,
 )
 _HAS_DESTINATION: Final = (
     "the source {subject} no longer lacks a destination; if you need the messages that it sent meanwhile, resend that "
@@ -79,27 +70,17 @@ SOURCE_UNCOLLECTED: Final = Problem(
     recovery=_HAS_DESTINATION,
     link=to_destinations("Add its topics to a destination. If it is gone, remove the source."),
     source_state="not collected",
-    machine_fault=_UNCOLLECTED_FAULT,
+    machine_fault=Fault("reaches no destination", "reach no destination"),
     guide="change/destinations.md#change-the-topics-of-a-destination",
 )
-INPUT_UNCOLLECTED: Final = Problem(
+INPUT_UNCOLLECTED: Final = SOURCE_UNCOLLECTED.variant(
     name="input_uncollected",
-    health_code="source_uncollected",
-    level=FAILING,
-    message="no destination collects the source {subject} ({topic})",
     step="add its topic to a destination; if it is gone: `forebay source retire {name}`",
-    ends="when a destination takes the messages",
     begins="no destination collects an input",
-    recovery=_HAS_DESTINATION,
     link=to_destinations("Add its topic to a destination. If it is gone, remove the source."),
-    source_state="not collected",
-    machine_fault=_UNCOLLECTED_FAULT,
 )
-DEVICE_UNCOLLECTED: Final = Problem(
+DEVICE_UNCOLLECTED: Final = SOURCE_UNCOLLECTED.variant(
     name="device_uncollected",
-    health_code="source_uncollected",
-    level=FAILING,
-    message="no destination collects the source {subject} ({topic})",
     step="add that topic to a destination, then resend from {start}; if nobody needs it: `forebay source ignore {arg}`",
     general_step="add the device's topic to a destination, then resend the period; if nobody needs it: `forebay "
     "source ignore NAME`",
@@ -111,8 +92,6 @@ DEVICE_UNCOLLECTED: Final = Problem(
         "/source?name={subject}",
         "Add that topic to a destination, and then resend. If nobody needs it, say so on the source's page.",
     ),
-    source_state="not collected",
-    machine_fault=_UNCOLLECTED_FAULT,
 )
 TOPIC_UNCOLLECTED: Final = Problem(
     name="topic_uncollected",
@@ -129,19 +108,15 @@ TOPIC_UNCOLLECTED: Final = Problem(
     machine_fault=Fault("has topics that reach no destination", "have topics that reach no destination"),
     guide="change/destinations.md#change-the-topics-of-a-destination",
 )
-DEVICE_MOVED: Final = Problem(
+DEVICE_MOVED: Final = DEVICE_UNCOLLECTED.variant(
     name="device_moved",
-    health_code="source_uncollected",
-    level=FAILING,
     message="the source {subject} has moved to {topic}, which does not reach {destination}",
     step="add that topic there, then resend from {start}; if it is not needed there: `forebay source ignore {arg}`",
     general_step="add the new topic to that destination, then resend the period; if it is not needed there: `forebay "
     "source ignore NAME`",
     ends="when it takes the new topic or gives up the old one, or the device has returned",
     begins="a [device](monitoring.md#sources) has moved to a topic that one of its destinations does not take",
-    recovery=_COLLECTED_OR_IGNORED,
     link=Link("Show the source", "/source?name={subject}", "Add that topic there. A resend then fills the gap."),
-    source_state="not collected",
     machine_fault=Fault("has moved to a topic that is not collected", "have moved to topics that are not collected"),
 )
 NOTHING_COLLECTED: Final = Problem(

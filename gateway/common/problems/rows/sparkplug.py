@@ -116,7 +116,6 @@ SPARKPLUG_NOT_VALUES: Final = note(
     name="sparkplug_not_values",
     message="{subject} gets values, but Sparkplug messages as binary data",
     why="sparkplug_values is off",
-    step="{fix}",
     meaning="A collector of values gets Sparkplug as binary data, because `sparkplug_values` is off.",
 )
 BRIDGE_ELIDE: Final = warning(
@@ -133,7 +132,6 @@ SPARKPLUG_UNBUFFERED: Final = warning(
     message="{subject} publishes the Sparkplug node {node} at QoS 1, which alone keeps no values while its link is "
     "down",
     why="{cause}",
-    step="{fix}",
     meaning="A probe has shown that a node at QoS 1 does not keep its data while it is offline. Without a probe, "
     "this is only a note.",
     where=PUBLISHER,
@@ -180,7 +178,6 @@ REPLAY_WAITING: Final = warning(
     name="replay_waiting",
     message="{subject} gets no Sparkplug data: {why}",
     why="{cause}",
-    step="{fix}",
     meaning="A Sparkplug host is offline or unreachable. Its data stays queued.",
 )
 UPLINK_REPLAY_ERROR: Final = warning(
@@ -224,7 +221,6 @@ MAPPING_WAITING: Final = warning(
     name="mapping_waiting",
     message="{queued} messages wait to be mapped to Sparkplug",
     why="{cause}",
-    step="{fix}",
     meaning="The mappings wait for the store, or for the clock.",
 )
 MAPPING_DEAD_LETTERS: Final = warning(
@@ -262,7 +258,6 @@ _sparkplug_qos0: Final = functools.partial(
     code="sparkplug_qos0",
     message="{subject} publishes Sparkplug at QoS 0: messages are stored on arrival",
     why="{answer}",
-    step="{fix}",
     meaning="The gateway stores the data when it arrives, but the data can be lost on its way to the gateway.",
     where=PUBLISHER,
     only_while="the source is connected",

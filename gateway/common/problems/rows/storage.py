@@ -51,7 +51,6 @@ STORE_SHARE: Final = surveyed(
     name="store_share",
     level=FAILING,
     message="{subject} take {used} of their limit of {limit}",
-    step="{fix}",
     general_step="delete those that nobody needs, or raise `store.max_bytes`; for retained messages in RAM, raise "
     "`mqtt.max_retained_bytes`",
     begins="retained or delayed messages, sessions, births or wills take 90% of their limit",
@@ -148,7 +147,6 @@ FLASH_ENDING: Final = Problem(
 COMMIT_PACING: Final = Problem(
     name="commit_pacing",
     message="the gateway slows your devices to protect its flash storage{life}",
-    step="{fix}",
     general_step="run `forebay config set store.share_commits=true`, or use storage with more endurance and set "
     "`store.endurance`",
     ends="after five minutes without a spaced commit",
@@ -214,7 +212,6 @@ FLASH_WEAR: Final = warning(
     name="flash_wear",
     message="the storage will wear out in {life} at this rate",
     why="{written} a day are written to it; bursts and longer commits write less (docs/install/disk-size.md)",
-    step="{fix}",
     meaning="The flash will last under two years at the recent write rate.",
 )
 COMMIT_PACING_LIMITS: Final = warning(
@@ -222,14 +219,12 @@ COMMIT_PACING_LIMITS: Final = warning(
     code="commit_pacing",
     message="spaced commits limit {names} to one inflight window per {interval_ms} ms{life}",
     why="{cause}",
-    step="{fix}",
     meaning="Spaced commits limit a publisher to one inflight window for each commit.",
 )
 COMMITS_NOT_SHARED: Final = note(
     name="commits_not_shared",
     message="commits are not shared, so steady traffic takes more CPU time and disk writes than it needs to",
     why="sharing holds a PUBACK for up to 0.5 s while that does not slow its device; the crash window stays",
-    step="{fix}",
     meaning="The gateway runs without [shared commits](boards.md#shared-commits).",
 )
 FLASH_COMMITS_NOT_SHARED: Final = note(
@@ -238,7 +233,6 @@ FLASH_COMMITS_NOT_SHARED: Final = note(
     message="commits are not shared, so the storage wears several times faster than it needs to",
     why="sharing slows no device and replaces spaced commits; on a flash card, a crash can then lose the last second "
     "of Sparkplug data at QoS 0, instead of 100 ms",
-    step="{fix}",
     meaning="The gateway runs without [shared commits](boards.md#shared-commits).",
 )
 STORE_DAMAGED: Final = warning(

@@ -94,7 +94,6 @@ UPLINK_REJECTED: Final = surveyed(
     level=FAILING,
     only_delays=True,
     message="the broker {subject} accepts no messages, so they wait on the gateway " + NOTHING_LOST + ": {cause}",
-    step="{fix}",
     general_step="check the user's permissions and limits there, and the destination's `remote_prefix`, `qos` "
     "and `preset`",
     begins="the remote broker accepts no message from an uplink",
@@ -167,7 +166,6 @@ UPLINK_BLOCKED: Final = warning(
     name="uplink_blocked",
     message="the queue of the broker {subject} does not move",
     why="{cause}",
-    step="{fix}",
     meaning="An uplink's messages are not acknowledged, or one message is rejected again and again.",
     where=COLLECTOR,
 )

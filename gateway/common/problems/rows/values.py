@@ -11,7 +11,6 @@ _SET_ANY_CLOCK: Final = (
     "set the device's clock and time zone, or the gateway's; or date its values by arrival: `forebay source set NAME "
     "--arrival-time`"
 )
-_UNREADABLE_FAULT: Final = Fault("sends unreadable messages", "send unreadable messages")
 _of_values: Final = functools.partial(Problem, delay_s=60, quiet_s=60)
 _READING: Final = (
     "correct the device; or give the source the reading options that `forebay doctor` suggests, "
@@ -31,21 +30,14 @@ PAYLOAD_UNREADABLE: Final = _of_values(
     recovery="{subject} no longer sends unreadable payloads, or has done so for seven days",
     link=_SHOW_VALUES,
     source_state="unreadable",
-    machine_fault=_UNREADABLE_FAULT,
+    machine_fault=Fault("sends unreadable messages", "send unreadable messages"),
     guide="connect/check-values.md",
 )
-NEVER_READABLE: Final = _of_values(
+NEVER_READABLE: Final = PAYLOAD_UNREADABLE.variant(
     name="never_readable",
-    health_code="payload_unreadable",
     message="the messages of {subject} on {topic} cannot be read, such as {example}: {cause}",
-    step=_READING,
-    ends="at a readable message, after an hour without messages, or after seven days",
     begins="a topic has only had unreadable messages, at least three. They begin like a JSON object, or no topic of "
     "their machine has given a number",
-    recovery=PAYLOAD_UNREADABLE.recovery,
-    link=_SHOW_VALUES,
-    source_state="unreadable",
-    machine_fault=_UNREADABLE_FAULT,
 )
 PAYLOAD_LOST: Final = Problem(
     name="payload_lost",
@@ -163,14 +155,12 @@ ARRIVAL_TIME_MISSING: Final = note(
     message="{subject} gets messages such as {topic} without their arrival time",
     why="after an outage, queued values are dated by their delivery, unless the payload has its own time or the "
     "client requests the arrival time, as forebay collect does",
-    step="{fix}",
     meaning="A collector or uplink gets plain topics without their [arrival time](values.md#arrival-time).",
 )
 TIMES_NOT_EXACT: Final = note(
     name="times_not_exact",
     message="{subject} gets a checksum in each time, so readings of one moment cannot be joined",
     why="exact_times is off; earlier rows keep their keys, so a resend doubles none",
-    step="{fix}",
     meaning="An output or Telegraf has [`exact_times`](values.md#times-and-ties) off.",
 )
 VALUES_UNWATCHED: Final = note(
@@ -204,7 +194,6 @@ VALUES_IN_DOUBT: Final = note(
     name="values_in_doubt",
     message="on {subject}, {doubt}",
     why="if Forebay's guess is wrong, values are stored with a wrong name, type, time or quality",
-    step="{fix}",
     meaning="The reader [has to guess](values.md#ambiguous-payloads) in a recent message.",
     variant="{doubt}",
     link=Link("Set the reading options", "/sources/fix?topic={subject}", "If the guess is wrong, apply the fix.", True),
@@ -224,7 +213,6 @@ TABLE_ROWS_OF_OTHER: Final = warning(
     code="table_covers_other",
     message="the tags of {subject} apply to {part}, and so also to {other}",
     why="{rows}",
-    step="{fix}",
     meaning="A machine's tags also apply to another machine. The finding shows the rows, the "
     "[fix](../change/machines.md#change-the-topics-of-a-machine) and the resend.",
 )
@@ -232,7 +220,6 @@ TABLE_NEVER_APPLIED: Final = warning(
     name="table_never_applied",
     message="the tags of {subject} are never applied, since {other} has {part} too",
     why="{rows}",
-    step="{fix}",
     meaning="Two sources with tags have the same topic filter, so only the first table applies. The finding shows "
     "the rows, the fix and the resend.",
 )
