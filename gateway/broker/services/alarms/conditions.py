@@ -47,8 +47,8 @@ class Conditions:
             *(overload.blaming_the_processor(problem, seen.status) for problem in seen.found),
         ]
         found = [problem for problem in found if not seen.is_paused(problem)]
-        if self.source_names:
-            found = [with_name(problem, self.source_names) for problem in found]
+        if self.source_names:  # the survey has named its own
+            found = [one if one.problem.surveyed else with_name(one, self.source_names) for one in found]
         self._apply_delays(found, 1000 * settings.alarms_offline_after, now)
         alarms = {key: _merged(problems) for key, problems in self._due.items()}
         changes = [Change(key, True, alarm.text) for key, alarm in alarms.items() if self._is_news(alarm)]

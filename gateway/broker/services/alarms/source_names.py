@@ -36,8 +36,6 @@ def label_of(found: Found, names: Mapping[str, str]) -> str:
 
 
 def with_name(found: Found, names: Mapping[str, str]) -> Found:
+    """Word a problem with the name of its source. That needs all its fields, which the survey does not send."""
     label = label_of(found, names)
-    if label == found.subject:
-        return found
-    lead = found.problem.message.partition("{subject}")[0]
-    return found._replace(headline=found.headline.replace(f"{lead}{found.subject} ", f"{lead}{label} ", 1))
+    return found if label == found.subject else found.worded(found.problem.message, subject=label)
