@@ -34,7 +34,7 @@ def _untrusted_gateways(case: Case, stamped: frozenset[str]) -> Iterator[Found]:
     for name in sorted(publishers):
         client = case.clients.get(name)
         if client is not None and client.connected and not client.times_trusted:
-            yield catalogue.GATEWAY_UNTRUSTED.found(name, fix=_how_to_trust(client)).at(publisher=name)
+            yield case.of_publisher(catalogue.GATEWAY_UNTRUSTED, name, fix=_how_to_trust(client))
 
 
 def _how_to_trust(client: Client) -> str:
@@ -63,4 +63,4 @@ def _queues_without_times(case: Case, stamped: frozenset[str]) -> Iterator[Found
             continue  # a shared subscription or a service; forebay collect requests the time itself
         else:
             fix = "add it as a destination with forebay collector add and --values or --timestamp"
-        yield case.found(catalogue.ARRIVAL_TIME_MISSING, name, topic=topic, fix=fix).at(collector=name)
+        yield case.of_collector(catalogue.ARRIVAL_TIME_MISSING, name, topic=topic, fix=fix)

@@ -15,7 +15,7 @@ from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import COLLECTOR, GATEWAY, HERE
+from gateway.common.problems.findings import COLLECTOR, GATEWAY
 from gateway.common.problems.problem import Found, argument
 from gateway.common.settings.groups.collector import CollectorRule, covers_sparkplug, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
@@ -82,7 +82,7 @@ def _exact_times(case: Case, session: Session) -> Iterator[Found]:
         command = set_command(rule.name, ["exact_times"])
     else:
         return
-    yield case.found(catalogue.TIMES_NOT_EXACT, session.client_id, fix=command).at(collector=session.client_id)
+    yield case.of_collector(catalogue.TIMES_NOT_EXACT, session.client_id, fix=command)
 
 
 def _sparkplug_values(case: Case, session: Session) -> Iterator[Found]:
@@ -93,15 +93,16 @@ def _sparkplug_values(case: Case, session: Session) -> Iterator[Found]:
     is_host = rule.traits.is_sparkplug_host or case.is_direct_host(session.client_id)
     if not is_host and any(map(covers_sparkplug, rule.topics)):
         command = set_command(rule.name, ["sparkplug_values"])
-        yield case.found(catalogue.SPARKPLUG_NOT_VALUES, session.client_id, fix=command).at(collector=session.client_id)
+        yield case.of_collector(catalogue.SPARKPLUG_NOT_VALUES, session.client_id, fix=command)
 
 
 def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Found]:
     low = [name for name in filters if session.subscriptions[name] == 0 and case.is_for_data(session, name)]
     if low and not case.queues_qos0(session.client_id, 0) and not (case.gateway.store_qos0 and session.persistent):
-        fix, where, machine = _higher_qos(case, session)
-        found = case.found(catalogue.SUBSCRIPTION_QOS0, session.client_id, topics=_some(low), fix=fix)
-        yield found.at(machine, where=where, collector=session.client_id)
+        fix, where = case.product(session.client_id).word(QOS), COLLECTOR
+        if uplink_name(session.client_id):
+            fix, where = "qos = 1 in the rule of that destination", GATEWAY
+        yield case.of_collector(catalogue.SUBSCRIPTION_QOS0, session.client_id, where=where, topics=_some(low), fix=fix)
 
 
 def _catching_up(case: Case, session: Session) -> Iterator[Found]:
@@ -117,16 +118,15 @@ def _catching_up(case: Case, session: Session) -> Iterator[Found]:
     if product.memory_limit and any(session.subscriptions.values()):
         rule = case.rule(name)
         destination = argument(name if rule is None else rule.name)
-        found = case.found(
+        yield case.of_collector(
             catalogue.COLLECTOR_BUFFERS_IN_MEMORY,
             name,
             product=product.title,
             setting=product.memory_limit,
             destination=destination,
         )
-        yield found.at(case.machine(name), collector=name)
     if session.drain_rate and session.rate is not None and session.rate >= session.drain_rate:
-        found = case.found(
+        yield case.of_collector(
             catalogue.DRAIN_SLOW,
             name,
             rate=session.rate,
@@ -134,30 +134,18 @@ def _catching_up(case: Case, session: Session) -> Iterator[Found]:
             drain_rate=session.drain_rate,
             setting=row,
         )
-        yield found.at(collector=name)
-
-
-def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
-    """Return the setting that raises the QoS, and the role and machine on which to change it."""
-    if uplink_name(session.client_id):
-        return "qos = 1 in the rule of that destination", GATEWAY, HERE
-    return case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id)
 
 
 def _ends(case: Case, session: Session, client: Client) -> Found:
     """Report a session that ends on disconnect."""
-    name, product = session.client_id, case.product(session.client_id)
+    name, product, outage_s = session.client_id, case.product(session.client_id), case.ask.outage_s
     if client.is_v5 and not client.clean:
-        found = case.found(
-            catalogue.COLLECTOR_NO_EXPIRY, name, setting=product.word(EXPIRY), outage_s=case.ask.outage_s
-        )
-    else:
-        fix = product.word(CLEAN)
-        if client.is_v5 and CLEAN not in product.words:
-            fix = f"clean start = 0, with session expiry interval = {case.ask.outage_s} (s) or more"
-        flag = "clean start" if client.is_v5 else "clean session"
-        found = case.found(catalogue.COLLECTOR_CLEAN_SESSION, name, flag=flag, fix=fix)
-    return found.at(case.machine(name), collector=name)
+        return case.of_collector(catalogue.COLLECTOR_NO_EXPIRY, name, setting=product.word(EXPIRY), outage_s=outage_s)
+    fix = product.word(CLEAN)
+    if client.is_v5 and CLEAN not in product.words:
+        fix = f"clean start = 0, with session expiry interval = {outage_s} (s) or more"
+    flag = "clean start" if client.is_v5 else "clean session"
+    return case.of_collector(catalogue.COLLECTOR_CLEAN_SESSION, name, flag=flag, fix=fix)
 
 
 def _persistent(case: Case, session: Session, client: Client | None) -> Iterator[Found]:
@@ -170,7 +158,7 @@ def _persistent(case: Case, session: Session, client: Client | None) -> Iterator
     if session.keeps_queue:
         return  # neither a clean start, another client id nor its expiry interval ends the session
     if client is not None and client.clean and client.is_v5:
-        yield case.found(catalogue.COLLECTOR_CLEAN_START, session.client_id).at(machine, collector=session.client_id)
+        yield case.of_collector(catalogue.COLLECTOR_CLEAN_START, session.client_id)
         return
     if case.is_random(session.client_id):
         found = catalogue.COLLECTOR_RANDOM_ID.found(session.client_id, fix=product.word(CLIENT_ID))
@@ -185,13 +173,12 @@ def _expires(case: Case, session: Session, client: Client | None, expiry_s: int)
     capped = case.gateway.max_session_expiry_s
     times = {"lasts": in_one_unit(expiry_s), "outage": in_one_unit(outage_s), "wanted": setting_span(outage_s)}
     if client is not None and not client.is_v5:
-        return case.found(catalogue.SESSION_EXPIRY, name, **times).at(collector=name)
+        return case.of_collector(catalogue.SESSION_EXPIRY, name, **times)
     if asked is not None and asked > expiry_s and capped is not None and capped <= expiry_s:
-        return case.found(catalogue.SESSION_EXPIRY_CAPPED, name, requested=_asked(asked), **times).at(collector=name)
-    found = case.found(
+        return case.of_collector(catalogue.SESSION_EXPIRY_CAPPED, name, requested=_asked(asked), **times)
+    return case.of_collector(
         catalogue.COLLECTOR_EXPIRY, name, setting=case.product(name).word(EXPIRY), outage_s=outage_s, **times
     )
-    return found.at(case.machine(name), collector=name)
 
 
 def _is_orphan(case: Case, session: Session) -> bool:
@@ -214,10 +201,14 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
     if refused:
         code = client.asked[refused[0]]
         setting, where = _fix_for_refusal(case, client, refused[0])
-        found = case.found(
-            catalogue.SUBSCRIPTION_REFUSED, session.client_id, topics=_some(refused), code=code, fix=setting
+        yield case.of_collector(
+            catalogue.SUBSCRIPTION_REFUSED,
+            session.client_id,
+            where=where,
+            topics=_some(refused),
+            code=code,
+            fix=setting,
         )
-        yield found.at(machine if where == COLLECTOR else HERE, where=where, collector=session.client_id)
     stale = [name for name in session.subscriptions if name not in client.asked]
     # a client that requests few filters while holding many is adding to a resumed session
     resubscribes = len(client.asked) >= len(stale) and not client.asked_more
@@ -247,10 +238,10 @@ def _fix_for_refusal(case: Case, client: Client, name: str) -> tuple[str, str]:
 
 def _acknowledgements(case: Case, session: Session) -> Iterator[Found]:
     """Check that the collector acknowledges promptly."""
-    product, machine = case.product(session.client_id), case.machine(session.client_id)
+    product = case.product(session.client_id)
     if session.unacked_ms > case.ask.unacked_s * 1000:
         oldest = f"; the oldest is at position {session.stuck_position} on {session.stuck_topic}"
-        found = case.found(
+        yield case.of_collector(
             catalogue.COLLECTOR_STUCK,
             session.client_id,
             duration=in_one_unit(session.unacked_ms / 1000),
@@ -258,26 +249,29 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Found]:
             oldest=oldest if session.stuck_position else "",
             setting=product.word(WINDOW),
         )
-        yield found.at(machine, collector=session.client_id)
     elif (
         session.window
         and session.inflight >= session.window >= case.gateway.max_inflight
         and session.queued > session.window
         and session.unacked_ms >= (BATCH_MS if session.queued > WINDOWS_BEHIND * session.window else 1000)
     ):
-        fix, where, machine = _wider_window(case, session)
-        found = case.found(
-            catalogue.WINDOW_SMALL, session.client_id, window=session.window, queued=session.queued, fix=fix
+        fix, where = _wider_window(case, session)
+        yield case.of_collector(
+            catalogue.WINDOW_SMALL,
+            session.client_id,
+            where=where,
+            window=session.window,
+            queued=session.queued,
+            fix=fix,
         )
-        yield found.at(machine, where=where, collector=session.client_id)
 
 
-def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
-    """Return the fix for a full window, and the role and machine on which to apply it."""
+def _wider_window(case: Case, session: Session) -> tuple[str, str]:
+    """Return the fix for a full window, and where to apply it."""
     name, rule = session.client_id, case.rule(session.client_id)
     wider = min(max(1000, 4 * session.window), WINDOW_MAX)
     if wider <= session.window or (rule is not None and session.window >= (rule.traits.widest_window or wider)):
-        return "its log, and a smaller batch size or flush interval", COLLECTOR, case.machine(name)
+        return "its log, and a smaller batch size or flush interval", COLLECTOR
     elif rule is not None:
         fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"
     elif uplink_name(name):
@@ -286,7 +280,7 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
         fix = f"max_inflight = {wider} in the [[client_type]] row of {name}"
     else:
         fix = f"mqtt.max_inflight = {wider}"
-    return fix, GATEWAY, HERE
+    return fix, GATEWAY
 
 
 def _group(case: Case, session: Session) -> Iterator[Found]:
@@ -368,8 +362,7 @@ def check_declared(case: Case) -> Iterator[Found]:
                     )
                     yield found.at(case.machine(session.client_id), collector=session.client_id)
             elif missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
-                found = case.found(catalogue.SUBSCRIPTION_MISSING, session.client_id, topics=wanted, fix=fix)
-                yield found.at(case.machine(session.client_id), collector=session.client_id)
+                yield case.of_collector(catalogue.SUBSCRIPTION_MISSING, session.client_id, topics=wanted, fix=fix)
 
 
 def _missing_topics(case: Case, rule: CollectorRule, session: Session, sessions: list[Session]) -> list[str]:

@@ -24,9 +24,11 @@ def _in_samples(gateway: Gateway) -> Iterator[Found]:
 
 
 @checks.cheap
-def _of_reader(case: Case) -> Iterator[Found]:
-    yield from check_limit(case.snapshot.sampled_topics_at_limit)
-    yield from check_ties(case.snapshot.ties_guessed_topic)
+def of_reader(case: Case) -> Iterator[Found]:
+    if topics := case.snapshot.sampled_topics_at_limit:
+        yield catalogue.VALUES_UNWATCHED.found(topics=topics)
+    if topic := case.snapshot.ties_guessed_topic:
+        yield catalogue.TIES_GUESSED.found(topic).at(topic, topic=topic)
 
 
 def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Found]:
@@ -41,15 +43,3 @@ def check(doubts: Iterable[Mapping[str, Any]]) -> Iterator[Found]:
     for topic, own in fixable.items():
         text = "; and ".join(doubt["text"] for doubt in own)
         yield catalogue.VALUES_IN_DOUBT.found(topic, doubt=text, fix=own[0]["command"]).at(topic=topic)
-
-
-def check_limit(topics: int) -> Iterator[Found]:
-    """``topics`` is how many are sampled, or 0 if there is room for more."""
-    if topics:
-        yield catalogue.VALUES_UNWATCHED.found(topics=topics)
-
-
-def check_ties(topic: str) -> Iterator[Found]:
-    """``topic`` is where a tie was last guessed, or "" if none was since the start."""
-    if topic:
-        yield catalogue.TIES_GUESSED.found(topic).at(topic, topic=topic)

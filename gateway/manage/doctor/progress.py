@@ -101,7 +101,7 @@ def _losses(uplink: UplinkStatus, machine: str) -> Iterator[Found]:
 def _clients(case: Case) -> Iterator[Found]:
     for name, session in case.snapshot.sessions.items():
         if session.stuck_ends >= REPEATS:
-            found = case.found(
+            yield case.of_collector(
                 catalogue.COLLECTOR_POISONED,
                 name,
                 count=session.stuck_ends,
@@ -109,8 +109,6 @@ def _clients(case: Case) -> Iterator[Found]:
                 topic=session.stuck_topic,
                 quoted=shlex.quote(name),
             )
-            yield found.at(case.machine(name), collector=name)
     for name, client in case.snapshot.clients.items():
         if client.rejections >= REPEATS:
-            found = catalogue.PUBLISHER_STUCK.found(name, count=client.rejections, cause=client.rejection)
-            yield found.at(case.machine(name), publisher=name)
+            yield case.of_publisher(catalogue.PUBLISHER_STUCK, name, count=client.rejections, cause=client.rejection)

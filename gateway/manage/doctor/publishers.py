@@ -68,9 +68,8 @@ def _published(
     case: Case, client: Client, routes: list[Route], unqueued: dict[str, list[str]], nodes: dict[str, NodeSnapshot]
 ) -> Iterator[Found]:
     """``unqueued`` has the collectors of each topic for which QoS 0 is not queued at QoS 1."""
-    product, machine = case.product(client.client_id), case.machine(client.client_id)
+    product = case.product(client.client_id)
     gateway = case.gateway
-    common: Scope = {"publisher": client.client_id}
     routes = [route for route in routes if not is_command(route.topic.encode())]  # they must not be buffered
     # Of the routes with QoS 0, ``raised`` are those that bridge.enabled raises to QoS 1 if it is on. ``low`` are those
     # that it does not raise, and ``spoken`` the Sparkplug topics among them.
@@ -78,24 +77,23 @@ def _published(
     low = [route for route in routes if 0 in route.qos and not (route.sparkplug and gateway.bridge)]
     spoken = [route for route in low if route.topic.startswith("spBv1.0/")]
     if spoken:
-        yield catalogue.SPARKPLUG_NOT_RAISED.found(client.client_id).at(topic=_topics(spoken), **common)
+        yield case.of_publisher(catalogue.SPARKPLUG_NOT_RAISED, client.client_id, on_topics=_topics(spoken))
     low = [route for route in low if route not in spoken]
-    losing = list(dict.fromkeys(name for route in low for name in unqueued[route.topic]))
-    if low and not losing:
-        found = catalogue.PUBLISH_QOS0_UPGRADED.found(client.client_id, topics=_topics(low), fix=product.word(QOS))
-        yield found.at(machine, topic=_topics(low), **common)
-    elif low:
-        cure = "forebay config set mqtt.upgrade_qos=true"
-        problem = catalogue.PUBLISH_QOS0_STORED if gateway.store_qos0 else catalogue.PUBLISH_QOS0
-        found = problem.found(client.client_id, topics=_topics(low), cure=cure, fix=product.word(QOS))
-        yield found.at(machine, topic=_topics(low), **common)
+    if low:
+        problem = catalogue.PUBLISH_QOS0_UPGRADED
+        if any(unqueued[route.topic] for route in low):
+            problem = catalogue.PUBLISH_QOS0_STORED if gateway.store_qos0 else catalogue.PUBLISH_QOS0
+        topics, cure = _topics(low), "forebay config set mqtt.upgrade_qos=true"
+        yield case.of_publisher(
+            problem, client.client_id, on_topics=topics, topics=topics, cure=cure, fix=product.word(QOS)
+        )
     data = [route for route in routes if route.sparkplug and route.topic.split("/")[2] in DATA]
     if raised and gateway.bridge and (not data or _has_data_at_qos0(data, nodes)):  # a birth can be asked for again
         yield _sparkplug_qos0(case, client, raised, nodes)
     else:
         yield from _sparkplug_unbuffered(case, client, data, nodes)
     if raised and gateway.bridge and gateway.bridge_elide:
-        yield catalogue.BRIDGE_ELIDE.found(client.client_id).at(topic=_topics(raised), **common)
+        yield case.of_publisher(catalogue.BRIDGE_ELIDE, client.client_id, on_topics=_topics(raised))
 
 
 def _has_data_at_qos0(routes: list[Route], nodes: dict[str, NodeSnapshot]) -> bool:
@@ -113,12 +111,13 @@ def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict
     nodes = [known[name] for name in sorted(set(map(_node_of, routes))) if name in known]
     safe = bool(nodes) and all(node["step"] in BUFFERING for node in nodes)
     problem = catalogue.SPARKPLUG_QOS0_BUFFERED if safe else catalogue.SPARKPLUG_QOS0
-    found = problem.found(
+    return case.of_publisher(
+        problem,
         client.client_id,
+        on_topics=_topics(routes),
         answer=nodes[0]["answer"] if nodes else "If its link fails, it may lose all data produced offline.",
         fix=nodes[0]["next_step"] if nodes else "the device's own store and forward: forebay sparkplug ladder",
     )
-    return found.at(case.machine(client.client_id), publisher=client.client_id, topic=_topics(routes))
 
 
 def _sparkplug_unbuffered(
@@ -127,32 +126,33 @@ def _sparkplug_unbuffered(
     """Report the nodes at QoS 1 that were not seen to keep their data while offline."""
     for node in (known[name] for name in sorted(set(map(_node_of, routes))) if name in known):
         if node["data_qos"] and node["step"] not in BUFFERING:
-            found = catalogue.SPARKPLUG_UNBUFFERED.found(
-                client.client_id, node=node["node"], cause=node["answer"], fix=node["next_step"]
-            )
-            yield found.at(
-                case.machine(client.client_id),
-                publisher=client.client_id,
-                topic=_topics([route for route in routes if _node_of(route) == node["node"]]),
+            yield case.of_publisher(
+                catalogue.SPARKPLUG_UNBUFFERED,
+                client.client_id,
+                on_topics=_topics([route for route in routes if _node_of(route) == node["node"]]),
+                node=node["node"],
+                cause=node["answer"],
+                fix=node["next_step"],
             ).lowered_if(not node["is_measured"])
 
 
 def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Iterator[Found]:
     """Check what happens to messages produced while the publisher is offline."""
-    product, machine = case.product(client.client_id), case.machine(client.client_id)
-    common: Scope = {"publisher": client.client_id}
+    product = case.product(client.client_id)
     expiry_s = min((found for found in map(case.expiry_of, routes) if found is not None), default=None)
     if expiry_s is not None and expiry_s < case.ask.outage_s:
-        found = catalogue.PUBLISHER_MESSAGE_EXPIRY.found(
-            client.client_id, lasts=in_one_unit(expiry_s), outage_s=case.ask.outage_s
+        yield case.of_publisher(
+            catalogue.PUBLISHER_MESSAGE_EXPIRY,
+            client.client_id,
+            lasts=in_one_unit(expiry_s),
+            outage_s=case.ask.outage_s,
         )
-        yield found.at(machine, **common)
     has_nothing_to_keep = all(route.qos == (0,) for route in routes)
     if has_nothing_to_keep or case.ask.errors_only:  # the rest are warnings
         return
     if product.offline == DROPS:
-        found = catalogue.PUBLISHER_DROPS_OFFLINE.found(client.client_id, product=product.title)
-        yield found.at(machine, **common).lowered_if(not client.keep_alive_s)
+        found = case.of_publisher(catalogue.PUBLISHER_DROPS_OFFLINE, client.client_id, product=product.title)
+        yield found.lowered_if(not client.keep_alive_s)
     elif product.offline == KEEPS or case.speaks_sparkplug(client.client_id):
         return
     elif client.ends_with_connection:
@@ -160,9 +160,9 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             words = f"session expiry interval = {case.ask.outage_s} (s) or more"
         else:
             words = product.word(CLEAN)
-        yield catalogue.PUBLISHER_CLEAN_SESSION.found(client.client_id, fix=words).at(machine, **common)
+        yield case.of_publisher(catalogue.PUBLISHER_CLEAN_SESSION, client.client_id, fix=words)
     elif case.is_random(client.client_id):
-        yield catalogue.PUBLISHER_RANDOM_ID.found(client.client_id, fix=product.word(CLIENT_ID)).at(machine, **common)
+        yield case.of_publisher(catalogue.PUBLISHER_RANDOM_ID, client.client_id, fix=product.word(CLIENT_ID))
 
 
 def _too_large(case: Case, client: Client, routes: list[tuple[Route, dict[str, int]]]) -> Iterator[Found]:

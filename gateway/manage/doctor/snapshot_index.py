@@ -12,6 +12,7 @@ from gateway.common.base.name_patterns import matches
 from gateway.common.base.topics import matches as filter_matches
 from gateway.common.base.topics import without_share
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX
+from gateway.common.problems.findings import GATEWAY, HERE
 from gateway.common.problems.problem import Found, Problem
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Client, Route, Session
@@ -143,6 +144,20 @@ class Case:
     def found(self, problem: Problem, client_id: str, /, **fields: Any) -> Found:
         """Describe a problem of a destination, under its name."""
         return problem.found(client_id, label=self.label(client_id), **fields)
+
+    def of_collector(self, problem: Problem, client_id: str, /, *, where: str = "", **fields: Any) -> Found:
+        """Describe a problem of all flows to a collector. ``where`` replaces the role that its row names."""
+        found = self.found(problem, client_id, **fields)
+        return found.at(self._to_change(problem, client_id, where), where=where, collector=client_id)
+
+    def of_publisher(self, problem: Problem, client_id: str, /, *, on_topics: str = "", **fields: Any) -> Found:
+        """Describe a problem of the flows from a publisher."""
+        found = problem.found(client_id, **fields)
+        return found.at(self._to_change(problem, client_id), publisher=client_id, topic=on_topics)
+
+    def _to_change(self, problem: Problem, client_id: str, where: str = "") -> str:
+        assert problem.diagnosis is not None
+        return HERE if (where or problem.diagnosis.where) == GATEWAY else self.machine(client_id)
 
     def machine(self, client_id: str) -> str:
         """Format a client's name and address."""

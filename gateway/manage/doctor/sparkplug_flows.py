@@ -32,8 +32,7 @@ def _hosts(case: Case) -> Iterator[Found]:
     for session in case.collectors:
         host_id = case.sparkplug_hosts.get(session.client_id)
         if host_id is not None and host_id not in case.direct_hosts and not session.persistent:
-            found = case.found(catalogue.SPARKPLUG_HOST_UNBUFFERED, session.client_id, host_id=host_id)
-            yield found.at(collector=session.client_id)
+            yield case.of_collector(catalogue.SPARKPLUG_HOST_UNBUFFERED, session.client_id, host_id=host_id)
 
 
 def _duplicate_ids(case: Case) -> Iterator[Found]:

@@ -12,13 +12,14 @@ from gateway.broker.features.conversion import exact_times, ties
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.ties import decide_ties
 from gateway.broker.features.import_port import ImportPort, Recipient
+from gateway.broker.server.snapshot import Snapshot
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.base.value_options import Options, SourceOptions
-from gateway.manage.doctor.doubts import check_ties
+from gateway.manage.doctor.doubts import of_reader
 from gateway.manage.doctor.finding import finding_of
 from gateway.values.model import GOOD, Value
 from gateway.values.ties.carried import pack_ties
@@ -27,6 +28,7 @@ from tests.support.core.core_rig import connect, core_of
 from tests.support.core.tie_plant import STOPPED, Plant, declared
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
 from tests.unit.gateway.broker.core.known_state import START, dated_message
+from tests.unit.gateway.manage.doctor.scene import case
 
 AFTER_CRASH = BLOCK + 2  # the first tie beyond those that the tie 1 has reserved
 
@@ -216,13 +218,17 @@ def test_a_switch_follows_the_last_run_under_an_unset_clock_and_no_sender_postpo
 
 
 def test_guessed_ties_are_counted():
+    def notes_on(plant):
+        topic = conversion_of(core_of(plant.b)).exact_times.last_guessed_topic
+        return of_reader(case(Snapshot(ties_guessed_topic=topic)))
+
     plant = Plant()
     for volts, time in [(230, T0), (231, T0 + 1000), (232, T0)]:
         plant.plc.put("meter", json.dumps({"volts": volts, "amperes": 4, "timestamp": time}).encode())
     assert core_of(plant.b).counters.ties_guessed == 2
-    (note,) = map(finding_of, check_ties(conversion_of(core_of(plant.b)).exact_times.last_guessed_topic))
+    (note,) = map(finding_of, notes_on(plant))
     assert (note.code, note.severity, note.topic) == ("ties_guessed", "note", "meter")
-    assert list(check_ties(conversion_of(core_of(Plant().b)).exact_times.last_guessed_topic)) == []
+    assert list(notes_on(Plant())) == []
 
 
 @pytest.mark.parametrize(

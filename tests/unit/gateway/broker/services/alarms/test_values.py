@@ -9,18 +9,20 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.known_sources import KnownSource, KnownTopic
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples
+from gateway.broker.server.snapshot import Snapshot
 from gateway.broker.services.alarms import value_marks
 from gateway.broker.services.alarms.values import ALARMS_MAX, LOST_MS, ValueWatch
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
-from gateway.manage.doctor.doubts import check_limit
+from gateway.manage.doctor.doubts import of_reader
 from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.sample_review import doubts_in
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Samples
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig
 from tests.support.sparkplug import spb_bytes
+from tests.unit.gateway.manage.doctor.scene import case
 
 START = 1_790_000_000_000
 HOUR = 3_600_000
@@ -213,9 +215,9 @@ def test_doctor_says_when_no_further_topic_is_watched(size, room):
     samples = Samples()
     for number in range(room + 1):
         if number == room - 1:
-            assert list(check_limit(topics_at_limit(samples, 0))) == []
+            assert list(of_reader(case(Snapshot(sampled_topics_at_limit=topics_at_limit(samples, 0))))) == []
         samples.offer(f"t{number}", b"1" * size, START, True, DEFAULTS, 0)
-    (note,) = map(finding_of, check_limit(topics_at_limit(samples, 0)))
+    (note,) = map(finding_of, of_reader(case(Snapshot(sampled_topics_at_limit=topics_at_limit(samples, 0)))))
     assert (note.severity, note.loses) == ("note", ()) and f"{room:,} topics" in note.what
     assert topics_at_limit(samples, HOUR) == 0
 
