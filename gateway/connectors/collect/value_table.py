@@ -1,4 +1,4 @@
-"""Turn messages into rows: one for each value, or one for a whole message."""
+"""Turn messages into rows: one for each value, or one for a whole message. mypyc compiles this module."""
 
 import base64
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, Sou
 from gateway.common.util.safe_csv import utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
-from gateway.values.model import BAD, Result
+from gateway.values.model import BAD, Result, Value
 from gateway.values.reader import read
 from gateway.values.tags import Tagging, tagged_values
 from gateway.values.times import Clock
@@ -166,7 +166,7 @@ class ValueTable:
             for value in result.values:
                 value.time -= value.shift
         shared = {"note": "; ".join(result.notes), **_series_of(tags)}
-        return [_with_remark(metric_of(value) | shared, value.remark) for value in tagged_values(tags, result.values)]
+        return [_row_of(value, shared) for value in tagged_values(tags, result.values)]
 
     def hinted(self, entry: Entry, options: Options) -> Options:
         """Return the options for the next plain message, with the gateway's hints or else with its own."""
@@ -192,8 +192,14 @@ class BatchValues:
         return self._found
 
 
-def _with_remark(row: Values, remark: str) -> Values:
-    return row | {"note": "; ".join(filter(None, (remark, row["note"]))), "remark": remark} if remark else row
+def _row_of(value: Value, shared: Values) -> Values:
+    """``shared`` has the cells that all values of the message have."""
+    row = metric_of(value)
+    row.update(shared)
+    if value.remark:
+        row["note"] = f"{value.remark}; {row['note']}" if row["note"] else value.remark
+        row["remark"] = value.remark
+    return row
 
 
 def _series_of(tags: TopicTags | None) -> Values:

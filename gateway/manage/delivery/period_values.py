@@ -1,4 +1,4 @@
-"""Select the values of a period by the times under which a database has them."""
+"""Select the values of a period by the times under which a database has them. mypyc compiles this module."""
 
 from collections.abc import Iterable, Iterator
 from typing import final

@@ -1,6 +1,6 @@
 """Sort the lines of a CSV export into a table with a column for each tag, in the order of their times.
 
-The rows wait in a temporary database, because the columns are known only at the end.
+The rows wait in a temporary database, because the columns are known only at the end. mypyc compiles this module.
 """
 
 import json

@@ -1,4 +1,7 @@
-"""Append the rows of values to the sheets of a saved workbook. openpyxl would take ten times as long for each cell."""
+"""Append the rows of values to the sheets of a saved workbook. openpyxl would take ten times as long for each cell.
+
+mypyc compiles this module.
+"""
 
 import zipfile
 from collections.abc import Iterable, Mapping
