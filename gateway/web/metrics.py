@@ -4,9 +4,10 @@ Counters start at zero with each broker process. A crash can lose some stored co
 decrease as a reset.
 """
 
+import functools
 import os
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, Generic, Literal, NamedTuple, TypeVar, final
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple, final
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.exposition import choose_encoder
@@ -22,11 +23,12 @@ from prometheus_client.registry import Collector
 from gateway.common.status.broker import Report
 from gateway.common.status.drop_reasons import DROP_REASONS
 from gateway.common.status.health import VERDICTS, Health
-from gateway.common.status.inputs import CONNECTED, Delivery, InputStatus
-from gateway.common.status.outputs import OutputStatus
+from gateway.common.status.inputs import CONNECTED, Delivery
 from gateway.common.status.pair import PROTECTED
-from gateway.common.status.sparkplug import DecodedStatus, MappingStatus
 from gateway.common.status.uplinks import UPLINK_UP
+
+_Record = Mapping[str, Any]
+_Labelled = Mapping[tuple[str, ...], _Record]  # by the values of their labels
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")
@@ -54,153 +56,143 @@ COUNTERS: Final = (
     ("takeovers", "Connections closed by a session takeover.", "", {"": "takeovers"}),
 )
 
-# name, help, where it stands in the status, and what it is divided by
+
+class Figure(NamedTuple):
+    """A metric that is a number of a status record. It is a gauge, unless ``_counter`` makes it."""
+
+    name: str
+    help: str
+    path: str  # the keys that lead to it, with dots between them
+    divisor: int = 1
+    kind: type[GaugeMetricFamily | CounterMetricFamily] = GaugeMetricFamily
+
+
+_counter: Final = functools.partial(Figure, kind=CounterMetricFamily)
+
 GAUGES: Final = (
-    ("connections", "Open connections.", "connections", 1),
-    ("subscriptions", "Subscriptions of all sessions.", "subscriptions", 1),
-    ("retained_messages", "Retained messages.", "retained", 1),
-    ("queue_messages", "Queued messages.", "queue.messages", 1),
-    ("queue_bytes", "Size of queued messages.", "queue.bytes", 1),
-    ("queue_oldest_seconds", "Age of the oldest pending message.", "queue.oldest_ms", 1000),
-    ("inflight_messages", "Messages sent and not acknowledged yet.", "inflight", 1),
-    ("slow_client_bytes", "RAM held for clients that read slowly.", "waiting_bytes", 1),
-    ("publishers_held_back", "Publishers paused by backpressure.", "parked", 1),
-    ("delayed_messages", "Pending delayed messages.", "delayed.messages", 1),
-    ("delayed_bytes", "Size of pending delayed messages.", "delayed.bytes", 1),
-    ("drain_sessions", "Connected sessions that are draining a backlog.", "drain.sessions", 1),
-    ("drain_messages_per_second", "Total rate at which backlogs are draining.", "drain.messages_s", 1),
-    ("drain_eta_seconds", "Time until all draining queues are empty; absent while unknown.", "drain.eta_s", 1),
-    ("store_used_bytes", "Disk space used by the message store.", "store.used_bytes", 1),
-    ("store_limit_bytes", "Disk quota of the message store.", "store.max_bytes", 1),
-    ("store_file_bytes", "Size of the store's files.", "store.file_bytes", 1),
-    ("store_free_bytes", "Space left on the file system.", "store.free_bytes", 1),
-    ("store_kept_bytes", "Delivered messages in the retained log.", "store.kept_bytes", 1),
-    ("store_segments", "Segments of the log.", "store.segments", 1),
-    ("store_full", "1 while the disk quota is reached.", "store.full", 1),
-    ("store_evicting", "1 while a full store evicts without backpressure.", "store.evicting", 1),
-    ("store_full_in_seconds", "Time until the quota is reached; absent while unknown.", "store.full_in_s", 1),
-    ("store_lasts_seconds", "Time until the quota is reached if nothing were collected.", "store.lasts_s", 1),
-    ("store_read_errors", "1 while reads of the log fail.", "store.read_errors", 1),
-    ("store_unreadable_messages", "Messages in unreadable ranges of the log.", "store.unreadable_messages", 1),
-    ("ledger_exact", "0 if totals may be incomplete after an unclean shutdown.", "exact", 1),
-    ("clock_synchronised", "1 while the system clock is synchronised.", "clock.synchronised", 1),
-    ("clock_gateway_seconds", "Monotonic gateway time, used for message expiry.", "clock.gateway_ms", 1000),
-    ("uptime_seconds", "Time since the broker started.", "uptime_s", 1),
+    Figure("connections", "Open connections.", "connections"),
+    Figure("subscriptions", "Subscriptions of all sessions.", "subscriptions"),
+    Figure("retained_messages", "Retained messages.", "retained"),
+    Figure("queue_messages", "Queued messages.", "queue.messages"),
+    Figure("queue_bytes", "Size of queued messages.", "queue.bytes"),
+    Figure("queue_oldest_seconds", "Age of the oldest pending message.", "queue.oldest_ms", 1000),
+    Figure("inflight_messages", "Messages sent and not acknowledged yet.", "inflight"),
+    Figure("slow_client_bytes", "RAM held for clients that read slowly.", "waiting_bytes"),
+    Figure("publishers_held_back", "Publishers paused by backpressure.", "parked"),
+    Figure("delayed_messages", "Pending delayed messages.", "delayed.messages"),
+    Figure("delayed_bytes", "Size of pending delayed messages.", "delayed.bytes"),
+    Figure("drain_sessions", "Connected sessions that are draining a backlog.", "drain.sessions"),
+    Figure("drain_messages_per_second", "Total rate at which backlogs are draining.", "drain.messages_s"),
+    Figure("drain_eta_seconds", "Time until all draining queues are empty; absent while unknown.", "drain.eta_s"),
+    Figure("store_used_bytes", "Disk space used by the message store.", "store.used_bytes"),
+    Figure("store_limit_bytes", "Disk quota of the message store.", "store.max_bytes"),
+    Figure("store_file_bytes", "Size of the store's files.", "store.file_bytes"),
+    Figure("store_free_bytes", "Space left on the file system.", "store.free_bytes"),
+    Figure("store_kept_bytes", "Delivered messages in the retained log.", "store.kept_bytes"),
+    Figure("store_segments", "Segments of the log.", "store.segments"),
+    Figure("store_full", "1 while the disk quota is reached.", "store.full"),
+    Figure("store_evicting", "1 while a full store evicts without backpressure.", "store.evicting"),
+    Figure("store_full_in_seconds", "Time until the quota is reached; absent while unknown.", "store.full_in_s"),
+    Figure("store_lasts_seconds", "Time until the quota is reached if nothing were collected.", "store.lasts_s"),
+    Figure("store_read_errors", "1 while reads of the log fail.", "store.read_errors"),
+    Figure("store_unreadable_messages", "Messages in unreadable ranges of the log.", "store.unreadable_messages"),
+    Figure("ledger_exact", "0 if totals may be incomplete after an unclean shutdown.", "exact"),
+    Figure("clock_synchronised", "1 while the system clock is synchronised.", "clock.synchronised"),
+    Figure("clock_gateway_seconds", "Monotonic gateway time, used for message expiry.", "clock.gateway_ms", 1000),
+    Figure("uptime_seconds", "Time since the broker started.", "uptime_s"),
 )
 
 # of each listed session
 SESSION_GAUGES: Final = (
-    ("session_queue_messages", "Messages queued for the session.", "queue_messages", 1),
-    ("session_queue_bytes", "Size of the session's queue.", "queue_bytes", 1),
-    ("session_oldest_seconds", "Age of the session's oldest pending message.", "oldest_ms", 1000),
-    ("session_inflight_messages", "Unacknowledged messages sent to the session.", "inflight", 1),
-    ("session_connected", "1 while the session's client is connected.", "connected", 1),
-    ("session_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s", 1),
+    Figure("session_queue_messages", "Messages queued for the session.", "queue_messages"),
+    Figure("session_queue_bytes", "Size of the session's queue.", "queue_bytes"),
+    Figure("session_oldest_seconds", "Age of the session's oldest pending message.", "oldest_ms", 1000),
+    Figure("session_inflight_messages", "Unacknowledged messages sent to the session.", "inflight"),
+    Figure("session_connected", "1 while the session's client is connected.", "connected"),
+    Figure("session_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s"),
 )
 
 WEAR_GAUGES: Final = (
-    ("disk_written_bytes_per_day", "Average daily disk writes over recent days.", "day_bytes"),
-    ("disk_life_left_ratio", "Remaining disk endurance, from 0 to 1.", "life_left"),
-    ("disk_life_left_years", "Remaining disk life at the recent write rate.", "years_left"),
-    ("disk_spares_low", "1 when most of the disk's spare blocks are used.", "spares_low"),
+    Figure("disk_written_bytes_per_day", "Average daily disk writes over recent days.", "day_bytes"),
+    Figure("disk_life_left_ratio", "Remaining disk endurance, from 0 to 1.", "life_left"),
+    Figure("disk_life_left_years", "Remaining disk life at the recent write rate.", "years_left"),
+    Figure("disk_spares_low", "1 when most of the disk's spare blocks are used.", "spares_low"),
 )
 PACING_GAUGES: Final = (
-    ("store_paced", "1 while commits are spaced because the wear allowance is spent.", "paced"),
-    ("store_wear_allowance_bytes", "Wear allowance that is left for steady traffic.", "allowance_bytes"),
-    ("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
-    ("disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"),
-)
-_Row = TypeVar("_Row")
-
-
-class _Computed(NamedTuple, Generic[_Row]):
-    kind: type[GaugeMetricFamily | CounterMetricFamily]
-    name: str
-    help: str
-    value_of: Callable[[_Row], float]
-
-
-class _Copied(NamedTuple):
-    kind: type[GaugeMetricFamily | CounterMetricFamily]
-    name: str
-    help: str
-    key: str  # of the status record
-
-
-INPUT_METRICS: Final[tuple[_Computed[InputStatus], ...]] = (
-    _Computed(GaugeMetricFamily, "up", "1 while the input reads its PLC.", lambda row: row["state"] == CONNECTED),
-    _Computed(GaugeMetricFamily, "failed_tags", "Tags that cannot be read.", lambda row: row["failed_tags"]),
-    _Computed(CounterMetricFamily, "values", "Values that the input has published.", lambda row: row["values"]),
-    _Computed(CounterMetricFamily, "gaps", "Gaps that the input has recorded.", lambda row: row["gaps"]),
-)
-INPUT_DELIVERY_METRICS: Final[tuple[_Computed[Delivery], ...]] = (
-    _Computed(CounterMetricFamily, "ordered_values", "Values that the input was to read.", lambda row: row["ordered"]),
-    _Computed(CounterMetricFamily, "good_values", "Values read with good quality.", lambda row: row["good"]),
-    _Computed(GaugeMetricFamily, "shortfall", "1 while too few values are good.", lambda row: bool(row["shortfall"])),
-    _Computed(
-        GaugeMetricFamily, "interval_seconds", "The achieved interval.", lambda row: (row["interval_ms"] or 0) / 1000
+    Figure("store_paced", "1 while commits are spaced because the wear allowance is spent.", "paced"),
+    Figure("store_wear_allowance_bytes", "Wear allowance that is left for steady traffic.", "allowance_bytes"),
+    Figure("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
+    Figure(
+        "disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"
     ),
-    _Computed(CounterMetricFamily, "requests", "Requests for values.", lambda row: row["requests"]),
-    _Computed(CounterMetricFamily, "timeouts", "Requests without an answer.", lambda row: row["timeouts"]),
-    _Computed(CounterMetricFamily, "damaged_frames", "Damaged answers.", lambda row: row["damaged_frames"]),
 )
-OUTPUT_METRICS: Final[tuple[_Computed[OutputStatus], ...]] = (
-    _Computed(
-        GaugeMetricFamily, "up", "1 while the output's database accepts writes.", lambda row: row["state"] == CONNECTED
-    ),
-    _Computed(GaugeMetricFamily, "dead_letters", "Messages with refused values.", lambda row: row["dead_letters"]),
-    _Computed(CounterMetricFamily, "values", "Values that the output has stored.", lambda row: row["values"]),
+
+
+INPUT_METRICS: Final = (
+    Figure("up", "1 while the input reads its PLC.", "up"),
+    Figure("failed_tags", "Tags that cannot be read.", "failed_tags"),
+    _counter("values", "Values that the input has published.", "values"),
+    _counter("gaps", "Gaps that the input has recorded.", "gaps"),
+)
+INPUT_DELIVERY_METRICS: Final = (
+    _counter("ordered_values", "Values that the input was to read.", "ordered"),
+    _counter("good_values", "Values read with good quality.", "good"),
+    Figure("shortfall", "1 while too few values are good.", "shortfall"),
+    Figure("interval_seconds", "The achieved interval.", "interval_ms", 1000),
+    _counter("requests", "Requests for values.", "requests"),
+    _counter("timeouts", "Requests without an answer.", "timeouts"),
+    _counter("damaged_frames", "Damaged answers.", "damaged_frames"),
+)
+OUTPUT_METRICS: Final = (
+    Figure("up", "1 while the output's database accepts writes.", "up"),
+    Figure("dead_letters", "Messages with refused values.", "dead_letters"),
+    _counter("values", "Values that the output has stored.", "values"),
 )
 UPLINK_GAUGES: Final = (
-    ("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages", 1),
-    ("uplink_queue_bytes", "Size of the uplink's queue.", "queue_bytes", 1),
-    ("uplink_oldest_seconds", "Age of the uplink's oldest pending message.", "oldest_ms", 1000),
-    ("uplink_inflight_messages", "Sent upstream and not acknowledged yet.", "inflight", 1),
-    ("uplink_dead_letters", "Rejected messages in the uplink's dead-letter queue.", "dead_letters", 1),
-    ("uplink_no_progress_seconds", "Time for which the uplink has made no progress.", "no_progress_s", 1),
-    ("uplink_possible_duplicates", "QoS 2 messages repeated because of a session in doubt.", "possible_duplicates", 1),
-    ("uplink_messages_per_second", "Forwarding rate of the uplink.", "rate_s", 1),
-    ("uplink_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s", 1),
+    Figure("uplink_up", "1 while the uplink is connected and forwards.", "up"),
+    Figure("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages"),
+    Figure("uplink_queue_bytes", "Size of the uplink's queue.", "queue_bytes"),
+    Figure("uplink_oldest_seconds", "Age of the uplink's oldest pending message.", "oldest_ms", 1000),
+    Figure("uplink_inflight_messages", "Sent upstream and not acknowledged yet.", "inflight"),
+    Figure("uplink_dead_letters", "Rejected messages in the uplink's dead-letter queue.", "dead_letters"),
+    Figure("uplink_no_progress_seconds", "Time for which the uplink has made no progress.", "no_progress_s"),
+    Figure(
+        "uplink_possible_duplicates", "QoS 2 messages repeated because of a session in doubt.", "possible_duplicates"
+    ),
+    Figure("uplink_messages_per_second", "Forwarding rate of the uplink.", "rate_s"),
+    Figure("uplink_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s"),
 )
 
 
 REPLAY_UP: Final = ("live", "replaying")
 REPLAY_METRICS: Final = (
-    _Copied(GaugeMetricFamily, "up", "1 while the Sparkplug host can receive.", "up"),
-    _Copied(GaugeMetricFamily, "nodes_live", "Edge nodes whose live values reach the host.", "nodes_live"),
-    _Copied(GaugeMetricFamily, "nodes_failing", "Edge nodes whose upstream connection fails.", "nodes_failing"),
-    _Copied(GaugeMetricFamily, "backlog_messages", "Estimated messages of history that are not sent yet.", "backlog"),
-    _Copied(GaugeMetricFamily, "history_age_seconds", "Age of the history that is being sent.", "history_age_s"),
-    _Copied(GaugeMetricFamily, "dead_letters", "Messages in the replay's dead-letter queue.", "dead_letters"),
-    _Copied(CounterMetricFamily, "live_messages", "Data messages sent live.", "sent_live"),
-    _Copied(
-        CounterMetricFamily, "history_messages", "Data messages sent as history, repeats included.", "sent_history"
-    ),
-    _Copied(
-        CounterMetricFamily, "unrepeated_messages", "Messages that the host may have missed for good.", "unrepeated"
-    ),
-    _Copied(CounterMetricFamily, "refused_messages", "Messages that could not be forwarded in full.", "refused"),
-    _Copied(
-        CounterMetricFamily, "commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"
-    ),
+    Figure("up", "1 while the Sparkplug host can receive.", "up"),
+    Figure("nodes_live", "Edge nodes whose live values reach the host.", "nodes_live"),
+    Figure("nodes_failing", "Edge nodes whose upstream connection fails.", "nodes_failing"),
+    Figure("backlog_messages", "Estimated messages of history that are not sent yet.", "backlog"),
+    Figure("history_age_seconds", "Age of the history that is being sent.", "history_age_s"),
+    Figure("dead_letters", "Messages in the replay's dead-letter queue.", "dead_letters"),
+    _counter("live_messages", "Data messages sent live.", "sent_live"),
+    _counter("history_messages", "Data messages sent as history, repeats included.", "sent_history"),
+    _counter("unrepeated_messages", "Messages that the host may have missed for good.", "unrepeated"),
+    _counter("refused_messages", "Messages that could not be forwarded in full.", "refused"),
+    _counter("commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"),
 )
 
 DECODED_METRICS: Final = (
-    _Copied(GaugeMetricFamily, "up", "1 while Sparkplug messages are being decoded.", "up"),
-    _Copied(GaugeMetricFamily, "queued_messages", "Sparkplug messages in the decoder's queue.", "queued"),
-    _Copied(GaugeMetricFamily, "dead_letters", "Messages in the decoder's dead-letter queue.", "dead_letters"),
-    _Copied(CounterMetricFamily, "published_messages", "JSON messages published.", "published"),
-    _Copied(
-        CounterMetricFamily, "refused_messages", "Sparkplug messages that could not be decoded in full.", "refused"
-    ),
+    Figure("up", "1 while Sparkplug messages are being decoded.", "up"),
+    Figure("queued_messages", "Sparkplug messages in the decoder's queue.", "queued"),
+    Figure("dead_letters", "Messages in the decoder's dead-letter queue.", "dead_letters"),
+    _counter("published_messages", "JSON messages published.", "published"),
+    _counter("refused_messages", "Sparkplug messages that could not be decoded in full.", "refused"),
 )
 
 MAPPING_METRICS: Final = (
-    _Copied(GaugeMetricFamily, "up", "1 while plain messages are being mapped to Sparkplug.", "up"),
-    _Copied(GaugeMetricFamily, "queued_messages", "Messages that wait to be mapped.", "queued"),
-    _Copied(GaugeMetricFamily, "dead_letters", "Messages in the dead-letter queue of the mappings.", "dead_letters"),
-    _Copied(CounterMetricFamily, "mapped_messages", "Messages mapped in full.", "mapped"),
-    _Copied(CounterMetricFamily, "refused_messages", "Messages that could not be mapped in full.", "refused"),
+    Figure("up", "1 while plain messages are being mapped to Sparkplug.", "up"),
+    Figure("queued_messages", "Messages that wait to be mapped.", "queued"),
+    Figure("dead_letters", "Messages in the dead-letter queue of the mappings.", "dead_letters"),
+    _counter("mapped_messages", "Messages mapped in full.", "mapped"),
+    _counter("refused_messages", "Messages that could not be mapped in full.", "refused"),
 )
 
 NODE_COUNTERS: Final[tuple[tuple[str, str, Literal["seq_gaps", "rebirths_asked", "rebirths_answered"]], ...]] = (
@@ -209,12 +201,13 @@ NODE_COUNTERS: Final[tuple[tuple[str, str, Literal["seq_gaps", "rebirths_asked",
     ("sparkplug_rebirths_answered", "Rebirth requests answered.", "rebirths_answered"),
 )
 
+ENGINE_UP: Final = Figure("engine_up", "1 while the engine stores and delivers messages.", "up")
 ENGINE_GAUGES: Final = (
-    ("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
-    ("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
-    ("engine_inflight_messages", "Unacknowledged messages sent to the engine.", "in_flight"),
-    ("engine_log_messages", "Messages stored in the engine.", "log.messages"),
-    ("engine_log_bytes", "Size of the messages stored in the engine.", "log.bytes"),
+    Figure("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
+    Figure("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
+    Figure("engine_inflight_messages", "Unacknowledged messages sent to the engine.", "in_flight"),
+    Figure("engine_log_messages", "Messages stored in the engine.", "log.messages"),
+    Figure("engine_log_bytes", "Size of the messages stored in the engine.", "log.bytes"),
 )
 
 
@@ -239,17 +232,13 @@ class Exposition(Collector):
                 family.add_metric([verdict], verdict == self._health["verdict"])
             yield family
         yield from self._counters()
-        for name, help, path, divisor in GAUGES:
-            value = _at(status, path)
-            if value is not None:
-                yield GaugeMetricFamily(PREFIX + name, help, value=value / divisor)
+        yield from _of_record(GAUGES, status)
         yield from self._sessions()
         yield from self._inputs()
         yield from self._outputs()
         yield from self._uplinks()
         yield from self._replays()
-        yield from self._service("decoded", self._status.get("decoded"), DECODED_METRICS)
-        yield from self._service("mapping", self._status.get("mapping"), MAPPING_METRICS)
+        yield from self._services()
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
@@ -289,86 +278,51 @@ class Exposition(Collector):
         family.add_metric(["away"], sessions["total"] - sessions["connected"])
         yield family
         yield GaugeMetricFamily(PREFIX + "sessions_persistent", "Persistent sessions.", value=sessions["persistent"])
-        for name, help, key, divisor in SESSION_GAUGES:
-            family = GaugeMetricFamily(PREFIX + name, help, labels=["client_id"])
-            for row in rows:
-                if (value := _at(row, key)) is not None:
-                    family.add_metric([row["client_id"]], value / divisor)
-            yield family
-        dropped = CounterMetricFamily(
-            PREFIX + "session_dropped",
-            "Messages dropped over the session's lifetime.",
-            labels=["client_id", "reason"],
-        )
-        for row in rows:
-            for reason, count in sorted(row["drops"].items()):
-                dropped.add_metric([row["client_id"], reason], count)
-        yield dropped
+        by_id: _Labelled = {(row["client_id"],): row for row in rows}
+        yield from _of_records(SESSION_GAUGES, ["client_id"], by_id)
+        yield _dropped("session", "client_id", {row["client_id"]: row["drops"] for row in rows})
 
     def _inputs(self) -> Iterator[Metric]:
-        rows = {row["name"]: row for row in self._status.get("inputs", [])}
-        yield from _by_name("input", INPUT_METRICS, rows)
-        deliveries = {name: row["delivery"] for name, row in rows.items() if "delivery" in row}
-        yield from _by_name("input", INPUT_DELIVERY_METRICS, deliveries)
+        rows = self._status.get("inputs", [])
+        if rows:
+            yield from _of_records(INPUT_METRICS, ["input"], _by_name(rows, [CONNECTED]), "input_")
+        deliveries: _Labelled = {(row["name"],): _in_numbers(row["delivery"]) for row in rows if "delivery" in row}
+        if deliveries:
+            yield from _of_records(INPUT_DELIVERY_METRICS, ["input"], deliveries, "input_")
 
     def _outputs(self) -> Iterator[Metric]:
-        return _by_name("output", OUTPUT_METRICS, {row["name"]: row for row in self._status.get("outputs", [])})
+        if rows := self._status.get("outputs"):
+            yield from _of_records(OUTPUT_METRICS, ["output"], _by_name(rows, [CONNECTED]), "output_")
 
     def _uplinks(self) -> Iterator[Metric]:
         rows = self._status["uplinks"]
-        up = GaugeMetricFamily(PREFIX + "uplink_up", "1 while the uplink is connected and forwards.", labels=["uplink"])
-        for row in rows:
-            up.add_metric([row["name"]], row["state"] in UPLINK_UP)
-        yield up
-        for name, help, key, divisor in UPLINK_GAUGES:
-            family = GaugeMetricFamily(PREFIX + name, help, labels=["uplink"])
-            for row in rows:
-                if (value := _at(row, key)) is not None:
-                    family.add_metric([row["name"]], value / divisor)
-            yield family
-        dropped = CounterMetricFamily(
-            PREFIX + "uplink_dropped", "Messages dropped over the uplink's lifetime.", labels=["uplink", "reason"]
-        )
-        for row in rows:
-            for reason, count in sorted(row.get("drops", {}).items()):
-                dropped.add_metric([row["name"], reason], count)
-        yield dropped
+        yield from _of_records(UPLINK_GAUGES, ["uplink"], _by_name(rows, UPLINK_UP))
+        yield _dropped("uplink", "uplink", {row["name"]: row.get("drops", {}) for row in rows})
 
     def _replays(self) -> Iterator[Metric]:
         """Yield the metrics of the Sparkplug replays, if any.
 
         The uplink label is empty for a directly connected host.
         """
-        rows = self._status.get("replays", ())
-        for kind, name, help, key in REPLAY_METRICS if rows else ():
-            family = kind(f"{PREFIX}sparkplug_replay_{name}", help, labels=["uplink", "primary_host"])
-            for row in rows:
-                value = row["state"] in REPLAY_UP if key == "up" else _at(row, key) or 0
-                family.add_metric([row["uplink"] or "", row["primary_host"] or ""], value)
-            yield family
+        if rows := self._status.get("replays"):
+            by_ends: _Labelled = {
+                (row["uplink"] or "", row["primary_host"] or ""): _with_up(row, REPLAY_UP) for row in rows
+            }
+            yield from _of_records(REPLAY_METRICS, ["uplink", "primary_host"], by_ends, "sparkplug_replay_")
 
-    def _service(
-        self, service: str, row: DecodedStatus | MappingStatus | None, table: tuple[_Copied, ...]
-    ) -> Iterator[Metric]:
-        if row:
-            values = {**row, "up": row["state"] == "running"}
-            for kind, name, help, key in table:
-                yield kind(f"{PREFIX}sparkplug_{service}_{name}", help, value=_at(values, key))
+    def _services(self) -> Iterator[Metric]:
+        if decoded := self._status.get("decoded"):
+            yield from _of_record(DECODED_METRICS, _with_up(decoded, ["running"]), "sparkplug_decoded_")
+        if mapping := self._status.get("mapping"):
+            yield from _of_record(MAPPING_METRICS, _with_up(mapping, ["running"]), "sparkplug_mapping_")
 
     def _engine(self) -> Iterator[Metric]:
         """Yield the metrics of an external log engine, if any."""
         row = self._status["engine"]
         if "state" not in row:
             return
-        up = GaugeMetricFamily(
-            PREFIX + "engine_up", "1 while the engine stores and delivers messages.", labels=["engine"]
-        )
-        up.add_metric([row["name"]], row["state"] == "up")
-        yield up
-        for name, help, key in ENGINE_GAUGES:
-            value = _at(row, key)
-            if value is not None:
-                yield GaugeMetricFamily(PREFIX + name, help, value=value)
+        yield from _of_records([ENGINE_UP], ["engine"], _by_name([row], ["up"]))
+        yield from _of_record(ENGINE_GAUGES, row)
         lag = GaugeMetricFamily(
             PREFIX + "engine_application_lag_messages",
             "Messages that the application has not acknowledged yet.",
@@ -408,10 +362,8 @@ class Exposition(Collector):
         yield CounterMetricFamily(
             PREFIX + "disk_written_bytes", "Bytes written to the data disk by all processes.", value=wear["total_bytes"]
         )
-        for record, gauges in ((status["store"].get("pacing", {}), PACING_GAUGES), (wear, WEAR_GAUGES)):
-            for name, help, key in gauges:
-                if (value := _at(record, key)) is not None:
-                    yield GaugeMetricFamily(PREFIX + name, help, value=value)
+        yield from _of_record(PACING_GAUGES, status["store"].get("pacing", {}))
+        yield from _of_record(WEAR_GAUGES, wear)
 
     def _pair(self) -> Iterator[Metric]:
         if pair := self._status.get("pair"):
@@ -441,13 +393,43 @@ def encode(report: Report, accept: str, sessions: int, health: Health | None = N
     return encoder(registry), content_type
 
 
-def _by_name(label: str, table: tuple[_Computed[_Row], ...], rows: Mapping[str, _Row]) -> Iterator[Metric]:
-    """Yield a table's metrics for the inputs or the outputs, if there are any."""
-    for kind, name, help, value_of in table if rows else ():
-        family = kind(f"{PREFIX}{label}_{name}", help, labels=[label])
-        for row_name, row in rows.items():
-            family.add_metric([row_name], value_of(row))
+def _of_record(table: Iterable[Figure], record: _Record, stem: str = "") -> Iterator[Metric]:
+    """Yield the figures that the record has. ``stem`` begins their names."""
+    for figure in table:
+        if (value := _at(record, figure.path)) is not None:
+            yield figure.kind(PREFIX + stem + figure.name, figure.help, value=value / figure.divisor)
+
+
+def _of_records(table: Iterable[Figure], labels: Sequence[str], records: _Labelled, stem: str = "") -> Iterator[Metric]:
+    """Yield each figure, with a sample for each record that has it."""
+    for figure in table:
+        family = figure.kind(PREFIX + stem + figure.name, figure.help, labels=labels)
+        for label_values, record in records.items():
+            if (value := _at(record, figure.path)) is not None:
+                family.add_metric(label_values, value / figure.divisor)
         yield family
+
+
+def _by_name(rows: Iterable[_Record], up_states: Sequence[str]) -> _Labelled:
+    return {(row["name"],): _with_up(row, up_states) for row in rows}
+
+
+def _with_up(row: _Record, up_states: Sequence[str]) -> _Record:
+    return {**row, "up": row["state"] in up_states}
+
+
+def _in_numbers(delivery: Delivery) -> _Record:
+    return {**delivery, "shortfall": bool(delivery["shortfall"]), "interval_ms": delivery["interval_ms"] or 0}
+
+
+def _dropped(owner: str, label: str, drops: Mapping[str, Mapping[str, int]]) -> Metric:
+    """``drops`` has the counts of each session or uplink, by reason."""
+    help = f"Messages dropped over the {owner}'s lifetime."
+    family = CounterMetricFamily(f"{PREFIX}{owner}_dropped", help, labels=[label, "reason"])
+    for name, counts in drops.items():
+        for reason, count in sorted(counts.items()):
+            family.add_metric([name, reason], count)
+    return family
 
 
 def _at(record: Mapping[str, object], path: str) -> float | None:

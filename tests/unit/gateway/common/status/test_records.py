@@ -73,17 +73,17 @@ def test_node_records_have_the_fields_of_their_dataclass(source, record):
 
 def test_every_metric_reads_a_key_declared_in_the_status_records():
     tables = [
-        (Status, metrics.GAUGES, 2),
-        (SessionRow, metrics.SESSION_GAUGES, 2),
-        (WearStatus, metrics.WEAR_GAUGES, 2),
-        (PacingStatus, metrics.PACING_GAUGES, 2),
-        (UplinkStatus, metrics.UPLINK_GAUGES, 2),
-        (ExternalEngine, metrics.ENGINE_GAUGES, 2),
-        (ReplayRow, metrics.REPLAY_METRICS, 3),
-        (DecodedStatus, metrics.DECODED_METRICS, 3),
+        (Status, metrics.GAUGES),
+        (SessionRow, metrics.SESSION_GAUGES),
+        (WearStatus, metrics.WEAR_GAUGES),
+        (PacingStatus, metrics.PACING_GAUGES),
+        (UplinkStatus, metrics.UPLINK_GAUGES),
+        (ExternalEngine, metrics.ENGINE_GAUGES),
+        (ReplayRow, metrics.REPLAY_METRICS),
+        (DecodedStatus, metrics.DECODED_METRICS),
     ]
-    for record, table, column in tables:
-        for path in {row[column] for row in table} - {"up"}:  # which is derived from the state
+    for record, table in tables:
+        for path in {figure.path for figure in table} - {"up"}:  # which is derived from the state
             kind = record
             for key in path.split("."):
                 kind = get_type_hints(kind)[key]
