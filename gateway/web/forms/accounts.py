@@ -100,7 +100,6 @@ ADD_DEVICE: Final = Form(
     path="/devices/add",
     title="Add a device",
     lead="A PLC, sensor or edge node that publishes with MQTT. Give each one its own account.",
-    back="/sources",
     operation=users.add,
     fields=(
         Field("name", "Name", hint="Also its user name, such as press-1.", required=True),
@@ -115,7 +114,7 @@ ADMIT_GATEWAY: Final = Form(
     path="/uplinks/admit",
     title="Admit a line gateway",
     lead="Another Forebay gateway that forwards to this one. Its values keep their times.",
-    back="/sources",
+    listed_on="/sources",
     operation=line_gateways.admit,
     fields=(
         Field("name", "Name", hint="Also its user name, such as line-4.", required=True),
@@ -128,7 +127,7 @@ ADMIT_GATEWAY: Final = Form(
 EDIT_USER: Final = Form(
     path="/users/edit",
     title="Change the account {name}",
-    back="/users",
+    listed_on="/users",
     operation=users.set_,
     edits=True,
     load=_user,
@@ -150,7 +149,7 @@ EDIT_USER: Final = Form(
 REMOVE_USER: Final = Form(
     path="/users/remove",
     title="Remove the account {name}?",
-    back="/users",
+    listed_on="/users",
     operation=users.remove,
     load=_loses,
     fields=(removal.END, removal.QUEUED),
@@ -165,7 +164,6 @@ USERS: Final = Form(
     path="/users",
     title="Users",
     lead="Add an account here. To give an account a new password or role, choose Edit.",
-    back="/settings",
     operation=users.add,
     load=_accounts,
     fields=(
@@ -181,8 +179,8 @@ USERS: Final = Form(
 FORMS: Final = (
     ADD_DEVICE,
     ADMIT_GATEWAY,
-    dataclasses.replace(EDIT_USER, path="/devices/edit", back="/sources"),
-    dataclasses.replace(REMOVE_USER, path="/devices/remove", back="/sources"),
+    dataclasses.replace(EDIT_USER, path="/devices/edit", listed_on="/sources"),
+    dataclasses.replace(REMOVE_USER, path="/devices/remove", listed_on="/sources"),
     EDIT_USER,
     REMOVE_USER,
 )

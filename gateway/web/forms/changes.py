@@ -46,7 +46,7 @@ FORMS: Final = (
     Form(
         path="/changes/undo",
         title="Undo change {name}?",
-        back="/changes",
+        listed_on="/changes",
         operation=changes.undo,
         load=_change,
         fields=(_DISCARD,),

@@ -121,7 +121,6 @@ ADD: Final = Form(
     path="/collectors/add",
     title="Add a program",
     lead="A historian or agent that connects to the gateway. Its messages are queued while it is offline.",
-    back="/destinations",
     operation=collectors.add,
     fields=(
         Field("product", "Product", CHOICE, preset="telegraf", options=tuple(_TITLES.items()), required=True),
@@ -147,7 +146,6 @@ ADD: Final = Form(
 REMOVE: Final = Form(
     path="/collectors/remove",
     title="Remove the destination {name}?",
-    back="/destinations",
     operation=collectors.remove,
     load=_loses,
     fields=(removal.END, removal.QUEUED),
@@ -167,7 +165,6 @@ FORMS: Final = (
         path="/collectors/edit",
         title="Change the destination {name}",
         lead="Its queue and its password stay.",
-        back="/destinations",
         operation=collectors.set_,
         edits=True,
         load=_collector,
@@ -181,7 +178,6 @@ FORMS: Final = (
     Form(
         path="/collectors/show",
         title="Settings for {name}",
-        back="/destinations",
         operation=collectors.show,
         load=_settings,
     ),

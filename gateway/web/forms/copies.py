@@ -36,7 +36,6 @@ _COPY: Final = Form(
     path="/sources/copy",
     title="Copy {name}",
     lead="Add an identical machine, with the same options, working hours and tags.",
-    back="/sources",
     operation=copies.copy,
     load=_device,
     fields=(

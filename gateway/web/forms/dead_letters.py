@@ -119,14 +119,12 @@ FORMS: Final = (
         path=PATH,
         title="Refused messages",
         lead="The gateway keeps what a destination has refused. Correct the cause, then resend them.",
-        back="/destinations",
         operation=sessions.list_,
         load=_overview,
     ),
     Form(
         path=f"{PATH}/requeue",
         title="Resend refused messages",
-        back="/destinations",
         operation=queues.requeue,
         load=lambda job: _concerned(job, "moved to the end of the destination's queue"),
         fields=(_END,),
@@ -137,7 +135,6 @@ FORMS: Final = (
     Form(
         path=f"{PATH}/delete",
         title="Delete a refused message?",
-        back="/destinations",
         operation=queues.drop_messages,
         load=lambda job: _concerned(job, "lost for good", bad=True),
         arguments=_chosen,
@@ -148,7 +145,6 @@ FORMS: Final = (
     Form(
         path=f"{PATH}/delete-all",
         title="Delete all refused messages?",
-        back="/destinations",
         operation=queues.drop,
         load=lambda job: _concerned(job, "lost for good", bad=True, can_choose=False),
         fields=(_END,),

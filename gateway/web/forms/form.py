@@ -13,6 +13,7 @@ from gateway.manage.operation import Operation
 from gateway.manage.operations import certificates
 from gateway.web.callers import HttpError
 from gateway.web.forms.fields import Field, Options, filled
+from gateway.web.navigation import tab_of
 from gateway.web.render import Values
 from gateway.web.runner import Runner
 
@@ -156,11 +157,11 @@ class Form:
 
     path: str
     title: str
-    back: str  # the page that lists its subject
     operation: Operation[Any, Any]  # its role is that of the page
     button: str = ""  # empty for a page that only shows something
     done: str = ""
     lead: str = ""
+    listed_on: str = ""  # the page that lists its subject, if that is not the first page of its tab
     fields: tuple[Field, ...] = ()
     load: Callable[[Job], Awaitable[Content]] = _nothing
     check: Callable[[Job], Awaitable[object]] = _nothing  # before the operation
@@ -176,6 +177,10 @@ class Form:
     reviews: bool = False  # it asks before every change
     template: str = "form"  # of the page that has its fields
     progress: Operation[Any, Any] | None = None  # lists the running jobs, each with its `percent` and `messages`
+
+    @property
+    def back(self) -> str:
+        return self.listed_on or tab_of(self.path).path
 
 
 def row_named(rows: Sequence[Values], name: str, kind: str, key: str = "name") -> Values:

@@ -357,7 +357,6 @@ _ADD: Final = Form(
     path="/inputs/add",
     title="Add a PLC",
     lead=f"The gateway reads this PLC over {ANY_PROTOCOL}, and never writes to it.",
-    back="/sources",
     operation=inputs.add,
     load=_files,
     fields=(_PROTOCOL, Field("name", "Name", hint="Such as oven-2.", required=True), *_FIELDS),
@@ -375,7 +374,6 @@ FORMS: Final = (
     Form(
         path="/inputs/edit",
         title="Change the source {name}",
-        back="/sources",
         operation=inputs.set_,
         edits=True,
         load=_input,
@@ -390,7 +388,6 @@ FORMS: Final = (
     Form(
         path="/inputs/remove",
         title="Remove the source {name}?",
-        back="/sources",
         operation=inputs.remove,
         load=_loses,
         destroys=True,
@@ -400,7 +397,6 @@ FORMS: Final = (
     Form(
         path="/inputs/certificate",
         title="The gateway's OPC UA certificate",
-        back="/sources",
         operation=inputs.certificate,
         load=_certificate,
     ),

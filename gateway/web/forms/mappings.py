@@ -106,7 +106,6 @@ FORMS: Final = (
         path="/mappings/add",
         title="Add a mapping",
         lead="Present plain MQTT topics as Sparkplug edge nodes, for a host such as Ignition.",
-        back="/destinations",
         operation=mappings.add,
         fields=(Field("name", "Name", required=True), *_FIELDS),
         arguments=lambda job: {"mapping": _table(job)},
@@ -118,7 +117,6 @@ FORMS: Final = (
     Form(
         path="/mappings/edit",
         title="Change the mapping {name}",
-        back="/destinations",
         operation=mappings.set_,
         edits=True,
         load=_mapping,
@@ -133,7 +131,6 @@ FORMS: Final = (
         path="/mappings/forget",
         title="Forget stale metrics of {name}",
         lead="This makes room for new metrics. Hosts get new births, and a metric returns with its next value.",
-        back="/destinations",
         operation=mappings.forget,
         load=_exists,
         fields=(
@@ -153,7 +150,6 @@ FORMS: Final = (
     Form(
         path="/mappings/remove",
         title="Remove the mapping {name}?",
-        back="/destinations",
         operation=mappings.remove,
         load=_loses,
         destroys=True,

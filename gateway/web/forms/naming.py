@@ -19,7 +19,6 @@ FORMS: Final = (
         title="Name this gateway",
         lead="The name tells this gateway's rows from those of other gateways. Databases and brokers that you add "
         "from now on use it. Those that exist keep the name that they have.",
-        back="/",
         operation=config.change,
         edits=True,
         load=_load,

@@ -167,7 +167,6 @@ def _value(kind: ValueKind, text: str) -> object:
 SETTINGS: Final = Form(
     path="/settings",
     title="Settings",
-    back="/settings",
     operation=config.change,
     template="settings",
     edits=True,

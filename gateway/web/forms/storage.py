@@ -104,7 +104,6 @@ FORMS: Final = (
         path=PATH,
         title="Storage",
         lead="How much the gateway can queue in an outage, and what it keeps for a resend.",
-        back="/settings",
         operation=config.change,
         edits=True,
         load=_load,

@@ -191,7 +191,6 @@ def _action(action: str, title: str, lead: str, done: str) -> Form:
         path=f"/uplinks/{action}",
         title=f"{title} the destination {{name}}",
         lead=lead,
-        back="/destinations",
         operation=getattr(uplinks, action),
         button=title,
         done=done,
@@ -203,7 +202,6 @@ ACTIONS: Final = {
         path="/uplinks/add",
         title="Add a broker",
         lead="The gateway connects to another broker and forwards to it. Messages are queued while the link is down.",
-        back="/destinations",
         operation=uplinks.add,
         load=_files,
         fields=(Field("name", "Name", hint="Such as central.", required=True), *_FIELDS),
@@ -217,7 +215,6 @@ ACTIONS: Final = {
         path="/uplinks/edit",
         title="Change the destination {name}",
         lead="Its queue stays.",
-        back="/destinations",
         operation=uplinks.set_,
         edits=True,
         load=_uplink,
@@ -231,7 +228,6 @@ ACTIONS: Final = {
     "remove": Form(
         path="/uplinks/remove",
         title="Remove the destination {name}?",
-        back="/destinations",
         operation=uplinks.remove,
         load=_loses,
         fields=(
