@@ -44,15 +44,14 @@ def collect(
         Path,
         typer.Option("--into", "-o", metavar="FILE", help="Output: .db (SQLite), .jsonl or .csv."),
     ],
-    expiry: Annotated[str, typer.Option("--expiry", help="Session expiry interval: 2h, 7d, never.")] = "never",
-    batch: Annotated[int, typer.Option("--batch", min=1, max=30_000, help="Maximum messages per commit.")] = 1000,
+    expiry: Annotated[str, typer.Option(help="Session expiry interval: 2h, 7d, never.")] = "never",
+    batch: Annotated[int, typer.Option(min=1, max=30_000, help="Maximum messages per commit.")] = 1000,
     count: Annotated[
         int | None, typer.Option("--count", "-n", min=0, help="Exit after this many messages; 0 = once subscribed.")
     ] = None,
     progress: Annotated[
         float | None,
         typer.Option(
-            "--progress",
             min=0,
             metavar="SECONDS",
             help="Progress interval; 0 = off.",

@@ -22,11 +22,10 @@ _FORMS = ("text", "json")
 
 def consume(
     program: Annotated[str, typer.Argument(metavar="MODULE:APP", help="Python module and the name of its Consumer.")],
-    log: Annotated[str, typer.Option("--log", metavar="text|json", help="Log format.")] = "text",
+    log: Annotated[str, typer.Option(metavar="text|json", help="Log format.")] = "text",
     metrics: Annotated[
         int | None,
         typer.Option(
-            "--metrics",
             min=1,
             max=65535,
             help="Serve Prometheus metrics on this port of 127.0.0.1.",

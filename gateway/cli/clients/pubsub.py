@@ -121,7 +121,7 @@ def sub(
         bool,
         typer.Option("--persistent", help="Use a persistent session, which queues messages while offline. Needs --id."),
     ] = False,
-    expiry: Annotated[str, typer.Option("--expiry", help="Expiry of the persistent session: 2h, 7d, never.")] = "7d",
+    expiry: Annotated[str, typer.Option(help="Expiry of the persistent session: 2h, 7d, never.")] = "7d",
     count: Annotated[
         int | None, typer.Option("--count", "-n", min=0, help="Exit after this many messages; 0 = once subscribed.")
     ] = None,

@@ -42,7 +42,7 @@ class BrokerOptions(NamedTuple):
     port: Annotated[int, typer.Option("--port", "-p", min=1, max=65535)] = 1883
     user: Annotated[str | None, typer.Option("--user", "-u", help="User name.")] = None
     password_file: PasswordFileOption = None
-    tls_ca: Annotated[Path | None, typer.Option("--tls-ca", help="Use TLS, and trust the CA in this PEM file.")] = None
+    tls_ca: Annotated[Path | None, typer.Option(help="Use TLS, and trust the CA in this PEM file.")] = None
 
     def client_factory(self) -> Callable[..., Client]:
         """Read the password and the CA, and return Client with them and the address filled in. Raises UsageError."""

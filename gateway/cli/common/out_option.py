@@ -20,7 +20,7 @@ from gateway.common.util.files import BINARY
 @final
 @dataclasses.dataclass
 class OutOptions:
-    out: Annotated[Path | None, typer.Option("--out", metavar="FILE", help="Save the output in this file.")] = None
+    out: Annotated[Path | None, typer.Option(metavar="FILE", help="Save the output in this file.")] = None
     force: Annotated[bool, typer.Option("--force", help="With --out: overwrite an existing file.")] = False
 
     @contextlib.contextmanager

@@ -71,9 +71,7 @@ def add(
     product: Annotated[Product, typer.Argument(help="The program that fetches the values.")],
     name: Annotated[str, typer.Argument(help="Name of the destination, used as the user name and default client id.")],
     topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
-    client_id: Annotated[
-        str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the program generates it.")
-    ] = "",
+    client_id: Annotated[str, typer.Option(help="Client id; use * and ? wildcards if the program generates it.")] = "",
     host: Host = "",
     port: Port = None,
     host_id: Annotated[
@@ -160,7 +158,7 @@ def set_collector(
         typer.Option(min=0, max=MAX_INFLIGHT.maximum, help="Maximum unacknowledged messages; 0 = the default."),
     ] = None,
     drain_rate: DrainRate = None,
-    client_id: Annotated[str, typer.Option("--client-id", help="Its new client id, or a pattern with * and ?.")] = "",
+    client_id: Annotated[str, typer.Option(help="Its new client id, or a pattern with * and ?.")] = "",
     no_timestamp: NoTimestampOption = False,
     host_id: Annotated[str, typer.Option(metavar="ID", help="Make it the Sparkplug primary host with this id.")] = "",
     stand_in: Annotated[bool | None, typer.Option(help="Report this primary host online while it is offline.")] = None,

@@ -233,7 +233,7 @@ def requeue(
 def replay(
     broker: BrokerOptions,
     file: Annotated[Path, typer.Argument(help="JSON lines from forebay queue export.")],
-    prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
+    prefix: Annotated[str, typer.Option(help="Topic prefix, such as replay/.")] = "",
     yes: YesOption = False,
     *,
     retry: RetryOption = 60,

@@ -29,9 +29,7 @@ def list_sessions(cli: Invocation, *, watch: WatchOption = 0) -> None:
 
 
 @command(app, "watch")
-def watch_sessions(
-    cli: Invocation, every: Annotated[float, typer.Option("--every", min=0.1, metavar="SECONDS")] = 1
-) -> None:
+def watch_sessions(cli: Invocation, every: Annotated[float, typer.Option(min=0.1, metavar="SECONDS")] = 1) -> None:
     """Refresh the session list until Ctrl-C."""
     show_result(lambda: cli.call(sessions.list_), _table, cli.as_json, every)
 

@@ -64,10 +64,10 @@ _SPARKPLUG_METRIC_BYTES: Final = 40.0  # with its name
 @edit_command()
 def size_command(
     cli: Editing,
-    rate: Annotated[float, typer.Option("--rate", min=0, help="Total messages per second.")] = 0.0,
+    rate: Annotated[float, typer.Option(min=0, help="Total messages per second.")] = 0.0,
     payload: Annotated[
         float | None,
-        typer.Option("--payload", min=0, help="Average payload size in bytes (default: 100, or 1250 for Sparkplug)."),
+        typer.Option(min=0, help="Average payload size in bytes (default: 100, or 1250 for Sparkplug)."),
     ] = None,
     tags: Annotated[
         int | None,
@@ -79,26 +79,22 @@ def size_command(
         ),
     ] = None,
     topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,
-    burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
-    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Destinations that receive every message.")] = 1,
-    connections: Annotated[int, typer.Option("--connections", min=1, help="Concurrent connections.")] = 20,
+    burst: Annotated[float, typer.Option(min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
+    sessions: Annotated[int, typer.Option(min=1, help="Destinations that receive every message.")] = 1,
+    connections: Annotated[int, typer.Option(min=1, help="Concurrent connections.")] = 20,
     plcs: Annotated[
         list[str] | None,
         typer.Option(
-            "--plcs",
             metavar="PROTOCOL=N",
             help="PLCs that the gateway reads, such as modbus=50 or opc.tcp=2; repeatable "
             "(default: those of the running gateway).",
         ),
     ] = None,
     outage: OutageOption = "8h",
-    away: Annotated[
-        float, typer.Option("--away", min=0, max=365, help="Days per year that destinations are offline.")
-    ] = 5.0,
+    away: Annotated[float, typer.Option(min=0, max=365, help="Days per year that destinations are offline.")] = 5.0,
     batching: Annotated[
         bool | None,
         typer.Option(
-            "--batching/--no-batching",
             help="The destinations acknowledge in batches, later than half a second "
             "(default: if the settings have Telegraf or Redpanda Connect).",
         ),
@@ -116,14 +112,12 @@ def size_command(
     mapping: Annotated[
         bool | None,
         typer.Option(
-            "--mapping/--no-mapping",
             help="A mapping takes the messages (default: if they are plain, and the running gateway has one).",
         ),
     ] = None,
     sparkplug_host: Annotated[
         bool | None,
         typer.Option(
-            "--sparkplug-host/--no-sparkplug-host",
             help="A Sparkplug host gets the messages, so all are written "
             "(default: if they are Sparkplug or mapped, and the running gateway has one).",
         ),
@@ -131,7 +125,6 @@ def size_command(
     compression: Annotated[
         float | None,
         typer.Option(
-            "--compression",
             min=1,
             help="Compression ratio; 1 for encrypted or binary data (default: measured, or 3 to 6 by size).",
         ),
@@ -139,7 +132,6 @@ def size_command(
     drain: Annotated[
         float | None,
         typer.Option(
-            "--drain",
             min=1,
             help="Messages per second that a destination can receive "
             "(default: what the board can write to a database, or 5000 for other destinations).",
@@ -148,7 +140,6 @@ def size_command(
     board: Annotated[
         str,
         typer.Option(
-            "--board",
             help=f"One of {', '.join(board_names())} (default: this board, or x86).",
             autocompletion=board_names,
         ),
@@ -156,13 +147,12 @@ def size_command(
     btrfs: Annotated[
         bool | None,
         typer.Option(
-            "--btrfs/--no-btrfs",
             help="The data folder is on btrfs, which multiplies small writes (default: if this gateway's is).",
         ),
     ] = None,
-    endurance: Annotated[str, typer.Option("--endurance", help="Write endurance of the storage, such as 40TiB.")] = "",
+    endurance: Annotated[str, typer.Option(help="Write endurance of the storage, such as 40TiB.")] = "",
     measure: Annotated[
-        str, typer.Option("--measure", metavar="TIME", help="Measure what the running broker queues for this long.")
+        str, typer.Option(metavar="TIME", help="Measure what the running broker queues for this long.")
     ] = "",
     do_write: Annotated[
         bool, typer.Option("--write", help="Save the recommended settings to the settings file.")

@@ -25,12 +25,10 @@ BoardOption = Annotated[str, typer.Option("--board", help="Target board: a folde
 def build(
     board: BoardOption,
     packages: Annotated[list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.")],
-    out: Annotated[Path, typer.Option("--out", help="Output folder; each board gets a subfolder.")] = OUT,
+    out: Annotated[Path, typer.Option(help="Output folder; each board gets a subfolder.")] = OUT,
     signing: SigningOption = None,
-    tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
-    apt: Annotated[Path, typer.Option("--apt", help="APT configuration to take package sources from.")] = Path(
-        "/etc/apt"
-    ),
+    tree: Annotated[Path, typer.Option(help="Source tree containing images/.")] = Path("."),
+    apt: Annotated[Path, typer.Option(help="APT configuration to take package sources from.")] = Path("/etc/apt"),
     as_json: JsonOption = False,
 ) -> None:
     """Build an image, with its block map, bill of materials and signature beside it. Needs root."""
@@ -85,9 +83,9 @@ def verify(
 @app.command("bundle")
 def bundle_command(
     board: BoardOption,
-    out: Annotated[Path, typer.Option("--out", help="Output folder of forebay image build.")] = OUT,
+    out: Annotated[Path, typer.Option(help="Output folder of forebay image build.")] = OUT,
     signing: SigningOption = None,
-    tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
+    tree: Annotated[Path, typer.Option(help="Source tree containing images/.")] = Path("."),
     as_json: JsonOption = False,
 ) -> None:
     """Create a signed update bundle from an image build, with an index for a web server."""

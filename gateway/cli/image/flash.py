@@ -36,23 +36,18 @@ def flash_command(
     target: Annotated[Path | None, typer.Argument(metavar="DEVICE", help="A whole disk, or a file.")] = None,
     force: Annotated[
         str,
-        typer.Option(
-            "--force", metavar="NAME", help="Overwrite the disk with this name even if it is fixed or mounted."
-        ),
+        typer.Option(metavar="NAME", help="Overwrite the disk with this name even if it is fixed or mounted."),
     ] = "",
-    bmap: Annotated[Path | None, typer.Option("--bmap", help="Block map (default: the one next to the image).")] = None,
+    bmap: Annotated[Path | None, typer.Option(help="Block map (default: the one next to the image).")] = None,
     card: Annotated[
         Path | None,
-        typer.Option("--card", metavar="FILE", help="Validate this file and write it as the setup file."),
+        typer.Option(metavar="FILE", help="Validate this file and write it as the setup file."),
     ] = None,
-    hostname: Annotated[
-        str, typer.Option("--hostname", metavar="NAME", help="Set the host name in the setup file.")
-    ] = "",
+    hostname: Annotated[str, typer.Option(metavar="NAME", help="Set the host name in the setup file.")] = "",
     as_json: JsonOption = False,
     lock_publishers: Annotated[
         bool | None,
         typer.Option(
-            "--lock-publishers/--no-lock-publishers",
             help="Let only the setup file or root add a signer of updates. That is the default.",
         ),
     ] = None,

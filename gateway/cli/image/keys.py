@@ -30,7 +30,7 @@ OutOption = Annotated[Path, typer.Option("--out", help="Output folder of images.
 def create(
     signing: SigningOption = None,
     ca_key: Annotated[
-        Path | None, typer.Option("--ca-key", metavar="FILE", help="Write the CA's key here, to keep it offline.")
+        Path | None, typer.Option(metavar="FILE", help="Write the CA's key here, to keep it offline.")
     ] = None,
     out: OutOption = OUT,
     as_json: JsonOption = False,
@@ -68,9 +68,7 @@ def show(
 @app.command()
 def signer(
     folder: Annotated[Path, typer.Argument(help="New folder for ca.crt, signer.crt and signer.key.")],
-    ca_key: Annotated[
-        Path | None, typer.Option("--ca-key", metavar="FILE", help="The CA's key, if you keep it offline.")
-    ] = None,
+    ca_key: Annotated[Path | None, typer.Option(metavar="FILE", help="The CA's key, if you keep it offline.")] = None,
     signing: SigningOption = None,
     out: OutOption = OUT,
     as_json: JsonOption = False,

@@ -54,7 +54,7 @@ def source_tags(
     csv: Annotated[bool, typer.Option("--csv", help="Print the tags as a file for --file.")] = False,
     xlsx: Annotated[
         Path | None,
-        typer.Option("--xlsx", metavar="FILE", help="Save the tags as a workbook for --file."),
+        typer.Option(metavar="FILE", help="Save the tags as a workbook for --file."),
     ] = None,
 ) -> None:
     """List a machine's tags with their last values, or change the tags of one or several machines.

@@ -64,10 +64,10 @@ def check(
     cli: Invocation,
     access: str,
     topic: str,
-    user: Annotated[str, typer.Option("--user", help="User name (default: anonymous).")] = "",
-    client_id: Annotated[str, typer.Option("--client-id", help="The client id.")] = "",
+    user: Annotated[str, typer.Option(help="User name (default: anonymous).")] = "",
+    client_id: Annotated[str, typer.Option(help="The client id.")] = "",
     *,
-    realm: Annotated[str, typer.Option("--realm", help="The realm of the client's listener, if any.")] = "",
+    realm: Annotated[str, typer.Option(help="The realm of the client's listener, if any.")] = "",
 ) -> None:
     """Check whether a client may read a filter or write a topic, and show the deciding rule. Exit code 1 if denied."""
     verdict = cli.call(acl.check, access, topic, user, client_id, realm)

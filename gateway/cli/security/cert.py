@@ -47,7 +47,7 @@ def _gateway(cli: Invocation, folder: Path | None) -> Target:
 @command(app)
 def init(
     cli: Invocation,
-    name: Annotated[str, typer.Option("--name", help="Common name of the CA.")] = "Forebay plant authority",
+    name: Annotated[str, typer.Option(help="Common name of the CA.")] = "Forebay plant authority",
     days: DaysOption = AUTHORITY_DAYS,
     folder: FolderOption = None,
     *,
@@ -109,7 +109,7 @@ def renew(
 def download(
     cli: Invocation,
     name: str,
-    out: Annotated[Path, typer.Option("--out", metavar="FOLDER", help="Folder for the two files.")] = Path(),
+    out: Annotated[Path, typer.Option(metavar="FOLDER", help="Folder for the two files.")] = Path(),
 ) -> None:
     """Download the certificate and private key that the CA issued for NAME, as NAME.crt and NAME.key."""
     _report(cli, name, None, _copies(name, out, True))
@@ -119,10 +119,10 @@ def download(
 def upload(
     cli: Invocation,
     file: Annotated[Path, typer.Argument(help="Certificates, a private key or CRLs: PEM, DER, PKCS#7 or PKCS#12.")],
-    name: Annotated[str, typer.Option("--name", help="File name on the gateway (default: the same).")] = "",
+    name: Annotated[str, typer.Option(help="File name on the gateway (default: the same).")] = "",
     *,
     passphrase_file: Annotated[
-        Path | None, typer.Option("--passphrase-file", help="File with the passphrase of the key or PFX; - = stdin.")
+        Path | None, typer.Option(help="File with the passphrase of the key or PFX; - = stdin.")
     ] = None,
 ) -> None:
     """Copy a file to the gateway as PEM, replacing one of the same name, and print its path for use in settings."""
@@ -144,7 +144,7 @@ def _decrypted(file: Path, passphrase_file: Path) -> BinaryIO:
 @command(app)
 def uploads(
     cli: Invocation,
-    delete: Annotated[str, typer.Option("--delete", metavar="NAME", help="Delete this file first.")] = "",
+    delete: Annotated[str, typer.Option(metavar="NAME", help="Delete this file first.")] = "",
 ) -> None:
     """List the uploaded files."""
     if delete:

@@ -20,7 +20,7 @@ NameArgument = Annotated[str, typer.Argument(help="Token name.")]
 def add(
     cli: Invocation,
     name: NameArgument,
-    role: Annotated[str, typer.Option("--role", help=f"One of {', '.join(ROLES)}.")] = READ_ONLY,
+    role: Annotated[str, typer.Option(help=f"One of {', '.join(ROLES)}.")] = READ_ONLY,
 ) -> None:
     """Create a token, valid immediately. It is shown only once: the gateway stores only its hash."""
     made = cli.call(tokens.add, name, role)

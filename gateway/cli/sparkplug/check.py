@@ -59,7 +59,7 @@ def _without_datatypes(command: bytes) -> bytes:
 def check(
     broker: BrokerOptions,
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="The edge node.")],
-    duration: Annotated[float, typer.Option("--duration", min=0.1, help="Seconds to watch.")] = 60,
+    duration: Annotated[float, typer.Option(min=0.1, help="Seconds to watch.")] = 60,
     rebirth: Annotated[
         bool, typer.Option("--rebirth", help="Request a rebirth first; most checks need the births.")
     ] = False,

@@ -41,7 +41,7 @@ def decode_file(
     hexadecimal: Annotated[bool, typer.Option("--hex", help="The file holds hex digits instead of bytes.")] = False,
     birth: Annotated[
         Path | None,
-        typer.Option("--birth", help="NBIRTH or DBIRTH that gives aliases their names and datatypes."),
+        typer.Option(help="NBIRTH or DBIRTH that gives aliases their names and datatypes."),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON, with values as strings, bytes as hex.")] = False,
 ) -> None:

@@ -35,12 +35,8 @@ OutageOption = Annotated[float, _seconds("--outage", 0, "Length of the outage.")
 
 def probe(
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE")],
-    client_id: Annotated[
-        str, typer.Option("--client-id", help="MQTT client id, if the will does not identify the node.")
-    ] = "",
-    counter: Annotated[
-        str, typer.Option("--counter", help="An incrementing metric; use DEVICE/METRIC for a device's metric.")
-    ] = "",
+    client_id: Annotated[str, typer.Option(help="MQTT client id, if the will does not identify the node.")] = "",
+    counter: Annotated[str, typer.Option(help="An incrementing metric; use DEVICE/METRIC for a device's metric.")] = "",
     step: Annotated[
         list[str] | None,
         typer.Option("--step", metavar="STEP", help=f"Run only this step; may be repeated: {', '.join(STEPS)}."),

@@ -116,10 +116,10 @@ def _faults(path: Path) -> list[str]:
 def match(
     cli: Invocation,
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="A node that the running broker knows.")] = "",
-    client_id: Annotated[str, typer.Option("--client-id", help="The MQTT client id.")] = "",
-    make: Annotated[str, typer.Option("--make", help="Hardware make that the node reports in its NBIRTH.")] = "",
-    model: Annotated[str, typer.Option("--model", help="Hardware model that the node reports in its NBIRTH.")] = "",
-    topic: Annotated[str, typer.Option("--topic", help="One of its topics, or GROUP/NODE.")] = "",
+    client_id: Annotated[str, typer.Option(help="The MQTT client id.")] = "",
+    make: Annotated[str, typer.Option(help="Hardware make that the node reports in its NBIRTH.")] = "",
+    model: Annotated[str, typer.Option(help="Hardware model that the node reports in its NBIRTH.")] = "",
+    topic: Annotated[str, typer.Option(help="One of its topics, or GROUP/NODE.")] = "",
 ) -> None:
     """Find the profiles that match a device, best first. Exit code 1 if none does."""
     found = cli.call(operations.match, node, client_id, make, model, topic)

@@ -235,17 +235,17 @@ class _Node:
 @with_options(BrokerOptions)
 def simulate(
     broker: BrokerOptions,
-    nodes: Annotated[int, typer.Option("--nodes", min=1, max=10_000, help="Edge nodes.")] = 1,
-    devices: Annotated[int, typer.Option("--devices", min=0, help="Devices per node; 0 = nodes only.")] = 2,
-    metrics: Annotated[int, typer.Option("--metrics", min=1, help="Metrics per device.")] = 10,
-    rate: Annotated[float, typer.Option("--rate", min=0.001, help="Total data messages per second.")] = 10,
+    nodes: Annotated[int, typer.Option(min=1, max=10_000, help="Edge nodes.")] = 1,
+    devices: Annotated[int, typer.Option(min=0, help="Devices per node; 0 = nodes only.")] = 2,
+    metrics: Annotated[int, typer.Option(min=1, help="Metrics per device.")] = 10,
+    rate: Annotated[float, typer.Option(min=0.001, help="Total data messages per second.")] = 10,
     count: Annotated[
         int | None, typer.Option("--count", "-n", min=1, help="Exit after this many data messages per device.")
     ] = None,
-    duration: Annotated[float | None, typer.Option("--duration", min=0, help="Exit after this many seconds.")] = None,
-    group: Annotated[str, typer.Option("--group", help="Group id.")] = "Simulation",
-    primary_host: Annotated[str | None, typer.Option("--primary-host", help="Wait for this host to be online.")] = None,
-    keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
+    duration: Annotated[float | None, typer.Option(min=0, help="Exit after this many seconds.")] = None,
+    group: Annotated[str, typer.Option(help="Group id.")] = "Simulation",
+    primary_host: Annotated[str | None, typer.Option(help="Wait for this host to be online.")] = None,
+    keep_alive: Annotated[int, typer.Option(min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
     *,
     retry: RetryOption = 60,

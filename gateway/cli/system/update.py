@@ -214,11 +214,9 @@ def unlock(cli: Invocation, *, root: RootOption = ROOT) -> None:
 
 @app.command()
 def confirm(
-    wait: Annotated[
-        float, typer.Option("--wait", min=0, help="Seconds to wait for the gateway to become healthy.")
-    ] = 300,
+    wait: Annotated[float, typer.Option(min=0, help="Seconds to wait for the gateway to become healthy.")] = 300,
     failed: Annotated[
-        str, typer.Option("--failed", metavar="REASON", help="Skip the health check and fail with this reason.")
+        str, typer.Option(metavar="REASON", help="Skip the health check and fail with this reason.")
     ] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,

@@ -51,13 +51,11 @@ def add(
         list[str],
         typer.Argument(metavar="ADDRESS", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order."),
     ],
-    out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Send these topics; may be repeated.")] = None,
+    out: Annotated[Filters, typer.Option(metavar="FILTER", help="Send these topics; may be repeated.")] = None,
     inward: Annotated[
         Filters, typer.Option("--in", metavar="FILTER", help="Receive these topics from the remote broker.")
     ] = None,
-    both: Annotated[
-        Filters, typer.Option("--both", metavar="FILTER", help="Forward these topics in both directions.")
-    ] = None,
+    both: Annotated[Filters, typer.Option(metavar="FILTER", help="Forward these topics in both directions.")] = None,
     sparkplug: Annotated[
         bool, typer.Option("--sparkplug", help="Forward Sparkplug edge nodes, with outage data as history.")
     ] = False,
@@ -123,9 +121,9 @@ def set_uplink(
     addresses: Annotated[
         list[str] | None, typer.Option("--address", metavar="URL", help="Replace the addresses; may be repeated.")
     ] = None,
-    out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Replace the topics to send.")] = None,
+    out: Annotated[Filters, typer.Option(metavar="FILTER", help="Replace the topics to send.")] = None,
     inward: Annotated[Filters, typer.Option("--in", metavar="FILTER", help="Replace the topics to receive.")] = None,
-    both: Annotated[Filters, typer.Option("--both", metavar="FILTER", help="Replace the two-way topics.")] = None,
+    both: Annotated[Filters, typer.Option(metavar="FILTER", help="Replace the two-way topics.")] = None,
     sparkplug: Annotated[bool | None, typer.Option(help="Forward Sparkplug edge nodes.")] = None,
     primary_host: Annotated[
         str | None, typer.Option(metavar="ID", help="Send Sparkplug only while this host is online; '' = always.")

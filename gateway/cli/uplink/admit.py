@@ -23,9 +23,7 @@ def admit(
     ] = None,
     host: Annotated[str, typer.Option(help="This gateway's address, as the line gateway sees it.")] = "",
     port: Annotated[int | None, typer.Option(min=1, max=65_535, help="Its port, if that is forwarded.")] = None,
-    tls: Annotated[
-        bool | None, typer.Option("--tls/--no-tls", help="Default: TLS if there is such a listener.")
-    ] = None,
+    tls: Annotated[bool | None, typer.Option(help="Default: TLS if there is such a listener.")] = None,
     out: Annotated[
         Path | None, typer.Option("--out", "-o", help="Write the new password to this file, for config apply.")
     ] = None,
