@@ -1,7 +1,7 @@
 """Template rendering."""
 
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -12,9 +12,12 @@ from gateway import __version__
 from gateway.common.installation import privileged
 from gateway.common.settings.groups.output import ALL_DATABASES
 from gateway.common.settings.plc.protocols import ANY_PROTOCOL
+from gateway.common.util.units import count, rate, size, span
 from gateway.web import manual
 from gateway.web.everyday_settings import labelled
 from gateway.web.navigation import FOR_ADMINS, FOR_VIEWERS
+from gateway.web.views.names import named
+from gateway.web.views.times import clock_of, range_of
 
 Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
@@ -29,6 +32,11 @@ class Room:
     def __init__(self, share: float = 1.0) -> None:
         self.left_out = 0
         self._bytes = int(share * LISTS_BYTES)
+
+    def first(self, most: int, rows: Sequence[Any]) -> Sequence[Any]:
+        """Return at most so many rows, and count the others as left out."""
+        self.left_out += max(0, len(rows) - most)
+        return rows[:most]
 
     def row(self, caller: Callable[[], str]) -> str:
         """Return the rendered row, or nothing once the limit is reached. Used with ``{% call %}``."""
@@ -66,6 +74,8 @@ class Pages:
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.globals["manual_for"] = manual.for_page
         self._templates.filters.update(pairs=_pairs, labelled=labelled, without_command=_without_command)
+        self._templates.filters.update(number=count, size=size, span=span, rate=rate, clock=clock_of, named=named)
+        self._templates.globals["range_of"] = range_of
 
     def fragment(self, name: str, values: Values) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))

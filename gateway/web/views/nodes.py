@@ -66,19 +66,16 @@ def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
     found = protection_of(known.values(), facts, host_id)
     stands = found.level
     return {
+        "row": row,
         "node": row["node"],
         "online": _online(row) or row.get("without_birth", False),
         "state": _state(row),
-        "client_id": row["client_id"],
         "verdict": VERDICTS.get(stands.verdict, stands.verdict),
         "safe": stands.step in (Step.DEVICE, Step.NATIVE),
         "step": STEPS[stands.step],
         "qos": "-" if facts.data_qos() is None else str(facts.data_qos()),
         "devices": sorted(row["devices"])[:DEVICES_MAX],
         "more_devices": max(0, len(row["devices"]) - DEVICES_MAX),
-        "gaps": row["seq_gaps"],
-        "losses": len(row["loss_windows"]),
-        "profile": found.profile_name,
         "answer": found.answer,
         "next": found.next_step,
         "is_upgraded": facts.upgrade is not None,
@@ -107,17 +104,6 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
         "clean": {None: "not seen", True: "clean", False: "persistent"}[row["clean"]],
         "keep_alive": "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
         "will": "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}",
-        "bd_seq": row["bd_seq"],
-        "next_seq": row["next_seq"],
-        "connects": row["connects"],
-        "client_ids": row["client_ids"],
-        "asked": row["rebirths_asked"],
-        "answered": row["rebirths_answered"],
-        "late": row["late"],
-        "repeated": row["repeated"],
-        "historical": row["historical"],
-        "unreadable": row["unreadable"],
-        "rebirth": row["rebirth"] and row["connected"],
         "no_rebirth": "" if row["rebirth"] else "its birth has no Node Control/Rebirth",
         "windows": [
             {
@@ -128,7 +114,6 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
             }
             for window in row["loss_windows"][-10:][::-1]
         ],
-        "open": None if row["loss_open"] is None else clock_of(row["loss_open"]["from_ms"]),
         "values": _current(values.rows(), facts),
         "left_out": values.left_out,
         "unread": values.unreadable,

@@ -27,7 +27,7 @@ LOG_ROWS: Final = 200
 
 
 def diagnostics(report: Report, history: RecentFigures) -> Values:
-    status, rates = report["status"], history.rates
+    status = report["status"]
     store, queue, drain = status["store"], status["queue"], status["drain"]
     before = report["before"]["drops"]
     drops = [
@@ -46,48 +46,26 @@ def diagnostics(report: Report, history: RecentFigures) -> Values:
     written = history.series.get("written")
     per_day = sum(written.points) / len(written.points) * 86_400 if written is not None and written.points else 0.0
     return {
-        "in_rate": rate(rates.get("in", 0)),
-        "in_bytes": size(int(rates.get("in_bytes", 0))),
-        "out_rate": rate(rates.get("out", 0)),
-        "out_bytes": size(int(rates.get("out_bytes", 0))),
+        "status": status,
+        "rates": history.rates,
         "received": _all(status, "received_qos"),
         "sent": _all(status, "sent_qos"),
         "queued": count(queued.in_gateway(status)),
         "queued_bytes": queued.size_text(queue["bytes"], status["inflight"]),
         "queue_chart": chart(history.series.get("queue")),
         "oldest": span(queue["oldest_ms"]) if queued.has_backlog(status) else "",
-        "inflight": count(status["inflight"]),
-        "held_back": status["parked"],
         "delayed": _delayed(status.get("delayed")),
         "drops": drops,
         "fill": fill,
         "percent": percent(store["used_bytes"], store["max_bytes"]),
-        "used": size(store["used_bytes"]),
-        "budget": size(store["max_bytes"]),
-        "free": size(store["free_bytes"]),
-        "written": size(store["bytes_written"]),
         "per_day": size(int(per_day)),
-        "commits": count(store["commits"]),
-        "failed": store["failed_commits"],
-        "damaged": store["damaged"],
         "p50": f"{store['commit_ms_p50']:.1f} ms",
         "p99": f"{store['commit_ms_p99']:.1f} ms",
-        "error": store["error"],
         "wear": _wear(status.get("wear")),
         "pair": pair_text.brief(status["pair"]) if "pair" in status else "",
-        "draining": drain["sessions"],
-        "drain_rate": rate(drain["messages_s"]),
         "eta": "" if drain["eta_s"] is None and not drain["messages_s"] else eta(drain["eta_s"]),
-        "connections": count(status["connections"]),
-        "sessions": status["sessions"],
-        "subscriptions": count(status["subscriptions"]),
-        "retained": count(status["retained"]),
-        "synchronised": status["clock"]["synchronised"],
-        "version": status["version"],
         "kind": "compiled" if status["compiled"] else "interpreted",
         "uptime": span(status["uptime_s"] * 1000),
-        "listeners": status["listeners"],
-        "exact": status["exact"],
         "nodes": report["sparkplug"],
     }
 
@@ -110,24 +88,17 @@ def session_row(row: SessionRow, drawn: Chart) -> Values:
     kind = "group" if group else "service" if kind_of(row["client_id"]) == SERVICE else ""  # neither connects
     messages, drain_rate = queued.in_session(row), row.get("drained_s")  # messages per second
     return {
+        "session": row,
         "id": row["client_id"],
         "name": named(row["client_id"]) or "(no name)",
         "chart": drawn,
-        "group": group,
         "state": kind or ("here" if row["connected"] else "away"),
-        "peer": row["peer"] or "",
-        "version": row["version"],
-        "path": row.get("path") or "",
-        "persistent": row["persistent"],
         "owner": f"user {user}" if (user := row.get("user")) else "",
         "queued": count(messages),
         "bytes": queued.size_text(row["queue_bytes"], row["inflight"]),
         "oldest": span(row["oldest_ms"]) if messages else "",
-        "inflight": row["inflight"],
-        "window": row["window"],
         "rate": None if drain_rate is None else rate(drain_rate),
         "eta": eta(row.get("eta_s")) if drain_rate is not None else "",
-        "drops": sorted(row["drops"].items()),
         "dropped": count(sum(row["drops"].values())),
         "lost": losses(row["drops"]),
         "ends": _ends(row),
@@ -145,23 +116,7 @@ def session(row: SessionRow, history: RecentFigures) -> Values:
         }
         for subscription in subscriptions_of(row)
     ]
-    return shown | {
-        "filters": filters[:FILTERS_MAX],
-        "more_filters": max(0, len(filters) - FILTERS_MAX),
-        "matched": count(row["matched"]) if "matched" in row else "",
-        "acknowledged": count(row["acknowledged"]) if "acknowledged" in row else "",
-        "awaiting_rel": row["awaiting_rel"],
-        "published": f"{count(row['published'])}, {rate(row['published_s'])}/s" if "published" in row else "",
-        "priorities": [
-            {
-                "name": f"priority {rank['priority']}" if rank["priority"] else "other topics",
-                "queued": count(rank["queue_messages"]),
-                "bytes": size(rank["queue_bytes"]),
-                "dropped": rank["dropped"],
-            }
-            for rank in row.get("priorities", [])
-        ],
-    }
+    return shown | {"filters": filters, "filters_max": FILTERS_MAX}
 
 
 def log(lines: list[LogLine], wanted: str = "") -> Values:

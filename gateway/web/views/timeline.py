@@ -22,11 +22,9 @@ from gateway.common.status.report import (
     SENT,
     UNKNOWN,
     DestinationRow,
-    FilledRow,
     GapRow,
     InterruptionRow,
     Report,
-    SourceRow,
     ongoing_note,
     sender_note,
     sources_to_show,
@@ -193,17 +191,19 @@ def report(
     """
     since = found["from"]
     until = max(min(found["to"], now_ms), since + 1)
-    arrived, uncollected = arrivals(counts, since, until), found.get("uncollected", [])
+    arrived = arrivals(counts, since, until)
     destinations = sorted(
         found["destinations"], key=lambda row: (bool(row.get("ignored")), row["verdict"] in (COMPLETE, SENT))
     )
     sources = sorted(sources_to_show(found), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
     doubles, interruptions = by_event(found.get("possible_doubles", [])), by_event(found["interruptions"])
-    gaps, filled = grouped(found["gaps"]), found.get("filled", [])
+    gaps = grouped(found["gaps"])
     ended = {row["name"] for row in destinations if row["ended"]}
     return {
-        "verdict": found["verdict"],
+        "found": found,
+        "rows_max": ROWS_MAX,
+        "sources": sources,
         "meaning": MEANINGS[found["verdict"]],
         "ongoing_note": ongoing_note(found),
         "level": _level(found["verdict"]),
@@ -213,10 +213,7 @@ def report(
         "first": _first_field(found),
         "end": f"{local(until + 60_000):%Y-%m-%dT%H:%M}",
         "begins_unrecorded": (found.get("recorded_from") or 0) > since,
-        "running": found["running"],
         "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
-        "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
-        "recorded_from": (first := found.get("recorded_from")) and clock_of(first),
         "destinations": [
             _destination(
                 row,
@@ -231,14 +228,7 @@ def report(
         "more_destinations": max(0, len(destinations) - DESTINATIONS_MAX),
         "gaps": [_gap(gap, ended, queued) for gap in gaps[:ROWS_MAX]],
         "more_gaps": max(0, len(gaps) - ROWS_MAX),
-        "filled": [_filled(row) for row in reversed(filled[-ROWS_MAX:])],
-        "more_filled": max(0, len(filled) - ROWS_MAX),
         "history": list(map(localized, history_text.lines(found["history"]))) if "history" in found else [],
-        "sources": [_source(row) for row in sources[:ROWS_MAX]],
-        "more_sources": max(0, len(sources) - ROWS_MAX),
-        "source_messages": None if (sent := found.get("source_messages")) is None else count(sent),
-        "uncollected": [(row["source"], range_of(row["from"], row["to"])) for row in uncollected[:ROWS_MAX]],
-        "more_uncollected": max(0, len(uncollected) - ROWS_MAX),
         "interruptions": [_interruption(event) for event in reversed(interruptions[-ROWS_MAX:])],
         "more_interruptions": max(0, len(interruptions) - ROWS_MAX),
         "doubles": [
@@ -430,27 +420,6 @@ def _actions(gap: Gap, is_open: bool, ended: set[str], kept: int, is_all_kept: b
     margin = max((gap.last - gap.first) // 2, 30_000)
     zoom = {"from": f"{max(gap.first - margin, 0):011d}", "to": f"{gap.last + margin:011d}"}
     return [*actions, ("Zoom in", link("/report", **zoom))]
-
-
-def _filled(row: FilledRow) -> Values:
-    return {
-        "destination": named(row["destination"]),
-        "source": row["source"],
-        "messages": count(row["messages"]),
-        "period": range_of(row["from"], row["to"] + 999),
-        "resent": f"Resent by {row['by']} at {clock_of(row['at'])}",
-    }
-
-
-def _source(row: SourceRow) -> Values:
-    return {
-        "source": row["source"],
-        "declared": row["declared"],
-        "title": row.get("title", row["declared"]),
-        "collected": row["collected"],
-        "messages": ("about " if row["estimated"] and row["messages"] else "") + count(row["messages"]),
-        "last_seen": "never" if row["last_seen"] is None else clock_of(row["last_seen"]),
-    }
 
 
 def _level(verdict: str) -> str:

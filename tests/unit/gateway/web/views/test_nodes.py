@@ -7,6 +7,7 @@ from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 from tests.support.sparkplug.spb_bytes import metric, nbirth
 from tests.unit.gateway.web.node_rows import row
+from tests.unit.gateway.web.views.rendered import text_of
 
 
 def test_node_tree_lists_groups_nodes_and_devices() -> None:
@@ -44,20 +45,16 @@ def test_page_keeps_zero_settings_and_lists_the_latest_losses():
         keep_alive_s=0, will_qos=0, connected=False, rebirths_asked=5, rebirths_answered=4, loss_windows=windows
     )
     found = nodes.node(given, {}, "", NodeValues("presses/p7"))
-    assert [found[key] for key in ("keep_alive", "will", "rebirth", "asked", "answered")] == [
-        "0 s",
-        "QoS 0",
-        False,
-        5,
-        4,
-    ]
+    assert (found["keep_alive"], found["will"]) == ("0 s", "QoS 0")
+    assert "rebirths answered 4 of 5" in text_of("live/node", found)
     assert [window["messages"] for window in found["windows"]] == list(range(11, 1, -1))
 
 
 def test_page_shows_an_open_loss_and_offers_no_rebirth_that_the_node_lacks():
     window = row()["loss_windows"][0]
     found = nodes.node(row(rebirth=False, keep_alive_s=None, loss_open=window), {}, "", NodeValues("presses/p7"))
-    assert (found["rebirth"], found["keep_alive"], found["open"]) == (False, "not seen", clock_of(window["from_ms"]))
+    assert found["keep_alive"] == "not seen"
+    assert f"since {clock_of(window['from_ms'])}" in text_of("live/node", found)
     assert "no Node Control/Rebirth" in found["no_rebirth"]
 
 

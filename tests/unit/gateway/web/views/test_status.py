@@ -9,6 +9,7 @@ from gateway.web.views.history import EMPTY, RecentFigures
 from tests.support.appliance.pair_status import pair_status
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web.reports import report, session
+from tests.unit.gateway.web.views.rendered import text_of
 
 
 def taken(given: dict[str, Any]) -> RecentFigures:
@@ -104,7 +105,8 @@ def test_shared_group_row_shows_its_state_and_members() -> None:
         del row[key]
     row["subscriptions"] = [{"filter": "t", "qos": 2, "members": ["a", "b"]}]
     found = status.session(row, RecentFigures())
-    assert (found["state"], found["matched"], found["filters"][0]["members"]) == ("group", "", ["a", "b"])
+    assert (found["state"], found["filters"][0]["members"]) == ("group", ["a", "b"])
+    assert "matched" not in text_of("live/session", found)
 
 
 def test_log_view_lists_the_newest_line_first() -> None:
@@ -127,16 +129,11 @@ def test_diagnostics_show_each_figure_in_its_unit():
     given["status"]["counters"] |= {"received_qos0": 1, "received_qos1": 20, "received_qos2": 300}
     history.rates = {"in": 11, "out": 12, "in_bytes": 13, "out_bytes": 14}
     wanted = {
-        "in_rate": "11",
-        "out_rate": "12",
-        "in_bytes": "13 B",
-        "out_bytes": "14 B",
         "received": "321",
         "oldest": "1 min",
         "delayed": "2, the next in 4.0 s",
         "fill": 0.25,
         "percent": "25 %",
-        "free": "8.6 MiB",
         "p50": "1.0 ms",
         "p99": "4.0 ms",
         "wear": "75 %, 3.5 years at this rate",
@@ -145,6 +142,8 @@ def test_diagnostics_show_each_figure_in_its_unit():
     }
     found = status.diagnostics(given, history)
     assert {key: found[key] for key in wanted} == wanted
+    text = text_of("live/diagnostics", found)
+    assert "in 11 messages/s, 13 B/s out 12 messages/s, 14 B/s" in text and "free disk space 8.6 MiB" in text
     assert [drop["fresh"] for drop in found["drops"]] == [False, True]
 
 
@@ -172,7 +171,8 @@ def test_session_without_a_backlog_shows_its_user_and_what_it_publishes() -> Non
     found = status.session(
         session("c", user="ann", queue_messages=0, inflight=0, published=7, published_s=20), RecentFigures()
     )
-    assert (found["owner"], found["oldest"], found["published"]) == ("user ann", "", "7, 20/s")
+    assert (found["owner"], found["oldest"]) == ("user ann", "")
+    assert "published 7, 20/s" in text_of("live/session", found)
 
 
 @pytest.mark.parametrize(("wanted", "numbers"), [("WARN", [2]), ("disk", [3, 2]), ("absent", [])])

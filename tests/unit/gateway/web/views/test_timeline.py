@@ -4,10 +4,12 @@ from gateway.broker.report.traffic import Run, row_of
 from gateway.manage.delivery.report_events import assign_events
 from gateway.web.views import timeline, times
 from gateway.web.views.timeline import COLUMNS, ROWS_MAX, TICKS_MAX, bars, grouped, period, report, ticks
+from tests.unit.gateway.web.views.rendered import text_of
 
 NOON = 1_769_857_200_000  # 2026-01-31 12:00 in Berlin
 TOTALS = dict.fromkeys(("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped"), 0)
 ROW = {"name": "historian", "kind": "session", "verdict": "incomplete", "ended": False, "hours": [], **TOTALS}
+FRAME = {"title": "Report", "user": "", "token": "", "query": {}, "recent": {}, "fault": "", "machines": []}
 GAP = {
     "destination": "historian",
     "source": "line/a",
@@ -163,9 +165,10 @@ def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
     }
     values = report(found, 9999, {})
     first, second, *_ = values["sources"]
-    assert (first["declared"], first["messages"], first["last_seen"]) == ("oven", "0", "never")
-    assert (second["collected"], second["messages"]) == (False, "about 5")
-    assert values["more_sources"] == 2
+    assert (first["declared"], second["collected"]) == ("oven", False)
+    text = text_of("report", FRAME | {"report": values})
+    assert "Messages: 0 Last seen: never" in text and "not collected Messages: about 5" in text
+    assert f" {ROWS_MAX + 2 - text.count('Last seen')} more sources" in text
 
 
 @pytest.mark.parametrize("earlier_ms", [0, 3_600_000])
