@@ -22,8 +22,8 @@ from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.common.errors import RefusedError
 from gateway.common.installation import pair
 from gateway.common.installation.facts import Facts
-from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.installation.slots import SWITCHING, TRIAL
+from gateway.common.util.files import folder_lock
 from gateway.common.util.units import size
 
 _SECTOR: Final = 512
@@ -130,7 +130,7 @@ def install(facts: Facts, target: Target, say: Callable[[str], None]) -> None:
             from gateway.appliance.pair.memory import BLANK
 
             (PLACES.own / pair_section.FOLDER / BLANK).touch()
-        with fat_lock(FAT, alone=True), fat_lock(_BOOT, alone=True):
+        with folder_lock(FAT, alone=True), folder_lock(_BOOT, alone=True):
             copy_gateway(parts, DATA, target.path, grows=not is_member, say=say)
     _add_boot_entry(target, say)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
+from gateway.appliance.fat_mount import writable
 from gateway.appliance.pair import channel, drbd, memory, partition, rescue, stores, trial, units, updating, volume
 from gateway.appliance.pair.heartbeat import Heartbeat
 from gateway.appliance.pair.link import ends_of
@@ -175,7 +176,7 @@ class Box:
     def _provision(self, peer_hostname: str) -> None:
         """Do the boot steps that need the gateway's settings. With both names, the certificate outlasts a switch."""
         hosts = machine_names(peer_hostname or socket.gethostname(), ())
-        card = partial(boot_steps.writable, PLACES.fat)
+        card = partial(writable, PLACES.fat)
         for error in applying.apply(PLACES, card, clock.read_clocks().wall_ms, stamp(), hosts=hosts).errors:
             say(error)
         firewall.refresh(ROOT)

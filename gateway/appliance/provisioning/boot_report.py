@@ -12,11 +12,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.appliance import systemd
+from gateway.appliance.fat_mount import remounted
 from gateway.appliance.provisioning import emergency
 from gateway.appliance.updates.network_check import FIREWALL_STATE
 from gateway.common.installation import broker_state, facts, pair
-from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.installation.slots import ABOUT, BOOT_ENV
 from gateway.common.system.addresses import Address, addresses, interfaces
 from gateway.common.util.files import replace_on_fat, text_or_empty
@@ -138,12 +137,8 @@ def show_on_led(root: Path, report: Report) -> None:
 
 def write_to_card(card: Path, text: str) -> None:
     """Raises OSError."""
-    with fat_lock(card, alone=True):
-        systemd.run("mount", "-o", "remount,rw", str(card))
-        try:
-            replace_on_fat(card / FILE, text.encode(), 0o644)
-        finally:
-            systemd.run("mount", "-o", "remount,ro", str(card))
+    with remounted(card, alone=True):
+        replace_on_fat(card / FILE, text.encode(), 0o644)
 
 
 def report_emergency(why: str, root: Path = Path("/")) -> None:

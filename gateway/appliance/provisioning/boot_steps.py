@@ -1,21 +1,20 @@
 """The boot steps that change the machine: grow the disk, apply the card, and set up SSH, host name and sockets."""
 
 import dataclasses
-import os
 import socket
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
+from gateway.appliance.fat_mount import writable
 from gateway.appliance.provisioning import ssh
 from gateway.appliance.provisioning.applying import Outcome, Scope, apply
 from gateway.appliance.provisioning.disk_growth import GrowthError, grow
 from gateway.appliance.provisioning.effects import Places, give, hold_listeners, hostname
-from gateway.appliance.provisioning.fat import remounted
 from gateway.appliance.service_install import SOCKET
 from gateway.common.installation.facts import Facts, about
 from gateway.common.settings.table import SettingsError
@@ -127,25 +126,7 @@ def give_all() -> bool:
     return True
 
 
-def writable(folder: Path) -> AbstractContextManager[None]:
-    """Make the card's FAT partition writable for the block."""
-    mount = mount_of(folder)
-    return remounted(mount, remount) if mount is not None else nullcontext()
-
-
-def mount_of(folder: Path) -> Path | None:
-    """Return the mount point of an absolute path's file system, unless that is the root."""
-    while not os.path.ismount(folder):
-        folder = folder.parent
-    return None if folder == Path("/") else folder
-
-
-def remount(mount: Path, for_writing: bool) -> None:
-    """Remount a file system as writable or read-only. Raises OSError."""
-    systemd.run("mount", "-o", f"remount,{'rw' if for_writing else 'ro'}", str(mount))
-
-
-def ask_for_reset(folder: Path = FAT, writable: Callable[[Path], AbstractContextManager[None]] = writable) -> None:
+def ask_for_reset(folder: Path = FAT) -> None:
     """Request a factory reset, which deletes all data at the next boot. Raises OSError."""
     with writable(folder):
         (folder / RESET_FLAG).write_bytes(b"")

@@ -2,12 +2,9 @@
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.util.files import replace_on_fat
 
 _FILLER: Final = "forebay-wipe.tmp"
@@ -48,15 +45,3 @@ def overwrite_free_space(folder: Path) -> None:
 def remove_filler(folder: Path) -> None:
     """Free the space that a power cut during ``overwrite_free_space`` left in use."""
     (folder / _FILLER).unlink(missing_ok=True)
-
-
-@contextmanager
-def remounted(mount: Path, remount: Callable[[Path, bool], None]) -> Iterator[None]:
-    """Make the FAT writable for the block only, so that a power cut at other times cannot harm it."""
-    with fat_lock(mount):
-        remount(mount, True)
-        try:
-            yield
-        finally:
-            os.sync()
-            remount(mount, False)

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
+from gateway.appliance.fat_mount import writable
 from gateway.appliance.provisioning import applying
-from gateway.appliance.provisioning.boot_steps import HELD, writable
+from gateway.appliance.provisioning.boot_steps import HELD
 from gateway.appliance.provisioning.effects import hold_listeners
 from gateway.appliance.root_service.call import Call, System
 from gateway.appliance.service_install import SERVICE, SOCKET

@@ -1,15 +1,10 @@
 """Find the appliance's boot disk, its two slots, and the running slot."""
 
-import os
-import subprocess
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
 from gateway.common.installation.facts import Facts, about, read
-from gateway.common.installation.fat_lock import fat_lock
 
 SLOTS: Final = ("a", "b")
 BOOT_ENV: Final = "run/forebay-boot.env"  # the boot disk, its slots and the data partition, as the initramfs found them
@@ -100,21 +95,3 @@ def require_data(where: Appliance) -> None:
     if not where.facts.is_writable:
         reason = f": {where.facts.data_reason}" if where.facts.data_reason else ""
         raise NoApplianceError(f"the data partition is {where.facts.data_state}{reason}; an update needs it")
-
-
-@contextmanager
-def writable(boot: Path) -> Iterator[None]:
-    """Remount the boot partition writable during the ``with`` block, and sync it afterwards. Raises OSError."""
-    with ExitStack() as undo:
-        if os.path.ismount(boot):
-            undo.enter_context(fat_lock(boot))
-            _remount(boot, "rw")
-            undo.callback(_remount, boot, "ro")
-        undo.callback(os.sync)
-        yield
-
-
-def _remount(boot: Path, how: str) -> None:
-    done = subprocess.run(["mount", "-o", f"remount,{how}", boot], capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise OSError(f"{boot}: cannot be made {how}: {' '.join(done.stderr.split())}")

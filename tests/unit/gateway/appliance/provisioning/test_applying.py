@@ -14,7 +14,6 @@ from gateway.appliance.provisioning.applying import (
     note_start_error,
 )
 from gateway.appliance.provisioning.effects import Places, hostname
-from gateway.appliance.provisioning.fat import remounted
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.installation import audit_log, settings_gate
@@ -265,13 +264,6 @@ def test_collector_options_on_a_card_are_applied_or_reported(places: Places) -> 
     assert rule.options() == {"failover_client_id": "spare", "timestamp": "payload", "by_login": True} | dict.fromkeys(
         ("queue_qos0", "keep_queue"), True
     )
-
-
-def test_fat_partition_is_remounted_read_only_even_after_an_error(tmp_path: Path) -> None:
-    calls: list[bool] = []
-    with pytest.raises(KeyError), remounted(tmp_path, lambda mount, writing: calls.append(writing)):
-        raise KeyError
-    assert calls == [True, False]
 
 
 def test_applied_and_failed_items_are_audited_once(places):

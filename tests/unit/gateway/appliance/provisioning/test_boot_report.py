@@ -6,15 +6,16 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance import systemd
 from gateway.appliance.provisioning import boot_report
 from gateway.appliance.provisioning.applying import note_start_error
 from gateway.appliance.provisioning.boot_report import APPLYING, RUNNING, STANDBY, STARTING, CardCopy, Report
 from gateway.appliance.provisioning.effects import Places
 from gateway.broker.net.control_path import NOT_STARTED
 from gateway.common.installation import broker_state, pair
-from gateway.common.installation.fat_lock import fat_lock
 from gateway.common.system.addresses import Address
 from gateway.common.system.sd_daemon import EXIT_RESTART
+from gateway.common.util.files import folder_lock
 from tests.unit.gateway.appliance.provisioning.booting import start
 
 NOTE_BROKER = Path(__file__).parents[5] / "images/overlay/usr/lib/forebay/note-broker"
@@ -129,9 +130,9 @@ def test_led_tells_three_states_apart(tmp_path, report, trigger, delay):
 
 def test_card_is_not_remounted_while_an_update_writes_to_it(tmp_path, monkeypatch):
     remounts = []
-    monkeypatch.setattr(boot_report.systemd, "run", lambda *command: remounts.append(command[2]))
+    monkeypatch.setattr(systemd, "run", lambda *command: remounts.append(command[2]))
     reporter = threading.Thread(target=boot_report.write_to_card, args=(tmp_path, "text"))
-    with fat_lock(tmp_path), fat_lock(tmp_path):  # the updater, and the boot loader backend that it calls
+    with folder_lock(tmp_path, alone=False), folder_lock(tmp_path, alone=False):  # the updater, and its backend
         reporter.start()
         reporter.join(0.1)
         assert remounts == []

@@ -1,4 +1,3 @@
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -9,9 +8,7 @@ from gateway.common.installation.slots import (
     other,
     require_data,
     require_own_disk,
-    writable,
 )
-from tests.support.appliance.loop_devices import loop_device
 from tests.support.appliance.machine_root import machine_root
 
 
@@ -66,22 +63,3 @@ def test_unwritable_data_partition_is_reported(tmp_path: Path) -> None:
     env.write_text(text.replace('DATA_REASON=""', 'DATA_REASON="e2fsck ended with 4"'))
     with pytest.raises(NoApplianceError, match="the data partition is read-only: e2fsck ended with 4"):
         require_data(appliance(root))
-
-
-def test_boot_partition_is_writable_only_inside_the_context_manager(tmp_path: Path) -> None:
-    (tmp_path / "disk").write_bytes(bytes(8 << 20))
-    boot = tmp_path / "boot"
-    boot.mkdir()
-    with loop_device(tmp_path / "disk") as device:
-        subprocess.run(["mkfs.ext4", "-q", device], check=True)
-        subprocess.run(["mount", "-o", "ro", device, boot], check=True)
-        try:
-            with writable(boot):
-                (boot / "file").write_text("x")
-            with pytest.raises(OSError, match="Read-only"):
-                (boot / "file").write_text("y")
-            assert (boot / "file").read_text() == "x"
-        finally:
-            subprocess.run(["umount", boot], check=True)
-    with writable(tmp_path):  # no mount of its own
-        pass
