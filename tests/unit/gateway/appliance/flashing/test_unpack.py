@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.flashing.unpack import ImageError, Unpacked, zstd_content_bytes
+from gateway.appliance.flashing.unpack import ImageError, Unpacked
 
 DATA = os.urandom(100_000) + bytes(200_000)
 zstd_here = pytest.mark.needs("zstd")
@@ -84,7 +84,10 @@ def test_image_can_be_read_from_a_pipe(tmp_path: Path) -> None:
 @pytest.mark.parametrize("count", [100, 300, 70_000, 300_000])
 def test_image_size_is_read_from_the_zstd_header(tmp_path: Path, count: int) -> None:
     path = packed(tmp_path, "zst", os.urandom(count))
-    assert zstd_content_bytes(path.read_bytes()[:18]) == count
+    with Unpacked(path) as source:
+        assert source.image_bytes == count
     streamed = subprocess.run(["zstd", "-qc"], input=os.urandom(count), capture_output=True, check=True).stdout
-    assert zstd_content_bytes(streamed[:18]) is None
-    assert zstd_content_bytes(streamed[:17]) is None
+    for without_size in (streamed, streamed[:5]):
+        path.write_bytes(without_size)
+        with Unpacked(path) as source:
+            assert source.image_bytes is None
