@@ -10,7 +10,6 @@ import json
 import os
 import shutil
 import struct
-import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -174,9 +173,7 @@ def copy_gateway(parts: Sequence[Partition], data: Path, disk: Path, grows: bool
         length = "" if part is last and grows else f"size={part.size}, "
         lines.append(f'start={part.start}, {length}type={part.kind}, name="{part.name}"')
     command = ["sfdisk", "--quiet", "--lock", "--wipe=always", "--wipe-partitions=always", str(disk)]
-    done = subprocess.run(command, input="\n".join(lines), capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise OSError(f"{disk}: {' '.join(done.stderr.split())}")
+    systemd.run(*command, stdin="\n".join(lines))
 
     say("copying the system")
     for part in system:

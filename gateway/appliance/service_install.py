@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, final
 
-from gateway.common.settings.ports import displaced
+from gateway.common.settings.ports import displaced, ports_of
 from gateway.common.settings.table import Settings, SettingsOrigins, load
 from gateway.common.util.files import replace, set_owner
 
@@ -105,16 +105,13 @@ class Machine:
         return any(self.at(folder / SERVICE).exists() for folder in PACKAGED)
 
     def systemctl(self, *words: str) -> Run:
-        return Run(("systemctl", *(() if self.runs else (f"--root={self.root}",)), *words))
+        return self.tool("systemctl", *words)
 
     def tool(self, name: str, *words: str) -> Run:
         return Run((name, *(() if self.runs else (f"--root={self.root}",)), *words))
 
     def has_user(self) -> bool:
-        try:
-            lines = self.at("etc/passwd").read_text(encoding="utf-8", errors="replace").splitlines()
-        except FileNotFoundError:
-            return False
+        lines = _read(self.at("etc/passwd")).splitlines()
         return any(line.startswith(USER + ":") for line in lines)
 
     def asks(self, *words: str) -> str:
@@ -260,18 +257,16 @@ def listening(settings: Settings | None) -> str:
     """Return the systemd socket drop-in for the configured listeners. The broker itself binds listeners on port 0."""
     lines = ["[Socket]", "ListenStream="]
     settings = settings if settings is not None else Settings()
-    closed = {(port.host, port.number) for port in displaced(settings)}  # a management listener has these ports
-    ways = (settings.listen, settings.listeners_tls, settings.listeners_mtls, settings.listeners_ws)
-    for host, port in (address for way in (*ways, settings.listeners_wss) for address in way):
-        if not port or (host, port) in closed:
+    closed = displaced(settings)  # a management listener has these ports
+    for port in ports_of(settings):
+        if port.is_management or not port.number or port in closed:
             continue
         try:
-            found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+            found = socket.getaddrinfo(port.host or None, port.number, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         except OSError:
             continue  # the broker reports it at start-up
         for _, _, _, _, address in found:
-            text = f"[{address[0]}]" if ":" in str(address[0]) else str(address[0])
-            lines.append(f"ListenStream={text}:{port}")
+            lines.append(f"ListenStream={port._replace(host=str(address[0]))}")
     return "\n".join(dict.fromkeys(lines)) + "\n"
 
 

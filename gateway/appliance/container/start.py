@@ -25,7 +25,7 @@ from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.system.addresses import addresses
 from gateway.common.system.clock import read_clocks, utc_now
 from gateway.common.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE, published_port
-from gateway.common.util.files import replace
+from gateway.common.util.files import replace, text_or_empty
 from gateway.common.util.fingerprint import fingerprint
 from gateway.common.util.hostname import is_address, is_host
 
@@ -79,7 +79,7 @@ def _prepare(environment: dict[str, str]) -> None:
     passwords, access = Passwords(settings.passwords), Access(settings.access_file)
     if environment.get(ADMIN_VARIABLE) and setup_code.is_needed(passwords, access):
         _add_admin(passwords, access, read_secret(ADMIN_VARIABLE, environment[ADMIN_VARIABLE]))
-    code = setup_code.offer(setup_code.read(PLACES.code), passwords, access)
+    code = setup_code.offer(text_or_empty(PLACES.code), passwords, access)
     PLACES.code.write_text(code)
     (paths.OWN / "ready").touch()
     if settings.tls_cert is not None and (chain := read_chain(settings.tls_cert)):

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.common.util.files import text_or_empty
 from gateway.common.util.units import size
 
 _COLUMNS: Final = (
@@ -140,10 +141,7 @@ def candidates(found: list[Disk], command_line: str) -> list[Disk]:
 
 def kernel_command_line() -> str:
     """Return the kernel command line, or "" if it cannot be read."""
-    try:
-        return Path("/proc/cmdline").read_text()
-    except OSError:
-        return ""
+    return text_or_empty(Path("/proc/cmdline"))
 
 
 def unmount(disk: Disk) -> None:

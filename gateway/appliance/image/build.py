@@ -1,6 +1,5 @@
 """The steps of ``forebay image build``, from packages to a flashable image."""
 
-import fcntl
 import os
 import shutil
 import subprocess
@@ -23,6 +22,7 @@ from gateway.appliance.image.plan import MIB, SETTINGS_MIB, BuildError, ImagePla
 from gateway.appliance.image.root import bootstrap, finish, kernel_release, require_drivers, squash, trim_modules
 from gateway.appliance.image.sbom import document, installed
 from gateway.appliance.image.signing import Signing, sign
+from gateway.common.util.files import lock_now
 
 LABEL: Final = "FOREBAY"  # of the partition that people edit
 
@@ -62,7 +62,7 @@ def locked_work_folder(folder: Path) -> Iterator[None]:
     held = os.open(folder, os.O_RDONLY)
     try:
         try:
-            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_now(held)
         except BlockingIOError:
             raise BuildError(f"{folder}: another build is running in this directory") from None
         yield

@@ -7,6 +7,7 @@ from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.appliance.systemd import run
 from gateway.common.installation.pair import FAILURE, ROOT, RUNTIME, SERVING
 from gateway.common.system.sd_daemon import EXIT_RESTART
+from gateway.common.util.files import text_or_empty
 
 _TARGET: Final = "forebay-active.target"
 _DROP_INS: Final = Path("/run/systemd/system")
@@ -55,10 +56,7 @@ def stop() -> None:
 
 def take_failure() -> str:
     """Return why the broker has failed since the last call, or ""."""
-    try:
-        reason = (ROOT / FAILURE).read_text().strip()
-    except FileNotFoundError:
-        return ""
+    reason = text_or_empty(ROOT / FAILURE)
     if reason:  # or it is being written
         (ROOT / FAILURE).unlink()
     return reason

@@ -10,6 +10,7 @@ import tenacity
 from gateway.appliance.pair.drbd import DEVICE
 from gateway.appliance.provisioning import boot_steps
 from gateway.appliance.systemd import run
+from gateway.common.util.files import text_or_empty
 
 MOUNT: Final = boot_steps.DATA / "volume"
 DATA: Final = MOUNT / "data"
@@ -53,7 +54,4 @@ def unmount() -> None:
 
 
 def has_errors() -> bool:
-    try:
-        return int(_ERRORS.read_text()) > 0
-    except OSError:  # it is not mounted
-        return False
+    return int(text_or_empty(_ERRORS) or 0) > 0  # the file is missing while the volume is not mounted

@@ -18,6 +18,7 @@ from gateway.appliance.updates.network_check import FIREWALL_STATE
 from gateway.common.installation import broker_state, facts, pair
 from gateway.common.installation.slots import ABOUT, BOOT_ENV
 from gateway.common.system.addresses import Address, addresses, interfaces
+from gateway.common.system.disk_info import model
 from gateway.common.util.files import replace_on_fat, text_or_empty
 
 FILE: Final = "forebay-boot.txt"
@@ -66,17 +67,13 @@ class Report(NamedTuple):
 def observe(root: Path, stage: str, errors: Sequence[str]) -> Report:
     """Complete a report with the machine's name, board and network ports."""
     about = facts.about(root / ABOUT)
-    model = text_or_empty(root / "proc/device-tree/model").rstrip("\0")
-    model = model or " ".join(
-        text_or_empty(root / "sys/class/dmi/id" / name) for name in ("sys_vendor", "product_name")
-    )
     folder, current = root / "sys/class/net", addresses()
     return Report(
         stage=stage,
         errors=errors,
         name=f"{text_or_empty(root / 'etc/hostname').partition('.')[0]}.local",
         version=about.get("version", "unknown"),
-        board=f"{model.strip() or 'unknown'} (image {about.get('board', 'unknown')})",
+        board=f"{model(root) or 'unknown'} (image {about.get('board', 'unknown')})",
         ports=[_port(folder / name, current) for name in interfaces(folder)],
     )
 

@@ -6,8 +6,11 @@ A version on trial is rolled back. A confirmed one boots again, because the fail
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from gateway.common.util.files import text_or_empty
 
 AGAIN_S: Final = 600.0
 SYSTEM: Final = "emergency mode"
@@ -43,16 +46,10 @@ def errors() -> list[str]:
 
 def show(text: str, consoles: Path = _CONSOLES, devices: Path = Path("/dev")) -> None:
     """Write the text to the consoles that the kernel uses."""
-    try:
-        names = consoles.read_text().split()
-    except OSError:
-        names = ["console"]
-    for name in names:
-        try:
-            with (devices / name).open("wb", buffering=0) as console:
-                console.write(text.encode())
-        except OSError:  # a screen that is not there must not hide what the others say
-            continue
+    for name in text_or_empty(consoles).split() or ["console"]:
+        # A screen that is not there must not hide what the others say.
+        with suppress(OSError), (devices / name).open("wb", buffering=0) as console:
+            console.write(text.encode())
 
 
 def stay(

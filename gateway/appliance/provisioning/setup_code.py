@@ -3,9 +3,7 @@
 Gateways share no default password, and the code stops working after setup.
 """
 
-import contextlib
 import secrets
-from pathlib import Path
 from typing import Final
 
 from gateway.common.auth.passwords import Passwords
@@ -64,10 +62,3 @@ def finish(passwords: Passwords, access: Access) -> None:
         passwords.remove(USER)
     with access.change():
         access.set_role(USER, "")
-
-
-def read(path: Path) -> str:
-    """Return the current setup code, or ""."""
-    with contextlib.suppress(OSError):
-        return path.read_text()
-    return ""

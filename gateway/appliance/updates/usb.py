@@ -3,7 +3,6 @@
 A stick may stay plugged in, so each bundle is installed only once, and never one with a lower version.
 """
 
-import contextlib
 import hashlib
 import os
 import sys
@@ -18,7 +17,7 @@ from gateway.appliance.updates.updater import ROOT, UpdateError, Updater
 from gateway.broker.store.db.connection import StoreError
 from gateway.common.installation.slots import NoApplianceError, appliance
 from gateway.common.settings.table import SettingsError
-from gateway.common.util.files import replace_durably
+from gateway.common.util.files import replace_durably, text_or_empty
 
 _RESULT: Final = "run/forebay-usb-update"  # for the console
 _INSTALLED: Final = "usb-installed"
@@ -46,9 +45,7 @@ def install_once(root: Path, bundle: Path) -> tuple[bool, str]:
 
 
 def last_result(root: Path = ROOT) -> str:
-    with contextlib.suppress(OSError):
-        return (root / _RESULT).read_text()
-    return ""
+    return text_or_empty(root / _RESULT)
 
 
 def main(root: Path = ROOT) -> None:

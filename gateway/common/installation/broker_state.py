@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Final
 
+from gateway.common.util.files import text_or_empty
+
 FILE: Final = "run/forebay-broker"
 READY: Final = "ready"
 MANAGEMENT_ONLY: Final = "management only"  # the broker cannot start
@@ -11,7 +13,4 @@ STOPPED: Final = "stopped"  # on purpose
 
 def read(root: Path) -> str:
     """Return one of the constants, systemd's word for a failure such as "watchdog", or "" before the first start."""
-    try:
-        return (root / FILE).read_text().strip()
-    except FileNotFoundError:
-        return ""
+    return text_or_empty(root / FILE)

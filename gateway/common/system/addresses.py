@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from gateway.common.util.files import text_or_empty
+
 INTERFACES: Final = Path("/sys/class/net")
 PAIR_LINK: Final = ("169.254.0.1", "169.254.0.2")  # the cable of a standby pair, which no client can reach
 _IPV6: Final = Path("/proc/self/net/if_inet6")
@@ -27,11 +29,10 @@ class Address(NamedTuple):
 def addresses() -> list[Address]:
     """Return each interface's IPv4 address, then the stable global IPv6 addresses."""
     found = [Address(ip, name) for name in interfaces() if (ip := ipv4_of(name))]
-    with contextlib.suppress(OSError):
-        for line in _IPV6.read_text().splitlines():
-            digits, _, _, scope, flags, name = line.split()
-            if int(scope, 16) == _GLOBAL_SCOPE and not int(flags, 16) & _IFA_F_TEMPORARY:
-                found.append(Address(str(ipaddress.IPv6Address(int(digits, 16))), name))
+    for line in text_or_empty(_IPV6).splitlines():
+        digits, _, _, scope, flags, name = line.split()
+        if int(scope, 16) == _GLOBAL_SCOPE and not int(flags, 16) & _IFA_F_TEMPORARY:
+            found.append(Address(str(ipaddress.IPv6Address(int(digits, 16))), name))
     return [address for address in found if address.ip not in PAIR_LINK]
 
 
@@ -52,10 +53,7 @@ def wired_ports() -> list[str]:
 
 
 def has_cable(port: str) -> bool:
-    try:
-        return (INTERFACES / port / "carrier").read_text().strip() == "1"
-    except OSError:  # the port is down
-        return False
+    return text_or_empty(INTERFACES / port / "carrier") == "1"  # it cannot be read while the port is down
 
 
 @contextlib.contextmanager

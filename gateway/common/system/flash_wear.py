@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 from gateway.common.status.store import WearStatus
 from gateway.common.system.boards import Board
 from gateway.common.system.disk_info import Disk
-from gateway.common.util.files import replace
+from gateway.common.util.files import replace, text_or_empty
 
 DAY_MS: Final = 86_400_000
 DAYS: Final = 7  # averaging window of the write rate
@@ -150,10 +150,7 @@ class Wear:
     def _read(self) -> int:
         if self._disk is not None:
             return self._disk.written_bytes()
-        try:
-            lines = self._io.read_text(encoding="ascii").splitlines()
-        except (OSError, UnicodeDecodeError):
-            return 0
+        lines = text_or_empty(self._io).splitlines()
         return next((int(line.split()[1]) for line in lines if line.startswith("write_bytes:")), 0)
 
     def _count(self, now: int) -> None:

@@ -33,7 +33,7 @@ def test_report_has_the_stage_the_board_and_each_port(tmp_path, monkeypatch):
     monkeypatch.setattr(boot_report, "addresses", lambda: [Address("169.254.7.7", "eth0")])
     files = {
         "usr/lib/forebay/image.json": '{"board": "rpi", "version": "0.7.0"}',
-        "proc/device-tree/model": "Raspberry Pi 4 Model B\0",
+        "sys/firmware/devicetree/base/model": "Raspberry Pi 4 Model B\0",
         "etc/hostname": "line-4\n",
         "sys/class/net/eth0/address": "02:00:00:00:00:01\n",
         "sys/class/net/eth0/carrier": "1\n",
