@@ -28,6 +28,7 @@ from gateway.common.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE, publ
 from gateway.common.util.files import replace, text_or_empty
 from gateway.common.util.fingerprint import fingerprint
 from gateway.common.util.hostname import is_address, is_host
+from gateway.common.util.python_command import python_command
 
 PLACES: Final = Places(paths.OWN, paths.OWN, paths.CONFIG, paths.DATA)
 _ERRORS: Final = (SettingsError, CertificateError, AuthError, AccessError, OSError, ValueError)
@@ -52,16 +53,7 @@ def main() -> int:
         if not was_set_up:  # otherwise management can run, and the admin can repair it
             return 2
     os.chdir(paths.DATA)
-    line = [
-        sys.executable,
-        *(["-P"] if sys.flags.safe_path else []),
-        "-m",
-        "gateway",
-        "run",
-        "--config",
-        str(paths.CONFIG),
-    ]
-    os.execve(sys.executable, line, environment)
+    os.execve(sys.executable, python_command("gateway", "run", "--config", str(paths.CONFIG)), environment)
 
 
 def _prepare(environment: dict[str, str]) -> None:

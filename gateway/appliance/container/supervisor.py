@@ -21,6 +21,7 @@ from typing import Final, final
 
 from gateway.appliance.container import paths
 from gateway.common.base.backoff import backoff
+from gateway.common.util.python_command import python_command
 
 WATCHDOG_S: Final = 30  # a broker that is silent for this long is aborted
 STOP_S: Final = 20.0  # from SIGTERM to SIGKILL
@@ -54,9 +55,8 @@ def _listen(path: Path, kind: int = socket.SOCK_STREAM) -> socket.socket:
 
 def _spawn(module: str, environment: dict[str, str], listener: socket.socket | None = None) -> int:
     """Start a Python module in a session of its own, and return its pid. ``listener`` becomes its standard input."""
-    line = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", module]
     actions = [] if listener is None else [(os.POSIX_SPAWN_DUP2, listener.fileno(), 0)]
-    return os.posix_spawn(sys.executable, line, environment, file_actions=actions, setsid=True)
+    return os.posix_spawn(sys.executable, python_command(module), environment, file_actions=actions, setsid=True)
 
 
 @final

@@ -1,7 +1,6 @@
 """Run the web UI as a child process, and revert a change that makes it unreachable."""
 
 import asyncio
-import sys
 from collections.abc import Callable
 from typing import Final, final
 
@@ -9,6 +8,7 @@ from gateway.broker.server import listener_trial
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.system.child_process import ChildProcess
 from gateway.common.util.log import Log
+from gateway.common.util.python_command import python_command
 from gateway.common.util.threads import in_thread
 
 ANSWERS_S: Final = 0.5  # lets the web UI answer the request that changed its settings
@@ -88,7 +88,6 @@ class StatusPage:
     def _start(self, settings: Settings) -> None:
         if not settings.http_listen and not settings.http_listen_tls:
             return
-        path = ["-P"] if sys.flags.safe_path else []
-        line = [sys.executable, *path, "-m", "gateway.web.main", settings.sources.encoded()]
+        line = python_command("gateway.web.main", settings.sources.encoded())
         self._companion = ChildProcess("status page", line, self._log)
         self._companion.start()

@@ -16,6 +16,8 @@ import threading
 import time
 from typing import BinaryIO, Final, final
 
+from gateway.common.util.python_command import python_command
+
 NICENESS: Final = 10
 IDLE_S: Final = 60  # an idle worker exits after this
 TIMEOUT_S: Final = 30  # a worker that takes longer is killed; generous, since a busy machine runs it last
@@ -63,8 +65,7 @@ class HashWorkers:
                 if process.poll() is None:
                     return process
                 _kill(process)  # it has exited after IDLE_S, and its pipes are still open
-        path = ["-P"] if sys.flags.safe_path else []
-        line = [sys.executable, *path, "-m", "gateway.common.auth.hash_worker"]
+        line = python_command("gateway.common.auth.hash_worker")
         # A process group shields it from Ctrl-C. A new session would get its own CPU share regardless of niceness.
         process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, process_group=0)
         # Set by the parent, so that it also covers the interpreter's start-up.

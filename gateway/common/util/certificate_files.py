@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.common.util.pem import Bundle, PemError, block, chain_order
+from gateway.common.util.python_command import python_command
 
 BYTES_MAX: Final = 1 << 20
 READER_S_MAX: Final = 60
@@ -101,7 +102,7 @@ def _decoded(parts: tuple[Part, ...], passphrase: bytes | None) -> Bundle | PemE
         from gateway.common.util.x509_reader import bundle_or_error
 
         return bundle_or_error(parts, passphrase)
-    command = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", f"{__package__}.x509_reader"]
+    command = python_command(f"{__package__}.x509_reader")
     try:
         reader = subprocess.run(
             command, input=pickle.dumps((parts, passphrase)), capture_output=True, timeout=READER_S_MAX, check=False

@@ -6,13 +6,13 @@ the broker starts a process that does. It ends at once, so it holds no RAM in be
 
 import dataclasses
 import subprocess
-import sys
 from collections.abc import Iterable, Mapping
 from typing import Final, final
 
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
 from gateway.common.settings.table import Settings
+from gateway.common.util.python_command import python_command
 from gateway.common.util.threads import in_thread
 
 MODULE: Final = "gateway.manage.doctor.survey"
@@ -92,7 +92,7 @@ async def run_process(settings: Settings) -> str:
 
 def _start() -> "subprocess.Popen[bytes]":
     """Popen uses vfork. The event loop's own subprocesses fork, which copies the page tables and holds up traffic."""
-    command = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", MODULE]
+    command = python_command(MODULE)
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
 

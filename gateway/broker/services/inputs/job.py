@@ -1,7 +1,6 @@
 """What the process of an input is told to do."""
 
 import importlib.util
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -9,9 +8,9 @@ from typing import Final, NamedTuple
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import FOLDER
 from gateway.common.util.extras import install_command
+from gateway.common.util.python_command import python_command
 
-_SAFE_PATH: Final = ["-P"] if sys.flags.safe_path else []
-COMMAND: Final = [sys.executable, *_SAFE_PATH, "-m", "gateway.connectors.inputs"]
+COMMAND: Final = python_command("gateway.connectors.inputs")
 
 
 class InputJob(NamedTuple):

@@ -3,7 +3,6 @@
 import dataclasses
 import importlib.util
 import pickle
-import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -11,9 +10,9 @@ from gateway.common.base.value_options import DEFAULTS
 from gateway.common.settings.groups.output import TYPES, OutputRow
 from gateway.common.settings.known_links import link_file
 from gateway.common.util.extras import install_command
+from gateway.common.util.python_command import python_command
 
-_SAFE_PATH: Final = ["-P"] if sys.flags.safe_path else []
-COMMAND: Final = [sys.executable, *_SAFE_PATH, "-m", "gateway.connectors.outputs"]
+COMMAND: Final = python_command("gateway.connectors.outputs")
 
 
 class OutputJob(NamedTuple):
