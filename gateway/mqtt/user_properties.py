@@ -25,6 +25,14 @@ def find_value(props: bytes, key: bytes) -> tuple[i64, i64]:
     return 0, 0
 
 
+def value_of(props: bytes, key: bytes) -> bytes:
+    """Return the first value with this key, or b""."""
+    if len(props) == 0:
+        return b""
+    start, end = find_value(props, key)
+    return props[start:end]
+
+
 def without_prefix(props: bytes, prefix: bytes) -> bytes:
     """Remove the user properties whose key starts with ``prefix``."""
     if not props or prefix not in props:

@@ -39,7 +39,7 @@ from gateway.common.base.owners import Claim
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.status.drop_reasons import ACL
 from gateway.common.status.sources import ForeignSender
-from gateway.mqtt.user_properties import encode_pair, find_value
+from gateway.mqtt.user_properties import encode_pair, value_of
 
 CLAIMS_MAX: Final = 1000  # that are listed for one sender; delivering their messages lists the next
 _CLAIM_KEY: Final = b"refused-claim"  # user property, with the filter, the machine and the sender's client id as JSON
@@ -148,8 +148,7 @@ class ForeignPolicy(Policy):
         """Return a message without its marks, or None if its sender is still not allowed."""
         marks_at = message.props.rfind(encode_pair(WHY, b"")[:-2])  # the property, without the length of its value
         marks, topic = message.props[marks_at:], message.topic.decode()
-        start, end = find_value(marks, _CLAIM_KEY)
-        filter, machine, sender_id = json.loads(marks[start:end])
+        filter, machine, sender_id = json.loads(value_of(marks, _CLAIM_KEY))
         claim = self._core.limits.owners.claim_against(self.login, topic)
         if claim is not None:  # the topic may have got another owner since
             filter, machine = claim.filter, claim.machine

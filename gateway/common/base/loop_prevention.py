@@ -5,7 +5,7 @@ Two user properties carry the first forwarding gateway and the hop count. A gate
 
 from typing import Final, final
 
-from gateway.mqtt.user_properties import encode_pair, find_value
+from gateway.mqtt.user_properties import encode_pair, find_value, value_of
 
 ORIGIN: Final = "uplink-origin"
 HOPS: Final = "uplink-hops"
@@ -32,8 +32,7 @@ def is_from(props: bytes, mark: bytes) -> bool:
 
 def hops(props: bytes) -> int:
     """Return the hop count; 0 if it is absent or not a number."""
-    start, end = find_value(props, _HOPS_KEY)
-    value = props[start:end]
+    value = value_of(props, _HOPS_KEY)
     return int(value) if 0 < len(value) <= 3 and value.isdigit() else 0
 
 

@@ -29,7 +29,7 @@ from gateway.broker.core.model.message import PROVISIONAL, SYNCHRONISED, UNDATED
 from gateway.broker.core.model.unset_clock import UNSET_KEY, WAIT_MS
 from gateway.common.base.stamp import CLOCK_KEY, RECEIVED_KEY
 from gateway.common.base.store_batch import Snapshot
-from gateway.mqtt.user_properties import find_value
+from gateway.mqtt.user_properties import value_of
 
 SENT_COUNTER: Final = "arrival.sent"  # a queue's counter row: the last offset that it has sent with a provisional time
 SENDING: Final = -1  # value of that row while the queue is sending: any offset may have been sent
@@ -137,8 +137,7 @@ def set_time(message: Message, utc_ms: int, clock: str) -> None:
 
 def claimed_time(props: bytes) -> int:
     """Return the arrival time in a sender's user properties, or -1 if they have no valid one."""
-    start, end = find_value(props, RECEIVED_KEY)
-    digits = props[start:end]
+    digits = value_of(props, RECEIVED_KEY)
     return int(digits) if 0 < len(digits) <= 13 and digits.isdigit() else -1
 
 
@@ -146,9 +145,8 @@ def adopt_time(message: Message) -> None:
     """Take the arrival time from the user properties of a trusted sender, if it has a valid one."""
     utc_ms = claimed_time(message.props)
     if utc_ms >= 0:
-        start, end = find_value(message.props, CLOCK_KEY)
         message.arrived_utc = utc_ms
-        message.clock_state = CLOCK_STATES.get(message.props[start:end].decode(), UNSYNCHRONISED)
+        message.clock_state = CLOCK_STATES.get(value_of(message.props, CLOCK_KEY).decode(), UNSYNCHRONISED)
 
 
 def observe(core: Core, utc_ms: i64, exact: bool, now: i64) -> None:
