@@ -6,7 +6,7 @@ NDEATH's timestamp to the time of delivery, because a will is created when its s
 
 from typing import Final
 
-from sparkplug.topic import CERTIFICATES, MessageType, StateTopic, TopicError, parse
+from sparkplug.topic import CERTIFICATES, MessageType, node_topic
 
 _BIRTHS: Final = (MessageType.NBIRTH, MessageType.DBIRTH)
 _ROOT: Final = CERTIFICATES.split("/", 1)[0]
@@ -22,11 +22,8 @@ def certificate(topic: str, payload: bytes) -> str | None:
     """
     if not payload or "BIRTH/" not in topic:
         return None
-    try:
-        found = parse(topic)
-    except TopicError:
-        return None
-    return None if isinstance(found, StateTopic) or found.type not in _BIRTHS else CERTIFICATES + topic
+    found = node_topic(topic)
+    return None if found is None or found.type not in _BIRTHS else CERTIFICATES + topic
 
 
 def original(topic: str) -> str | None:
@@ -45,23 +42,13 @@ def stamp_death(topic: str, payload: bytes, now: int) -> bytes:
     """Set an NDEATH's timestamp to ``now`` (UTC ms) and keep all other bytes. Other messages are unchanged
     [tck-id-conformance-mqtt-aware-ndeath-timestamp].
     """
-    if "/NDEATH/" not in topic:
+    if "/NDEATH/" not in topic or node_topic(topic) is None:
         return payload
-    try:
-        parse(topic)
-    except TopicError:
-        return payload
-    rewritten = bytearray((_TIMESTAMP << 3,))
-    rewritten += _varint(now)
-    at = 0
-    while at < len(payload):
-        end = _field_end(payload, at)
-        if end < 0:
-            return payload  # not protobuf, so leave it unchanged
-        if _read(payload, at)[0] >> 3 != _TIMESTAMP:
-            rewritten += payload[at:end]
-        at = end
-    return bytes(rewritten)
+    fields = split_fields(payload)
+    if sum(len(field) for _, field in fields) < len(payload):
+        return payload  # not protobuf, so leave it unchanged
+    others = b"".join(field for number, field in fields if number != _TIMESTAMP)
+    return bytes([_TIMESTAMP << 3]) + _varint(now) + others
 
 
 def split_fields(data: bytes) -> list[tuple[int, bytes]]:

@@ -45,7 +45,7 @@ from sparkplug.node import EdgeNode, Phase
 from sparkplug.payload import decode
 from sparkplug.scan import Scan
 from sparkplug.sequence import due
-from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
+from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, node_topic, parse
 
 __all__ = ["Republisher"]
 
@@ -185,11 +185,8 @@ class Republisher:
         """Request a rebirth from the node of a retained birth certificate that ``take`` has accepted. A certificate
         outlives its session, so only the node's response shows that it is online.
         """
-        try:
-            found = parse(topic.removeprefix(CERTIFICATES))
-        except TopicError:
-            return []
-        node = self._nodes.get(found.id) if isinstance(found, Topic) and found.type is MessageType.NBIRTH else None
+        found = node_topic(topic.removeprefix(CERTIFICATES))
+        node = self._nodes.get(found.id) if found is not None and found.type is MessageType.NBIRTH else None
         birth = node and node.epochs.then(None, None)
         return self._ask(node, now) if node and not node.alive and birth else []
 

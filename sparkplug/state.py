@@ -61,6 +61,14 @@ def decode(payload: bytes, *, legacy: bool = False) -> State | None:
     return State(online, timestamp)
 
 
+def decode_or_none(payload: bytes, *, legacy: bool = False) -> State | None:
+    """Like ``decode``, but return None for an invalid payload too."""
+    try:
+        return decode(payload, legacy=legacy)
+    except StateError:
+        return None
+
+
 def encode(state: State) -> bytes:
     """Encode a STATE as JSON, or as the ONLINE or OFFLINE of Sparkplug 2.2 if it has no timestamp."""
     if state.timestamp is None:

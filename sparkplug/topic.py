@@ -128,12 +128,16 @@ def parse(topic: str) -> Topic | StateTopic:
     return Topic(type, NodeId(levels[1], levels[3]), device)
 
 
-def node_topic(topic: str) -> Topic | None:
-    """Parse the topic of a node or device. Return None for any other topic."""
+def parse_or_none(topic: str) -> Topic | StateTopic | None:
     try:
-        found = parse(topic) if topic.startswith(NAMESPACE) else None
+        return parse(topic)
     except TopicError:
         return None
+
+
+def node_topic(topic: str) -> Topic | None:
+    """Parse the topic of a node or device. Return None for any other topic."""
+    found = parse_or_none(topic) if topic.startswith(NAMESPACE) else None
     return found if isinstance(found, Topic) else None
 
 

@@ -19,7 +19,7 @@ from sparkplug._metrics.merge import mark_historical
 from sparkplug._replay.hold_queues import precedes_birth
 from sparkplug._replay.node_replay import NodeReplay, birth_of
 from sparkplug.model import PayloadError
-from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, TopicError, parse
+from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, node_topic
 
 NODES_MAX: Final = 2000
 SOURCES_MAX: Final = 20_000  # nodes and devices
@@ -252,11 +252,8 @@ class Replay:
         if name not in self._topics:
             if len(self._topics) >= _TOPICS_MAX:
                 self._topics.clear()
-            try:
-                found = parse(name)
-            except TopicError:
-                found = None
-            self._topics[name] = found if isinstance(found, Topic) and found.type not in COMMANDS else None
+            found = node_topic(name)
+            self._topics[name] = found if found is not None and found.type not in COMMANDS else None
         return self._topics[name]
 
     def _has_room(self, node: NodeReplay | None, device: str | None, birth: bytes) -> bool:

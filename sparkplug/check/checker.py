@@ -18,7 +18,7 @@ from sparkplug.check.hosts import HostWatch
 from sparkplug.check.observed import Connected, Delivered, Disconnected, Observation, Published, Subscribed
 from sparkplug.check.topics import check_topic, is_ours
 from sparkplug.check.verdicts import Finding, Verdicts
-from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, Topic, TopicError, parse
+from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, parse_or_none
 
 __all__ = ["Checker"]
 
@@ -100,7 +100,7 @@ class Checker:
         if not is_ours(will.topic):
             return
         check_topic(self._verdicts, will.topic)
-        topic = _parse(will.topic)
+        topic = parse_or_none(will.topic)
         if isinstance(topic, StateTopic):
             host = self._host(seen.client, seen.server, topic)
             twice = [
@@ -131,7 +131,7 @@ class Checker:
         if not is_ours(message.topic):
             return
         check_topic(self._verdicts, message.topic)
-        topic = _parse(message.topic)
+        topic = parse_or_none(message.topic)
         if isinstance(topic, StateTopic):
             self._host(seen.client, seen.server, topic).on_state(topic, seen, self._servers_of(topic))
         elif topic is None:
@@ -154,7 +154,7 @@ class Checker:
     def _on_delivered(self, seen: Delivered) -> None:
         message = seen.message
         self._broker(seen.server).on_delivered(message, seen.at)
-        topic = _parse(message.topic)
+        topic = parse_or_none(message.topic)
         host = self._hosts.get((seen.client, seen.server))
         if isinstance(topic, StateTopic):
             for edge in self._edges_of(seen.client):
@@ -170,10 +170,3 @@ class Checker:
             found = read(message.payload)
             if found is not None:
                 host.on_delivered(topic, found, seen.at)
-
-
-def _parse(topic: str) -> Topic | StateTopic | None:
-    try:
-        return parse(topic)
-    except TopicError:
-        return None

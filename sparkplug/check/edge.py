@@ -12,7 +12,7 @@ from sparkplug.check.topics import check_outside
 from sparkplug.check.verdicts import Verdicts
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
-from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, TopicError, parse
+from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, parse_or_none
 
 _FLOW: Final = "message-flow-edge-node-birth-publish"
 _WILL: Final = f"{_FLOW}-will-message"
@@ -120,10 +120,7 @@ class EdgeWatch:
     def on_subscribed(self, seen: Subscribed) -> None:
         self._filters += seen.filters
         for name, _ in seen.filters:
-            try:
-                topic = parse(name)
-            except TopicError:
-                continue
+            topic = parse_or_none(name)
             if isinstance(topic, StateTopic):
                 self._primary = topic
                 self._verdicts.met(f"{_SERVERS}-state-subs")

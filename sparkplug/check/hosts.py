@@ -131,10 +131,7 @@ class HostWatch:
         verdicts, message = self._verdicts, seen.message
         if self.topic is None:
             self.topic = topic
-        try:
-            host_state = state.decode(message.payload, legacy=topic.legacy)
-        except state.StateError:
-            host_state = None
+        host_state = state.decode_or_none(message.payload, legacy=topic.legacy)
         online = b"true" in message.payload if host_state is None else host_state.online
         verdicts.met(*_ROLE_IDS)
         self._check_first(online)
@@ -201,10 +198,7 @@ class HostWatch:
         verdicts.expect(own, f"{self.name}: offline on {message.topic}", f"{death}-topic", f"{app}-topic")
         verdicts.expect(message.qos == 1, f"{self.name}: offline at QoS {message.qos}", f"{death}-qos", f"{app}-qos")
         verdicts.expect(message.retain, f"{self.name}: offline not retained", f"{death}-retain", f"{app}-retained")
-        try:
-            host_state = state.decode(message.payload, legacy=self.topic is not None and self.topic.legacy)
-        except state.StateError:
-            host_state = None
+        host_state = state.decode_or_none(message.payload, legacy=self.topic is not None and self.topic.legacy)
         good = host_state is not None and host_state.timestamp is not None
         verdicts.expect(good, f"{self.name}: {message.payload!r}", f"{death}-payload", f"{app}-payload")
         return host_state
@@ -232,10 +226,7 @@ class HostWatch:
 
     def on_own_state(self, payload: bytes, at: int) -> None:
         """Record that the host received its own STATE."""
-        try:
-            host_state = state.decode(payload)
-        except state.StateError:
-            return
+        host_state = state.decode_or_none(payload)
         if host_state is not None and not host_state.online and self._death_at is None and self._published:
             self._contradict_at = at
 

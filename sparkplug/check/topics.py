@@ -4,7 +4,7 @@ from typing import Final
 
 from sparkplug.actions import Publish
 from sparkplug.check.verdicts import Verdicts
-from sparkplug.topic import NAMESPACE, STATE, MessageType, Topic, TopicError, check_id, parse
+from sparkplug.topic import NAMESPACE, STATE, MessageType, Topic, TopicError, check_id, node_topic
 
 _FLOW: Final = "message-flow-edge-node-birth-publish-nbirth"
 _DEVICE_FLOW: Final = "message-flow-device-birth-publish-dbirth"
@@ -66,11 +66,7 @@ def check_topic(verdicts: Verdicts, topic: str) -> Topic | None:
     elif type == STATE:
         verdicts.unmet(f"{topic}: STATE of a node", _NODE_TYPES)
     _check_ids(verdicts, topic, [*levels[1:2], *levels[3:5]])
-    try:
-        found = parse(topic)
-    except TopicError:
-        return None
-    return found if isinstance(found, Topic) else None
+    return node_topic(topic)
 
 
 def _check_ids(verdicts: Verdicts, topic: str, values: list[str]) -> None:

@@ -20,8 +20,7 @@ from gateway.common.base.birth_limits import BIRTH_OVERDUE_MS, BUFFERED_MS, DEVI
 from gateway.common.base.carried_decisions import digest_of
 from gateway.common.base.ingest_properties import CURRENT, UNKNOWN, UNSEEN, UNSURE
 from sparkplug.scan import Scan
-from sparkplug.topic import Topic, TopicError
-from sparkplug.topic import parse as parse_topic
+from sparkplug.topic import node_topic
 
 NAMESPACE: Final = "spBv1.0/"
 
@@ -608,11 +607,8 @@ class Event:
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:
     """Kind, group, edge node and device of a Sparkplug topic; None for any other [tck-id-topic-structure]."""
-    try:
-        found = parse_topic(topic)
-    except TopicError:
-        return None
-    if not isinstance(found, Topic):
+    found = node_topic(topic)
+    if found is None:
         return None
     return TYPES.index(str(found.type)), found.id.group, found.id.node, found.device or ""
 

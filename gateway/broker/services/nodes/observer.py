@@ -386,10 +386,7 @@ class Observer:
 
 
 def _says_offline(payload: bytes) -> bool:
-    try:
-        host_state = state.decode(payload, legacy=True)
-    except state.StateError:
-        return False
+    host_state = state.decode_or_none(payload, legacy=True)
     return host_state is not None and not host_state.online
 
 

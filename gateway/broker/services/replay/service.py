@@ -235,11 +235,11 @@ class LocalState:
         topic, legacy = state_topics(host)
         port, now = self._turn.router.port(HostPort), self._turn.now()
         others = [*self._published_by_others(topic), *self._published_by_others(legacy)]
-        found = [_decoded(payload) for payload in others]
+        found = [state.decode_or_none(payload, legacy=True) for payload in others]
         if self.published.get(host) is online and (not online or all(state and state.online for state in found)):
             return
         self.published[host] = online
-        found.append(_decoded(self._turn.router.port(BridgePort).retained(topic)))
+        found.append(state.decode_or_none(self._turn.router.port(BridgePort).retained(topic), legacy=True))
         timestamp = max(timestamp, *(state.timestamp or 0 if state else 0 for state in found))
         port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
         port.publish_state(legacy, state.encode(state.State(online, None)), now)
@@ -253,11 +253,3 @@ class LocalState:
             self._turn.router.port(BridgePort).retained(topic),
         )
         return ([] if last is None else [last]) + ([] if retained == self._retained.get(topic) else [retained])
-
-
-def _decoded(payload: bytes) -> state.State | None:
-    """Read a STATE in either format. Return None for anything else."""
-    try:
-        return state.decode(payload, legacy=True)
-    except state.StateError:
-        return None
