@@ -1,4 +1,4 @@
-"""Read messages from the broker, and form batches. Live messages pass resent ones."""
+"""Read messages from the broker, and form batches. Live messages pass resent ones. mypyc compiles this module."""
 
 import asyncio
 import contextlib
