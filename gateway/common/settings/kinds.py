@@ -298,6 +298,11 @@ class Choice(ValueKind):
         return quoted(str(value))
 
 
+def refuse_escapes(value: object, noun: str) -> None:
+    if isinstance(value, str) and re.search(r"[\b\t\n\f\r]", value):
+        raise AmbiguousError(f"a backslash starts an escape such as \\n or \\t here: put the {noun} in 'single quotes'")
+
+
 @final
 class FilePath(ValueKind):
     """A file path; a relative path starts at the working directory. Empty = none, unless the setting is required."""
@@ -309,10 +314,8 @@ class FilePath(ValueKind):
     def parse(self, value: object) -> Path | None:
         if not isinstance(value, str) or "\0" in value or (self.required and not value):
             raise ValueError
-        if re.search(r"[\b\t\n\f\r]", value) and not os.path.lexists(value):
-            raise AmbiguousError(
-                "a backslash starts an escape such as \\n or \\t here: put the path in 'single quotes'"
-            )
+        if not os.path.lexists(value):
+            refuse_escapes(value, "path")
         try:
             return _own_copy(Path(value).expanduser()) if value else None
         except RuntimeError:  # ~name of an unknown user

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from gateway.common.base.topics import check_filter
 from gateway.common.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.common.settings.entry import RowError
-from gateway.common.settings.kinds import Boolean, Choice, Integer, String, Strings, ValueKind, quoted
+from gateway.common.settings.kinds import Boolean, Choice, Integer, String, Strings, ValueKind, quoted, refuse_escapes
 from gateway.common.settings.row_kinds import Key, Rows, parse_table
 from gateway.common.util.hostname import is_host
 from gateway.common.util.masking import MASK, mask_urls
@@ -59,6 +59,10 @@ class Text(ValueKind):
 
 @final
 class Password(Text):
+    def parse(self, value: object) -> str:
+        refuse_escapes(value, "password")
+        return super().parse(value)
+
     def show(self, value: object) -> str:
         return quoted(MASK if value else "")
 
