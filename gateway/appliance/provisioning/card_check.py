@@ -46,7 +46,8 @@ def is_card(path: Path) -> bool:
     try:
         table = toml_file.load(data)
     except TextError:  # guess, so that the card's reader names the cause
-        return _CARD_LINE.search(data.replace(b"\0", b"")) is not None
+        narrow = data.replace(b"\0", b"")
+        return _CARD_LINE.search(narrow) is not None or _EXAMPLE_USER in narrow
     collectors = table.get("collector")
     with_password = isinstance(collectors, list) and any(isinstance(c, dict) and cards.SECRET in c for c in collectors)
     lacks_header = bool(table.keys() - _SETTINGS) and _EXAMPLE_USER in data.replace(b"\0", b"")
@@ -74,6 +75,8 @@ def companions(path: Path) -> list[str]:
 def warnings(path: Path) -> list[str]:
     """Return warnings for entries that are valid but probably not intended. Raises OSError."""
     card, found = cards.parse(read_card(path)), []
+    if path.suffix.lower() == ".txt":
+        found.append(f"a gateway reads this file only under the name {cards.FILE}: remove the ending {path.suffix}")
     for service, effect in ((MANAGEMENT, "the web UI and forebay login work"), (MQTT, "clients can connect")):
         if card.networks and all(
             network.allow is not None and service not in network.allow for network in card.networks

@@ -52,7 +52,7 @@ def plc_tags_in(file: Path, plc: Mapping[str, object]) -> str:
 def device_tags_in(file: Path) -> str:
     """Read the tag table of an MQTT device or a Sparkplug node. Raises UsageError."""
     try:
-        sheets = [text for text in texts_of(read_file(file)) if text]
+        sheets = [text for text in texts_of(read_file(file)).values() if text]
         if len(sheets) != 1:
             raise TagError("expected one table of tags")
         tags = read_source_tags(sheets[0])

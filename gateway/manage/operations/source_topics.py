@@ -42,7 +42,7 @@ def set_(gateway: Gateway, name: str, topics: list[str] | None = None) -> Topics
     rule = record.rule if record else None
     filters = list(dict.fromkeys(topics or _proposed(records, source)))
     if not filters:
-        raise UsageError(f"{source['name']} has sent no message yet, so give its topic filters")
+        raise UsageError(f"no topic is known to be only that of {source['name']}, so give its topic filters")
     for filter in filters:
         SOURCES.parsed({"name": "new", "topic": filter})
     earlier = list(rule.parts) if rule else []

@@ -72,18 +72,27 @@ def guarded(column: str, cell: str) -> str:
     return cell + "0" if may_be_thousands else cell
 
 
-def texts_of(file: bytes | str) -> list[str]:
-    """Return the text of a file, or of each sheet of a workbook. Raises TagError."""
+def texts_of(file: bytes | str) -> dict[str, str]:
+    """Return the text of a file, or that of each sheet of a workbook by its name. Raises TagError."""
     if len(file) > BYTES_MAX:
         raise TagError(f"it is larger than {BYTES_MAX >> 20} MiB")
     if isinstance(file, str):
-        texts = [file]
+        texts = {"": file}
     else:
-        texts = list(workbook.sheets_of(file).values()) if workbook.is_workbook(file) else [decode(file)]
-    for text in texts:
+        texts = workbook.sheets_of(file) if workbook.is_workbook(file) else {"": decode(file)}
+    for text in texts.values():
         require_small(text)
         require_split(text, is_download)
     return texts
+
+
+def table_in(file: bytes | str, column_of: ColumnOf) -> str:
+    """Return the text of the file or the sheet that has some of our headings, or else "". Raises TagError."""
+    texts = texts_of(file)
+    with_tags = [sheet for sheet, text in texts.items() if columns_in(with_own_headings(text, column_of), column_of)]
+    if len(with_tags) > 1:
+        raise TagError(f"it has tags on the sheets {', '.join(map(repr, with_tags))}: keep only one of these sheets")
+    return texts[with_tags[0]] if with_tags else ""
 
 
 def headings_for(columns: Container[str]) -> dict[str, str]:

@@ -35,7 +35,8 @@ from gateway.manage.machines.claims import Claim, filters_text, key_of_tags, key
 from gateway.manage.machines.counter_names import is_named_like_counter
 from gateway.manage.machines.device_moves import in_force, is_device_row, series_topic_of
 from gateway.manage.machines.own_filters import naming_levels, own_parts, record_of, unshared_topics
-from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
+from gateway.manage.machines.table_faults import shadowed_tables
+from gateway.manage.tag_editing.cells import read_cells, table_in, with_own_headings
 from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.sent_values import SentValues, sent_values
 from gateway.manage.tag_editing.table import CellFault, Cells, EditedRow, LastValue, OtherMachine, repeated
@@ -64,6 +65,12 @@ class DeviceTable:
         self._everybody = everybody
         self._records, self._record = records, record_of(records, source)
         rule = self._rule = self._record.rule if self._record else None
+        # the filters that an earlier source with a table has too, each with the name of that source
+        self._shadowed = {
+            part.filter: earlier.name
+            for own, earlier, part in shadowed_tables(gateway.settings.source)
+            if rule is not None and own.name == rule.name
+        }
         self._claim: Claim | None = None  # of its first table
         if rule is not None and rule.has_table:
             self._parts, stored = list(rule.parts), list(rule.tags)
@@ -152,6 +159,9 @@ class DeviceTable:
 
     def _narrower_table(self, topic: str) -> str:
         """Name the other source whose table applies to one of these topics, or return ""."""
+        for filter, earlier in self._shadowed.items():
+            if covers(filter, topic):
+                return self._records.of_declaration(earlier).title
         own = min(breadth_of(part.filter) for part in self._with_later if covers(part.filter, topic))
         for part, owner in self._records.owned_around(topic):
             has_table = owner is not self._record and owner.rule is not None and owner.rule.has_table
@@ -262,8 +272,8 @@ class DeviceTable:
         return [{"name": name, "is_identical": False} for name in sorted(names, key=natural_order)[:_OTHERS_MAX]]
 
     def read_file(self, file: bytes | str) -> list[Cells]:
-        texts = [with_own_headings(text, source_column_of) for text in texts_of(file)]
-        lines = read_cells(next((text for text in texts if columns_in(text, source_column_of)), ""), source_column_of)
+        text = with_own_headings(table_in(file, source_column_of), source_column_of)
+        lines = read_cells(text, source_column_of)
         return [cells for cells in lines if not self._only_inherits(cells)]
 
     def _only_inherits(self, cells: Cells) -> bool:

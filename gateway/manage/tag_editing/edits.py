@@ -13,6 +13,7 @@ from gateway.manage.tag_import.grid import is_total
 from gateway.manage.tag_import.scales import NUMBER_COLUMNS, number_text, thousands_question
 
 FAULTS_MAX: Final = 200  # of one machine
+_CURLY_QUOTES: Final = "\u2018\u2019\u201c\u201d\u201e"
 
 
 class TagEdit(NamedTuple):
@@ -53,6 +54,11 @@ def edit_of(given: Mapping[str, Any]) -> TagEdit:
     if edit.remove and not edit.tag and edit.search is None:
         raise UsageError("edits: expected the tag or the search to remove")
     return edit
+
+
+def _loosely(key: str) -> str:
+    """Return a key without what an editor or a spreadsheet may change: its capitals, and quotes around it."""
+    return composed(key).strip(_CURLY_QUOTES).casefold()
 
 
 @final
@@ -96,6 +102,8 @@ class EditedTable:
         self._doubtful = doubtful_among(loaded)
         seen: set[str] = set()
         by_key = {composed(key): row for key, row in self._by_key.items()} | self._by_key
+        renames_tags = replaces and self.table.is_plc
+        by_spelling = {} if renames_tags else self._keys_lacking_in(loaded)
         for cells in loaded:
             if (pair := self._devices()) and cells.get("topic"):
                 cells["topic"] = pair[0].own_topic(cells["topic"], pair[1])
@@ -111,15 +119,24 @@ class EditedTable:
                 kept = {column: row.before[column] for column in ("name", "address", "topic") if column in row.before}
                 self._set(row, dict.fromkeys(row.before, "") | kept | cells if replaces else cells, None)
                 key, row.is_loaded = row.key, True
+            elif meant := by_spelling.get(_loosely(key)):
+                self._refuse(None, None, "", f"the file has {key!r}, but the tag is spelt {meant!r}")
             elif "address" in cells:
                 self._add(cells, None)
             seen.add(key)
         if replaces:
             self._removed |= self._by_key.keys() - seen
 
+    def _keys_lacking_in(self, loaded: list[Cells]) -> dict[str, str]:
+        """Return the keys for which a file has no line, by their loose spelling."""
+        given = {self.table.key_of(cells) for cells in loaded if "address" in cells}
+        return {_loosely(key): key for key in self._by_key if key not in given}
+
     def _is_sum(self, cells: Cells) -> bool:
         """A row such as Total is no tag, unless the machine has such a tag."""
         name, address = cells.get("name", ""), cells.get("address", "")
+        if name.isdigit():  # the number of the rows, beside the word
+            name = ""
         may_be_sum = is_total(name, address) and not cells.get("unit")
         is_sum = may_be_sum and not any((name or address) in row.before.values() for row in self._listed)
         if is_sum:

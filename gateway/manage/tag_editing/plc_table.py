@@ -22,7 +22,7 @@ from gateway.manage.machines.claims import key_of_counts
 from gateway.manage.machines.counter_names import is_named_like_counter
 from gateway.manage.machines.input_probe import poll_estimate
 from gateway.manage.machines.topic_selection import topic_selection
-from gateway.manage.tag_editing.cells import columns_in, read_cells, texts_of, with_own_headings
+from gateway.manage.tag_editing.cells import columns_in, read_cells, table_in, with_own_headings
 from gateway.manage.tag_editing.offsets import rescaled_offset
 from gateway.manage.tag_editing.table import CellFault, Cells, EditedRow, LastValue, OtherMachine, repeated
 from gateway.manage.tag_import.account import NOTE, Imported
@@ -79,8 +79,11 @@ class PlcTable:
     def read_file(self, file: bytes | str) -> list[Cells]:
         """A table without addresses changes tags by their names. Any other file is imported, as a vendor's is."""
         stored = Edit(self._gateway).stored(INPUTS, self._row.name)
-        original, columns = _first_table(file)
+        original = ""
+        with contextlib.suppress(TagError):  # the import says why it cannot be read
+            original = table_in(file, column_of)
         text = with_own_headings(original, column_of)
+        columns = columns_in(text, column_of)
         imported = import_tags(file if text == original else text, Answers().with_keys(stored))
         if imported.error and columns and "address" not in columns:
             return read_cells(text, column_of)
@@ -165,15 +168,6 @@ def _refusal(imported: Imported) -> str:
     causes = imported._replace(remarks=[remark for remark in imported.remarks if remark.kind != NOTE]).report()[:3]
     needs_options = any(map(names_option, causes or [imported.error]))
     return "; ".join([*map(without_options, [*causes, imported.error]), *([ELSEWHERE] if needs_options else [])])
-
-
-def _first_table(file: bytes | str) -> tuple[str, list[str | None]]:
-    """Return the text and the columns of a file that has some of our own headings."""
-    with contextlib.suppress(TagError):  # the import says why it cannot be read
-        for text in texts_of(file):
-            if columns := columns_in(with_own_headings(text, column_of), column_of):
-                return text, columns
-    return "", []
 
 
 def _cell_error(column: str, cell: str) -> str:

@@ -9,13 +9,19 @@ from gateway.common.settings.plc.tag_table import TagError
 
 # The reader of a workbook appends this to an address that is a number, and so may have lost a zero at its end.
 SAVED_AS_NUMBER: Final = " (saved as a number: format the column as text)"
-_REMEDY: Final = "download the tags as a workbook, whose cells are text. If you mean this change, make it in the editor"
+_REMEDY: Final = (
+    "format the column as text, as in the downloaded workbook, and type the cell again. "
+    "If you mean this change, make it in the editor"
+)
 _NUMBER_COLUMNS: Final = ("scale", "offset", "deadband", "no_value")
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,40}([.,][0-9]{1,40})?([eE][+-]?[0-9]{1,2})?")
 _GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}([.,' \xa0\u202f][0-9]{3})+")
 _MAY_LOSE_POINT: Final = re.compile(r"[+-]?[0-9]{1,40}[.,][0-9]{3,40}")
 _SHORTENED: Final = re.compile(r"[0-9]([.,][0-9]+)?E\+[0-9]{2}")  # as 4012345678901 is shown
-_ROUNDED_DIGITS_MIN: Final = 5  # a spreadsheet shows at least so many digits of a number
+_LONG_DIGITS_MIN: Final = 5  # a spreadsheet may round a number with so many digits to the width of its column
+_GARBLED: Final = re.compile(
+    "[\xc2\xc3\xce][\x80-\xbf]|\ufffd"
+)  # such as Â°C, from UTF-8 that was read as Windows-1252
 _MONTH: Final = "(jan|feb|m[aä]r|mrz|apr|ma[yi]|jun|jul|aug|sep|o[ck]t|nov|de[cz])"
 _DATE: Final = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}( [0-9:]{8})?|[0-9]{1,2}/[0-9]{1,2}/([0-9]{2}){1,2}|[0-9]{2}\.[0-9]{2}\.([0-9]{2}){1,2}"
@@ -54,6 +60,10 @@ def require_sound(cells: Mapping[str, str], before: Mapping[str, str]) -> None:
             raise TagError(f"the {column} may have lost a zero at its end: {cell}")
         if _DATE.fullmatch(cell):
             raise TagError(f"a spreadsheet has turned the {column} into the date {cell}: {_REMEDY}")
+        if _GARBLED.search(cell):
+            raise TagError(f"a spreadsheet has garbled the {column} {cell}: open the file as UTF-8, or type it again")
+        if column == "unit" and cell.isdigit() and _has_whole_factor(cells):
+            raise TagError(f"the unit is {cell}, so a decimal comma may have split a number: write it with a point")
         if column not in _NUMBER_COLUMNS and _SHORTENED.fullmatch(cell):
             raise TagError(f"a spreadsheet has shortened the {column} to {cell}: {_REMEDY}")
         if _has_other_value(cell, stored) if column in _NUMBER_COLUMNS else _readings(cell) & _saved_forms(stored):
@@ -70,13 +80,18 @@ def require_split(text: str, is_header: Callable[[list[str]], bool]) -> None:
             raise TagError(f"a spreadsheet has put each line into one cell: open it with {separator} as separator")
 
 
+def _has_whole_factor(cells: Mapping[str, str]) -> bool:
+    return any(cells.get(column, "").lstrip("+-").isdigit() for column in ("scale", "offset"))
+
+
 def _saved_forms(stored: str) -> set[str | Decimal]:
     """Return the texts and the numbers that a spreadsheet may make of a text."""
     forms: set[str | Decimal] = {*_TRUTHS.get(stored.lower(), ()), *_without_point(stored)}
     if _NUMBER.fullmatch(stored):
         forms.add(_number(stored))
-    if not stored.isascii():  # such as Â°C for °C
+    if not stored.isascii():  # such as Â°C or ?C for °C
         forms.add(stored.encode(errors="replace").decode("cp1252", "replace").strip())
+        forms.add(stored.encode("ascii", "replace").decode())
     return forms
 
 
@@ -97,8 +112,9 @@ def _has_other_value(cell: str, stored: str) -> bool:
         saved, exact = _number(cell), _number(stored)
         if saved == exact:
             return False
-        _, digits, exponent = saved.as_tuple()
-        if len(digits) >= _ROUNDED_DIGITS_MIN and 2 * abs(saved - exact) <= Decimal(1).scaleb(int(exponent)):
+        is_long = len(exact.normalize().as_tuple().digits) >= _LONG_DIGITS_MIN
+        last_place = Decimal(1).scaleb(int(saved.as_tuple().exponent))
+        if is_long and 2 * abs(saved - exact) <= last_place:
             return True
     return not _readings(cell).isdisjoint(_without_point(stored))
 

@@ -23,7 +23,9 @@ def sheets_of(data: bytes) -> dict[str, str]:
     try:
         sheets: dict[str, str] = json.loads(_output_of("workbook_process", data))
     except TagError as error:
-        raise TagError(f"the workbook cannot be read: {error}; save its sheet as CSV") from None
+        raise TagError(
+            f"the workbook cannot be read: {error}; save it as an Excel workbook (xlsx) with only the tags"
+        ) from None
     return sheets
 
 

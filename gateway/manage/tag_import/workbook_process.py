@@ -194,8 +194,8 @@ def main() -> None:
         sys.exit(str(error))
     except MemoryError:
         sys.exit(_NO_MEMORY)
-    except Exception as error:  # the library raises many kinds for a damaged file
-        sys.exit(f"it is damaged, or no xlsx file ({error.__cause__ or error})")
+    except Exception:  # the library raises many kinds for a damaged file
+        sys.exit("it is damaged, or has another format, such as ods")
 
 
 if __name__ == "__main__":

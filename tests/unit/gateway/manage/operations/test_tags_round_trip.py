@@ -219,6 +219,11 @@ def test_a_table_of_names_refuses_a_misread_scale_but_an_edit_changes_it(tmp_pat
     ("column", "cell", "saved"),
     [
         ("unit", "°F", "Â°F"),
+        ("unit", "°F", "?F"),
+        ("unit", "bar", "Â°F"),
+        ("unit", "bar", "\ufffdF"),
+        ("scale", "0.00036169", "3.62E-04"),
+        ("scale", "0.00036169", "0.00"),
         ("name", "Tür", "TÃ¼r"),
         ("name", "3/4", "2027-03-04 00:00:00"),
         ("name", "3/4", "03/04/27"),
@@ -275,3 +280,40 @@ def test_a_typographic_minus_and_an_interval_load_from_a_file(tmp_path):
     gateway = oven(tmp_path)
     save(gateway, "oven", text="name;address;offset;interval\nNew;40009;\N{MINUS SIGN}1,5;0,5s")
     assert "New,40009,-1.5,0,5s" in stored(gateway)
+
+
+def test_a_workbook_with_two_tables_is_refused(machine):
+    book = openpyxl.load_workbook(io.BytesIO(as_workbook(downloaded(*machine))))
+    book.copy_worksheet(book.active).title = "Tags"
+    book.active.sheet_state, book.active = "hidden", 1
+    book.save(file := io.BytesIO())
+    with pytest.raises(UsageError, match="the sheets 'Sheet', 'Tags'"):
+        load(*machine, file.getvalue())
+
+
+@pytest.mark.parametrize("spell", [str.upper, "\u201c{}\u201d".format])
+def test_a_tag_in_another_spelling_is_not_added_beside_the_stored_tag(machine, spell):
+    name, address = (spell("Door"), "40001.10") if machine[1] == "oven" else ("Level", spell("ai"))
+    with pytest.raises(UsageError, match=r"but the tag is spelt '(Door|ai)'"):
+        save(*machine, text=f"name,address,unit\n{name},{address},m")
+
+
+def test_a_number_that_a_decimal_comma_has_split_is_refused(machine):
+    tag = "Flow,40100" if machine[1] == "oven" else "Flow,ai"
+    with pytest.raises(UsageError, match="a decimal comma may have split a number"):
+        save(*machine, text=f"name,address,scale,unit\n{tag},2,5")
+
+
+def test_a_total_with_the_number_of_rows_is_no_tag_of_a_device(tmp_path):
+    write_history(tmp_path, [[("meter", b'{"ai": 4}', T0)]])
+    gateway = prepared(tmp_path, '[[source]]\nname = "meter"\ntopic = "meter"\n')
+    save(gateway, "meter", text="address,name,scale\nai,Level,0.1\nTotal,1,0.1")
+    assert [tag.address for tag in gateway.settings.source[0].tags] == ["ai"]
+
+
+def test_a_table_that_an_earlier_table_overrules_shows_no_value_as_stored(tmp_path):
+    write_history(tmp_path, [[("meters/a", b'{"p": 50}', T0)]])
+    source = '[[source]]\nname = "{}"\ntopic = "meters/#"\ntags = "address,scale\\np,{}"\n'
+    gateway = prepared(tmp_path, source.format("first", "0.1") + source.format("second", "10"))
+    first, second = (tags.list_.function(gateway, name)["rows"][0]["last"] for name in ("first", "second"))
+    assert (first["value"], second) == ("5", None)
