@@ -24,13 +24,14 @@ from gateway.broker.core.sparkplug.births import KEY, LATE_KEY
 from gateway.broker.store.admin.queue_reader import (
     QueueError,
     Warn,
+    as_queue_error,
     id_range,
     owed_target,
     read_state,
     session_state,
     target_lists,
 )
-from gateway.broker.store.db.connection import beside, connect_read_only, file_bytes, one_line
+from gateway.broker.store.db.connection import beside, connect_read_only, file_bytes
 from gateway.broker.store.db.damage.read_errors import retrying
 from gateway.broker.store.db.journal import JournalContent
 from gateway.broker.store.db.records import intact, read_records
@@ -75,7 +76,7 @@ def open_log(
     The store's own broker must set ``is_running``: the search for hidden commits would release its lock.
     """
     with ExitStack() as stack:
-        with _as_queue_error(database):
+        with as_queue_error(database):
             if not database.is_file():
                 raise QueueError(f"{database}: there is no database")
             for line in [] if is_running else retrying(lambda: hidden_commits(database)):
@@ -101,14 +102,6 @@ def _connect_untouched(database: Path, scratch: Path, stack: ExitStack) -> sqlit
     for file in (database, log):
         shutil.copyfile(file, folder / file.name)
     return connect_read_only(folder / database.name)
-
-
-@contextmanager
-def _as_queue_error(database: Path) -> Iterator[None]:
-    try:
-        yield
-    except (sqlite3.Error, OSError) as error:
-        raise QueueError(f"{database}: {one_line(error)}") from error
 
 
 @final
@@ -167,7 +160,7 @@ class StoredLog:
         A ``period`` in UTC ms leaves out the rows that were committed outside it, without looking at each. With
         ``bytes_max``, only the newest rows are read, whose decoded messages take about so much.
         """
-        with _as_queue_error(self._database):
+        with as_queue_error(self._database):
             first_id, last_id = self._ids_of(period)
             if bytes_max is not None:
                 first_id = self._first_of_newest(is_needed, first_id, last_id, bytes_max)
@@ -186,7 +179,7 @@ class StoredLog:
             yield from (entry for _, _, entry in sorted(decoded))
 
     def entries_of(self, first_id: int, last_id: int, note_damage: Callable[[RowHead], None]) -> list[Entry]:
-        with _as_queue_error(self._database):
+        with as_queue_error(self._database):
             return [entry for row in self._heads(first_id, last_id) for entry in self._entries_in(row, note_damage)]
 
     def _ids_of(self, period: tuple[int, int] | None) -> tuple[int, int]:

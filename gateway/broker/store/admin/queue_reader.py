@@ -8,7 +8,7 @@ import heapq
 import logging
 import sqlite3
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
@@ -47,6 +47,14 @@ class QueueError(Exception):
     """The queue does not exist, or the database cannot be read. The message is one line."""
 
 
+@contextmanager
+def as_queue_error(database: Path) -> Iterator[None]:
+    try:
+        yield
+    except (sqlite3.Error, OSError) as error:
+        raise QueueError(f"{database}: {one_line(error)}") from error
+
+
 class Waiting(NamedTuple):
     """An unacknowledged message. ``qos`` is the delivery QoS; times are monotonic ms; ``expires`` 0 = never.
 
@@ -70,7 +78,7 @@ def waiting(
     """
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
-    try:
+    with as_queue_error(database):
         for line in retrying(lambda: hidden_commits(database)):
             warn(line)
         journal = retrying(lambda: JournalContent(database))
@@ -82,14 +90,12 @@ def waiting(
             if own is None:
                 raise QueueError(f"{client_id}: no session or group of this name in {database}")
             yield from _waiting(db, state, pending, own, show, warn)
-    except (sqlite3.Error, OSError) as error:
-        raise QueueError(f"{database}: {one_line(error)}") from error
 
 
 def newest(database: Path, messages_max: int, bytes_max: int) -> list[Waiting]:
     """Return about the last messages of the log, in the order of arrival, without copies. Raises QueueError."""
     found: list[Waiting] = []
-    try:
+    with as_queue_error(database):
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
             state, pending = retrying(lambda: read_state(db, journal))
@@ -106,8 +112,6 @@ def newest(database: Path, messages_max: int, bytes_max: int) -> list[Waiting]:
                         found.append(Waiting(message, message.qos, 0, message.expires_at, arrived))
                 if len(found) >= messages_max or bytes_max <= 0:
                     break
-    except (sqlite3.Error, OSError) as error:
-        raise QueueError(f"{database}: {one_line(error)}") from error
     return sorted(found, key=lambda waiting: waiting.message.offset)
 
 
@@ -120,14 +124,12 @@ def queue_users(database: Path) -> dict[str, str]:
     """Return the user of each stored session and shared group; "" = none. Raises QueueError."""
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
-    try:
+    with as_queue_error(database):
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
             state, _pending = retrying(lambda: read_state(db, journal))
         cursors = state.cursors
         return {name: session_state(cursors[sid]).user if sid in cursors else "" for sid, name, *_ in state.sessions}
-    except (sqlite3.Error, OSError) as error:
-        raise QueueError(f"{database}: {one_line(error)}") from error
 
 
 def read_state(
