@@ -77,8 +77,8 @@ class DrainLimit:
 
     def __init__(self, messages_s: int, bytes_s: int) -> None:
         self.rates = (messages_s, bytes_s)
-        self._messages = _drain_bucket(messages_s)
-        self._bytes = _drain_bucket(bytes_s)
+        self._messages = drain_bucket(messages_s)
+        self._bytes = drain_bucket(bytes_s)
 
     def wait(self, now: i64) -> i64:
         """Return the milliseconds until the next message may be sent."""
@@ -94,9 +94,9 @@ class DrainLimit:
             self._bytes.spend(size)
 
 
-def _drain_bucket(rate: int) -> Bucket | None:
+def drain_bucket(rate: int, burst_ms: int = BURST_MS) -> Bucket | None:
     if not rate:
         return None
     bucket = Bucket(rate, 1, 0)
-    bucket.limit_burst(BURST_MS)
+    bucket.limit_burst(burst_ms)
     return bucket

@@ -11,7 +11,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Final, final
 
-from gateway.common.base.token_bucket import Bucket
+from gateway.common.base.token_bucket import drain_bucket
 
 DEFAULT_RATE: Final = 1000  # messages per second
 DEFAULT_BYTES_PER_S: Final = 1_048_576
@@ -40,9 +40,9 @@ class RateLimit:
     def __init__(self, max_rate: int, max_bytes_per_s: int, default: bool = False) -> None:
         self.rate = self._max_rate = DEFAULT_RATE if default else max_rate
         self._default = default
-        self._messages = _bucket(self.rate)
-        self._bytes = _bucket(max_bytes_per_s)
-        self._default_bytes = _bucket(DEFAULT_BYTES_PER_S if default and not max_bytes_per_s else 0)
+        self._messages = drain_bucket(self.rate, CATCH_UP_MS)
+        self._bytes = drain_bucket(max_bytes_per_s, CATCH_UP_MS)
+        self._default_bytes = drain_bucket(DEFAULT_BYTES_PER_S if default and not max_bytes_per_s else 0, CATCH_UP_MS)
         self._earned = 0  # messages that may be sent beyond the default limits; see ``earn``
         self._seconds: deque[_Second] = deque(maxlen=RECENT_MS // 1000)
         self._changed_at: int | None = None  # while the rate is lowered
@@ -100,12 +100,4 @@ class RateLimit:
 
     def _set(self, rate: int, changed_at: int | None) -> None:
         self.rate, self._changed_at = rate, changed_at
-        self._messages = _bucket(rate)
-
-
-def _bucket(rate: int) -> Bucket | None:
-    if not rate:
-        return None
-    bucket = Bucket(rate, 1, 0)
-    bucket.limit_burst(CATCH_UP_MS)
-    return bucket
+        self._messages = drain_bucket(rate, CATCH_UP_MS)
