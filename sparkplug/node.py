@@ -12,10 +12,10 @@ from types import MappingProxyType
 from typing import Final, final
 
 from sparkplug import state
-from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, asks_rebirth, name_fault, update
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, asks_rebirth, is_definition, name_fault, update
 from sparkplug.actions import Action, Command, Connect, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError, Template, Value
+from sparkplug.model import Metric, Payload, PayloadError, Value
 from sparkplug.payload import encode
 from sparkplug.sequence import SEQ_COUNT, due
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, TopicError, build, build_state, parse
@@ -301,9 +301,9 @@ class EdgeNode:
         for metric in metrics:
             if source.device is None and metric.name in (BD_SEQ, REBIRTH):
                 raise ValueError(f"{metric.name!r} is reserved for the node")
-            if source.device is not None and _is_definition(metric):
+            if source.device is not None and is_definition(metric):
                 raise ValueError(f"{metric.name!r}: templates are defined by the node")
-            if self._aliases and not _is_definition(metric):
+            if self._aliases and not is_definition(metric):
                 metric.alias = aliases.get(metric.name or "")
                 if metric.alias is None:
                     self._last_alias += 1
@@ -414,7 +414,3 @@ class EdgeNode:
             elif metric.name != REBIRTH:
                 actions.append(Refused(str(topic), f"no metric {metric.name or metric.alias!r}"))
         return actions
-
-
-def _is_definition(metric: Metric) -> bool:
-    return isinstance(metric.value, Template) and metric.value.is_definition

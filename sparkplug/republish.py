@@ -20,9 +20,9 @@ from sparkplug._cache.late_messages import AMBIGUOUS, FOREIGN
 from sparkplug._codec import compression
 from sparkplug._codec.compression import uncompressed
 from sparkplug._metrics.birth import keep_metrics
-from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of, is_definition
 from sparkplug._republish.destination import Destination, encodable
-from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
+from sparkplug._republish.device_names import own_device, to_own, to_source
 from sparkplug._republish.device_values import DeviceValues
 from sparkplug._republish.early_data import Early, EarlyData
 from sparkplug._republish.sequences import Sequence

@@ -101,6 +101,13 @@ def build(type: MessageType, id: NodeId, device: str | None = None) -> str:
     return _fits(str(Topic(type, id, device)))
 
 
+def topic_of(id: NodeId, kind: str, device: str | None) -> str:
+    """Return a source's topic for "BIRTH", "DATA", "DEATH" or "CMD". The ids are not checked."""
+    if device is None:
+        return f"{NAMESPACE}/{id.group}/N{kind}/{id.node}"
+    return f"{NAMESPACE}/{id.group}/D{kind}/{id.node}/{device}"
+
+
 def build_state(host: str, *, legacy: bool = False) -> str:
     """The STATE topic of a host. Raises TopicError."""
     return _fits(str(StateTopic(check_id("host id", host), legacy)))

@@ -97,6 +97,10 @@ def bd_seq_of(metrics: Iterable[Metric]) -> int | None:
     return None
 
 
+def is_definition(metric: Metric) -> bool:
+    return isinstance(metric.value, Template) and metric.value.is_definition
+
+
 def asks_rebirth(metrics: Iterable[Metric]) -> bool:
     """Tell whether a command requests a rebirth [tck-id-operational-behavior-data-commands-ncmd-rebirth-value]."""
     return any(metric.name == REBIRTH and metric.value is True for metric in metrics)

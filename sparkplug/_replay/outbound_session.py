@@ -15,7 +15,7 @@ from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from sparkplug.topic import NAMESPACE, NodeId
+from sparkplug.topic import NodeId, topic_of
 
 _PACKET_OVERHEAD: Final = 8  # of a PUBLISH at QoS 0, beyond its topic and payload
 
@@ -115,13 +115,6 @@ class OutboundSession:
             if metric.name in own:
                 metric.CopyFrom(own.pop(metric.name))
         message.metrics.extend(own.values())
-
-
-def topic_of(id: NodeId, kind: str, device: str | None) -> str:
-    """Return a source's topic for "BIRTH", "DATA", "DEATH" or "CMD"."""
-    if device is None:
-        return f"{NAMESPACE}/{id.group}/N{kind}/{id.node}"
-    return f"{NAMESPACE}/{id.group}/D{kind}/{id.node}/{device}"
 
 
 def node_death(id: NodeId, bd_seq: int, now: int) -> tuple[str, bytes]:

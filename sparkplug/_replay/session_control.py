@@ -20,13 +20,13 @@ from sparkplug._replay.hold_queues import HoldQueues
 from sparkplug._replay.host_session import HostSession
 from sparkplug._replay.live_feed import ALL_BIRTHS_INTERVAL_MS, LIVE_MS, LiveFeed
 from sparkplug._replay.notices import Notices
-from sparkplug._replay.outbound_session import OutboundSession, topic_of
+from sparkplug._replay.outbound_session import OutboundSession
 from sparkplug._replay.progress import Progress
 from sparkplug._replay.sender import TOO_LARGE, Sender
 from sparkplug.model import PayloadError
 from sparkplug.sequence import due
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from sparkplug.topic import NodeId
+from sparkplug.topic import NodeId, topic_of
 
 REWINDS_MAX: Final = 3  # for rebirth requests, without progress in between
 NEXT_SERVER: Final = "Node Control/Next Server"

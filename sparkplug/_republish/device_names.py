@@ -35,10 +35,6 @@ def to_source(metric: Metric, id: NodeId) -> Metric:
     return _renamed(metric, lambda name: name.removeprefix(prefix))
 
 
-def is_definition(metric: Metric) -> bool:
-    return isinstance(metric.value, Template) and metric.value.is_definition
-
-
 def _without_member_aliases(metric: Metric) -> Metric:
     """The source's aliases would collide with those of the republished node."""
     if not isinstance(metric.value, Template):

@@ -13,14 +13,14 @@ import pytest
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.live_feed import LIVE_MS
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.outbound_session import node_death, topic_of
+from sparkplug._replay.outbound_session import node_death
 from sparkplug._replay.stream_replay import Replay, snapshot_of
 from sparkplug.actions import Publish
 from sparkplug.check.checker import Checker
 from sparkplug.check.observed import Connected, Delivered, Disconnected, Published, Subscribed
 from sparkplug.check.verdicts import Outcome
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from sparkplug.topic import NodeId
+from sparkplug.topic import NodeId, topic_of
 from tests.support.sparkplug.messages import T0
 from tests.support.sparkplug.replay_rig import Source, StrictHost, rebirth_request
 

@@ -15,7 +15,7 @@ from sparkplug._metrics.named_values import UNIT
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from sparkplug.topic import NAMESPACE, NodeId
+from sparkplug.topic import NodeId, topic_of
 
 Message = tuple[str, bytes]  # topic and payload
 
@@ -146,7 +146,7 @@ class MappedNode:
         self.bd_seq = bd_seq  # the bdSeq of the node's last session
         self.sources: dict[str | None, Source] = {}
         self.online = False
-        self.birth_topic = self._topic("BIRTH", None)
+        self.birth_topic = topic_of(self.id, "BIRTH", None)
         self.born: dict[str | None, bool] = {}  # the sources with a birth since the NBIRTH; False after a DDEATH
         self.rebirth = RebirthTimer()
         self._seq = 0
@@ -176,7 +176,7 @@ class MappedNode:
     def birth(self, device: Source, now: int) -> Steps[Message]:
         self.born[device.device] = True
         payload = yield from self._payload(device.metrics.items(), now)
-        return self._topic("BIRTH", device.device), payload.SerializeToString()
+        return topic_of(self.id, "BIRTH", device.device), payload.SerializeToString()
 
     def superseded(self, source: Source, now: int) -> Steps[list[Message]]:
         """End a source's wait for its birth. Return the pending values that the birth lacks, as history."""
@@ -197,25 +197,20 @@ class MappedNode:
         payload = yield from self._payload(metrics, now)
         for metric in payload.metrics if historical else ():
             metric.is_historical = True
-        return self._topic("DATA", source.device), payload.SerializeToString()
+        return topic_of(self.id, "DATA", source.device), payload.SerializeToString()
 
     def device_death(self, device: Source, now: int) -> Message:
         self.born[device.device] = False
-        return self._topic("DEATH", device.device), finish(self._payload((), now)).SerializeToString()
+        return topic_of(self.id, "DEATH", device.device), finish(self._payload((), now)).SerializeToString()
 
     def death(self, now: int) -> Message:
         self.online = False
-        return self._topic("DEATH", None), self.will(now)
+        return topic_of(self.id, "DEATH", None), self.will(now)
 
     def will(self, now: int) -> bytes:
         """Return the payload of the session's NDEATH."""
         bd_seq = Pb.Metric(name=BD_SEQ, timestamp=now, datatype=DataType.Int64, long_value=self.bd_seq)
         return Pb(timestamp=now, metrics=[bd_seq]).SerializeToString()
-
-    def _topic(self, kind: str, device: str | None) -> str:
-        if device is None:
-            return f"{NAMESPACE}/{self.id.group}/N{kind}/{self.id.node}"
-        return f"{NAMESPACE}/{self.id.group}/D{kind}/{self.id.node}/{device}"
 
     def _payload(self, metrics: Iterable[tuple[str, Metric]], now: int) -> Steps[Pb]:
         payload = Pb(timestamp=now, seq=self._seq)

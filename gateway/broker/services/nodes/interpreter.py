@@ -27,7 +27,7 @@ from sparkplug._metrics.named_values import Dictionary
 from sparkplug._metrics.self_described import self_described
 from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from sparkplug.topic import COMMANDS, Topic, node_topic
+from sparkplug.topic import COMMANDS, Topic, node_topic, topic_of
 
 NO_METRICS: Final = "the payload has a body and no metrics"
 
@@ -113,7 +113,8 @@ class Interpreter:
             data.MergeFrom(part.message)
         mark_historical(data.metrics)
         has_values = bool(data.metrics) or data.HasField("body")
-        return Historical(_data_topic(topic), data.SerializeToString() if has_values else b"", bool(resolved.fault))
+        data_topic = topic_of(topic.id, "DATA", topic.device)
+        return Historical(data_topic, data.SerializeToString() if has_values else b"", bool(resolved.fault))
 
     def definitions(self, message: Unnamed) -> Excerpt:
         """Return the ``Unnamed.definitions`` with which a message gives the same rows without its births."""
@@ -266,8 +267,3 @@ def _topic_of(message: Unnamed) -> Topic:
     topic = node_topic(message.topic)
     assert topic is not None
     return topic
-
-
-def _data_topic(topic: Topic) -> str:
-    group, node = topic.id.group, topic.id.node
-    return f"spBv1.0/{group}/NDATA/{node}" if topic.device is None else f"spBv1.0/{group}/DDATA/{node}/{topic.device}"

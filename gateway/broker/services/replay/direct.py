@@ -20,10 +20,10 @@ from gateway.common.base.wording import first_few
 from gateway.common.status.report import UNSUBSCRIBED
 from gateway.common.status.sparkplug import DestinationFields
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.outbound_session import node_death, topic_of
+from sparkplug._replay.outbound_session import node_death
 from sparkplug.model import PayloadError
 from sparkplug.state import State
-from sparkplug.topic import NAMESPACE, NodeId, Topic, parse
+from sparkplug.topic import NAMESPACE, NodeId, Topic, parse, topic_of
 
 BUFFER_BYTES_MAX: Final = 65_536  # unsent; no history is added beyond it
 RETRY_MS: Final = 5000  # after an internal error in a node's session

@@ -22,8 +22,9 @@ from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.mqtt.packets import Will
 from sparkplug._replay.live_feed import LIVE_MS
 from sparkplug._replay.node_replay import NodeReplay
-from sparkplug._replay.outbound_session import node_death, topic_of
+from sparkplug._replay.outbound_session import node_death
 from sparkplug._republish.device_names import own_device
+from sparkplug.topic import topic_of
 
 CONFIRM_MS: Final = 1000  # interval between confirmations of live data
 BUFFER_BYTES_MAX: Final = 262_144  # unsent; beyond it, live data becomes backlog

@@ -2,7 +2,8 @@ from dataclasses import replace
 
 import pytest
 
-from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
+from sparkplug._metrics.metric_table import is_definition
+from sparkplug._republish.device_names import own_device, to_own, to_source
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, PropertySet, PropertyValue, Template
 from sparkplug.topic import NodeId
