@@ -7,12 +7,13 @@ with the cause. It exits when another start is worth trying, and the service man
 import asyncio
 import contextlib
 import json
+import operator
 import os
 import signal
 import socket
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -86,7 +87,7 @@ class Standby:
         page.configure(self._settings)
         self._log.error(f"{NOT_STARTED}; only management runs until that is repaired")
         self._systemd.ready(f"{NOT_STARTED}: {self._cause}")
-        self._systemd.beat(_at_once)
+        self._systemd.beat(operator.call)
         noting = asyncio.create_task(in_thread(lambda: note_on_card(self._cause)))
         await self._ending.wait()
         watching.cancel()
@@ -152,10 +153,6 @@ class Standby:
         return versions, [
             str(problem) for problem in found if not problem.can_pass and problem.port not in displaced(settings)
         ]
-
-
-def _at_once(answer: Callable[[], None]) -> None:
-    answer()
 
 
 def _count_failure() -> int:

@@ -56,7 +56,6 @@ class StoreStats:
     """A snapshot of the statistics. Sizes are file system bytes; times are ms."""
 
     def __init__(self) -> None:
-        self.used_bytes = 0  # bytes of the database pages in use
         self.file_bytes = 0  # file sizes of the database, write-ahead log and journal together
         self.free_bytes = 0  # bytes of the file system that are available to this user
         self.reusable_bytes = 0  # of the database's free pages

@@ -76,8 +76,8 @@ class Authority:
             made = self._builder(subject, subject, key.public_key(), key.public_key(), self._now - _SKEW, end)
             made = made.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             made = made.add_extension(_usage(x509, key_cert_sign=True, crl_sign=True), critical=True)
-            self._write(self._key, _private(key), SECRET)
-            self._write(self.certificate, _public(_sign(made, key)), PUBLIC)
+            replace(self._key, _private(key), SECRET)
+            replace(self.certificate, _public(_sign(made, key)), PUBLIC)
             self._save([])
             self._revoke([])
 
@@ -190,9 +190,9 @@ class Authority:
             rows = [earlier for earlier in rows if earlier not in superseded]
         self._save(rows)
         if key is not None:
-            self._write(files[1], _private(key), SECRET)
+            replace(files[1], _private(key), SECRET)
         # a server sends the CA too, so that a client can fetch it and compare its fingerprint
-        self._write(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
+        replace(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
         return files
 
     def _load(self, x509: Any) -> "tuple[Any, x509.Certificate]":
@@ -221,9 +221,6 @@ class Authority:
     def _revoke(self, rows: Sequence[Issued]) -> None:
         """Write the CRL. It is valid for as long as the CA, because clients do not fetch updates."""
         x509 = _x509()
-        from cryptography.hazmat.primitives import hashes
-        from cryptography.hazmat.primitives.serialization import Encoding
-
         key, certificate = self._load(x509)
         made = x509.CertificateRevocationListBuilder().issuer_name(certificate.subject)
         made = made.last_update(self._now - _SKEW).next_update(certificate.not_valid_after_utc)
@@ -235,13 +232,10 @@ class Authority:
                 gone = x509.RevokedCertificateBuilder().serial_number(int(row.serial, 16))
                 gone = gone.revocation_date(datetime.datetime.fromtimestamp(row.revoked, datetime.UTC))
                 made = made.add_revoked_certificate(gone.build())
-        self._write(self.revocations, made.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM), PUBLIC)
+        replace(self.revocations, _public(_sign(made, key)), PUBLIC)
 
     def _save(self, rows: Sequence[Issued]) -> None:
-        self._write(self._index, json.dumps([row._asdict() for row in rows], indent=1).encode() + b"\n", SECRET)
-
-    def _write(self, path: Path, data: bytes, mode: int) -> None:
-        replace(path, data, mode)
+        replace(self._index, json.dumps([row._asdict() for row in rows], indent=1).encode() + b"\n", SECRET)
 
     @contextmanager
     def _changing(self) -> Iterator[None]:

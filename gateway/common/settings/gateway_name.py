@@ -29,11 +29,6 @@ TakenNames = dict[str, str]
 """By the client id of the destination's queue. The name is "" if the setting was empty."""
 
 
-def gateway_name(settings: Settings) -> str:
-    """Return the name under which the gateway presents itself. Raises OSError."""
-    return settings.name or random_name(settings.data_dir)
-
-
 def name_in_rows(row: OutputRow, data_dir: Path) -> str:
     """Return the ``gateway`` of an output's rows, or "" if they have none. Raises OSError."""
     if row.fixed_gateway or not row.names_gateway:

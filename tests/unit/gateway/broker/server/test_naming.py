@@ -8,7 +8,7 @@ from gateway.broker.server.naming import Naming
 from gateway.broker.services.uplink.core_config import client_id_of
 from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.base.store_batch import Snapshot
-from gateway.common.settings.gateway_name import TAKEN_NAMES_FILE, gateway_name, name_in_rows, random_name
+from gateway.common.settings.gateway_name import TAKEN_NAMES_FILE, name_in_rows, random_name
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.util.log import Log
 
@@ -34,10 +34,10 @@ def names(settings):
 
 def test_new_destinations_take_the_name_and_existing_ones_keep_theirs(tmp_path):
     naming, settings = started(tmp_path, "", "old")
-    drawn = gateway_name(settings)
+    drawn = random_name(settings.data_dir)
     assert names(settings) == [drawn]
     naming.reload(settings := settings_of(tmp_path, "lyon/line-4", "old", "new"))
-    assert (names(settings), gateway_name(settings)) == ([drawn, "lyon/line-4"], "lyon/line-4")
+    assert names(settings) == [drawn, "lyon/line-4"]
     _, settings = started(tmp_path, "paris", "old", "new", "newest")
     assert names(settings) == [drawn, "lyon/line-4", "paris"]
     assert [client_id_of(row, "1f") for row in settings.uplink] == [

@@ -168,7 +168,7 @@ def test_drained_database_file_shrinks_and_the_wal_stays_small(opened: Open, pat
     while path.stat().st_size > 6_000_000 and time.monotonic() < deadline:
         time.sleep(0.05)
     assert path.stat().st_size < 6_000_000
-    assert one.store.stats().used_bytes < 3_000_000
+    assert one.store.used_bytes() < 3_000_000
     assert one.store.stats().file_bytes < 16_000_000
 
 
@@ -179,7 +179,7 @@ def test_commit_updates_the_store_statistics(opened: Open) -> None:
     assert stats.commits == 1
     assert 0 < stats.p50_commit_ms <= stats.p99_commit_ms <= stats.max_commit_ms
     assert stats.free_bytes > 0
-    assert stats.used_bytes >= 4096
+    assert one.store.used_bytes() >= 4096
 
 
 def test_writer_thread_runs_callbacks(opened: Open) -> None:
