@@ -28,10 +28,11 @@ from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import look_up
 from gateway.manage.operation import Range, operation
 from gateway.manage.operations import collectors, outputs, source_changes, sources, uplinks
+from gateway.manage.wording.history_text import resend_offer
 
 _OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
 _RESEND_MARGIN_MS: Final = 60_000  # covers what was still queued; a resend doubles no row
-OWN_ROWS: Final = "The devices' own series lack the values since the replacement. To add them, run:"
+OWN_ROWS: Final = resend_offer("The devices' own series lack the values since the replacement. To add them")
 _WAY_OUT: Final = "Correct the file, or return to the last valid settings with forebay config rollback"
 
 

@@ -49,6 +49,7 @@ from gateway.manage.machines.source_lookup import (
 )
 from gateway.manage.operation import operation
 from gateway.manage.operations import source_changes, sources
+from gateway.manage.wording.history_text import resend_offer
 
 if TYPE_CHECKING:
     from gateway.manage.machines.counters import Number
@@ -585,7 +586,7 @@ def _offer_resends(
     queues = sources.queues_taking(gateway, gateway.settings, filters)
     databases = list(dict.fromkeys(filter(None, map(output_name, queues))))
     replaced["resends"] = [f"forebay resend {database} --since {since} --reread {name}" for database in databases]
-    replaced["notes"].append(f"{note} {purpose}, run:" if databases else note)
+    replaced["notes"].append(resend_offer(f"{note} {purpose}") if databases else note)
 
 
 def _replace_plc(

@@ -4,18 +4,16 @@ import shlex
 from itertools import pairwise
 from typing import Final
 
+from gateway.common.messages import Message
 from gateway.common.util.times import parse_time
 from gateway.web.forms.form import Link, Note, link
 
 REREAD: Final = "reread"  # in the form's link: the sources to which it is limited, one on each line
-_BEFORE_COMMAND: Final = ", run:"
 
 
 def as_note(text: str) -> Note:
-    """A sentence that leads to a command leads to the button instead."""
-    if text.endswith(_BEFORE_COMMAND):
-        return Note(f"{text.removesuffix(_BEFORE_COMMAND)}, resend them with the button below.", bad=True)
-    return Note(text)
+    """The offer of a resend is the only note that a form words differently."""
+    return Note(text.in_form(str, True), bad=True) if isinstance(text, Message) else Note(text)
 
 
 def resend_link(command: str) -> Link:

@@ -1,6 +1,7 @@
 import pytest
 
 from gateway.manage.operations import replacement, sessions, sources
+from gateway.manage.wording.history_text import resend_offer
 from gateway.web.forms import handler
 from tests.unit.gateway.web.forms.scripted import Site, notes
 
@@ -10,7 +11,7 @@ RESEND = "forebay resend db --since 2026-01-31T06:00:10Z --reread meter"
 
 def site_with_meter(successor="", counters=()):
     meter = {"name": "meter", "input": None, "declaration": "meter", "topics": ["m/SN2/#"]}
-    replaced = {"name": "meter", "series": "m/SN1", "notes": ["To add them, run:"], "resends": [RESEND]}
+    replaced = {"name": "meter", "series": "m/SN1", "notes": [resend_offer("To add them")], "resends": [RESEND]}
     return Site(
         (sources.show, meter),
         (
