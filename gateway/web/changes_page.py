@@ -3,7 +3,7 @@
 from typing import Final, final
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, Response
+from starlette.responses import Response
 
 from gateway.common.base.destinations import COLLECTOR, OUTPUT, UPLINK
 from gateway.common.changes.records import RECORDS_MAX, SOURCE_NAME
@@ -41,8 +41,9 @@ class ChangesPage:
             change | {"time": clock_of(change["time_ms"]), "is_allowed": caller.has(change["needs"])}
             for change in reversed(found)
         ]
-        frame = self._pages.frame(visitor, "Changes", PATH, changes=rows, has_more=len(rows) == count < RECORDS_MAX)
-        return HTMLResponse(self._state.pages.page("changes", frame))
+        return self._pages.show(
+            "changes", visitor, "Changes", PATH, changes=rows, has_more=len(rows) == count < RECORDS_MAX
+        )
 
 
 def page_of(change: Change) -> str:

@@ -16,7 +16,7 @@ from gateway.web.callers import HttpError, with_host
 from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
-from gateway.web.runner import Outcome
+from gateway.web.runner import Outcome, peek
 from gateway.web.views import audit_entries
 from gateway.web.views.times import clock_of, zone_name
 
@@ -64,18 +64,16 @@ class ManagePages:
                     return respond(outcome)
                 values |= {"notice": action.done, "warnings": outcome.warnings}
         values |= await self._system(caller)
-        frame = self._pages.frame(visitor, "System", "/system", **values)
-        return HTMLResponse(self._state.pages.page("system", frame), status)
+        return self._pages.show("system", visitor, "System", "/system", status, **values)
 
     async def topics(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return HTMLResponse(self._state.pages.page("topics", self._pages.frame(visitor, "Raw messages", "/topics")))
+        return self._pages.show("topics", visitor, "Raw messages", "/topics")
 
     async def trend(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        values = self._pages.frame(visitor, "Trend", "/trend", zone=zone_name())
-        return HTMLResponse(self._state.pages.page("trend", values))
+        return self._pages.show("trend", visitor, "Trend", "/trend", zone=zone_name())
 
     async def ca(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        found = await self._read(certificates.ca, self._state.callers.of_visitor(request, visitor))
+        found = await peek(self._state.runner, certificates.ca, self._state.callers.of_visitor(request, visitor))
         if found is None:
             return self._pages.message(visitor, "No file", "/system", "This gateway has no certificate authority.", 404)
         return respond(Outcome(Download("ca.crt", iter([found["certificate"].encode()])), []))
@@ -129,22 +127,13 @@ class ManagePages:
         arguments = {"user": form.get("user", ""), "password": form.get("password", "")}
         await self._state.runner.run(login.setup, self._state.callers.of_visitor(request, visitor), arguments)
 
-    async def _read(self, operation: Operation[Any, Any], caller: Caller, **arguments: object) -> Any:
-        """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
-        if not caller.has(operation.role):
-            return None  # the user has not asked for it, so this is no refusal for the audit log
-        try:
-            return (await self._state.runner.run(operation, caller, arguments)).result
-        except HttpError:
-            return None
-
     async def _system(self, caller: Caller) -> Values:
-        changes = await self._read(support.audit_log, caller, lines=20, changes=True) or []
+        changes = await peek(self._state.runner, support.audit_log, caller, lines=20, changes=True) or []
         return {
-            "ca": await self._read(certificates.ca, caller),
-            "update": await self._read(updates.status, caller),
-            "authorities": await self._read(updates.trusted, caller) or [],
-            "files": await self._read(certificates.uploads, caller) or [],
+            "ca": await peek(self._state.runner, certificates.ca, caller),
+            "update": await peek(self._state.runner, updates.status, caller),
+            "authorities": await peek(self._state.runner, updates.trusted, caller) or [],
+            "files": await peek(self._state.runner, certificates.uploads, caller) or [],
             "changes": [
                 row | {"time": clock_of(row["time_ms"] or 0), "text": audit_entries.text_of(row)}
                 for row in reversed(changes)

@@ -3,7 +3,7 @@
 from typing import final
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 
 from gateway.broker_access.login_lockout import BusyError
 from gateway.common.auth.tokens import READ_ONLY
@@ -44,8 +44,9 @@ class OwnPassword:
                 self._state.access.remember(response, visitor, request.url.scheme == "https")
                 return response
         notice = "Your password is changed. Your other logins have ended." if "changed" in request.query_params else ""
-        values = self._pages.frame(visitor, "Change your password", OWN_PASSWORD, fault=fault, notice=notice)
-        return HTMLResponse(self._state.pages.page("own_password", values), status)
+        return self._pages.show(
+            "own_password", visitor, "Change your password", OWN_PASSWORD, status, fault=fault, notice=notice
+        )
 
     async def _change(self, request: Request, visitor: Visitor, form: Form) -> None:
         password = form.get("password", "")

@@ -143,9 +143,20 @@ class PageHandlers:
     def __init__(self, state: PageState) -> None:
         self._state = state
 
-    def frame(self, visitor: Visitor, title: str, here: str, takes_result: bool = True, **more: Any) -> Values:
-        """Return the template values common to all pages. The result of the visitor's last save is shown only once."""
-        return {
+    def show(
+        self,
+        template: str,
+        visitor: Visitor,
+        title: str,
+        here: str,
+        status: int = 200,
+        /,
+        *,
+        takes_result: bool = True,
+        **more: Any,
+    ) -> Response:
+        """Answer with a page in the frame that all have. The result of the visitor's last save is shown only once."""
+        frame = {
             "title": title,
             "lead": "",
             "notice": "",
@@ -161,8 +172,8 @@ class PageHandlers:
             "token": self._state.access.form_token(visitor),
             "is_admin": self._is_admin(visitor),
             "only_views": self._state.access.only_views(visitor),
-            **more,
         }
+        return HTMLResponse(self._state.pages.page(template, frame | more), status)
 
     def _is_admin(self, visitor: Visitor) -> bool:
         return bool(visitor.user) and self._state.access.role_of(visitor.user) == ADMIN
@@ -177,8 +188,7 @@ class PageHandlers:
         self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", page: str = "page", **more: Any
     ) -> Response:
         made = await self._state.view(view, subject, self._is_admin(visitor), await self._state.is_small())
-        values = self.frame(visitor, title, here, view=view, subject=subject, live=made, **more)
-        return HTMLResponse(self._state.pages.page(page, values))
+        return self.show(page, visitor, title, here, view=view, subject=subject, live=made, **more)
 
     async def overview(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return await self._view(visitor, "Overview", "/", "overview")
@@ -234,8 +244,7 @@ class PageHandlers:
         return await self._view(visitor, "Queues", "/backlog", "backlog", chosen, lead=lead, above=above)
 
     async def values(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        values = self.frame(visitor, "Live values", "/values", filter=request.query_params.get("filter") or "#")
-        return HTMLResponse(self._state.pages.page("values", values))
+        return self.show("values", visitor, "Live values", "/values", filter=request.query_params.get("filter") or "#")
 
     async def diagnostics(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "The gateway's own figures, for tuning and for support."
@@ -268,9 +277,13 @@ class PageHandlers:
             return self.message(visitor, "End a session", "/sessions", str(error), 409)
         rules = (await self._state.saved.last_valid()).collector
         keeper = next((rule.name for rule in rules if rule.keep_queue and rule.client_id == client_id), "")
-        values = self.frame(visitor, "End this session?", "/sessions", id=client_id, keeper=keeper)
-        values |= {"name": names.named(client_id), "queued": queued.in_session(row), "fault": fault}
-        return HTMLResponse(self._state.pages.page("end", values), 409 if fault else 200)
+        values: Values = {
+            "id": client_id,
+            "name": names.named(client_id),
+            "queued": queued.in_session(row),
+            "keeper": keeper,
+        }
+        return self.show("end", visitor, "End this session?", "/sessions", 409 if fault else 200, fault=fault, **values)
 
     async def flows(self, request: Request, visitor: Visitor, _: Form) -> Response:
         lead = "If a destination or the network failed now, would every value arrive later?"
@@ -309,8 +322,7 @@ class PageHandlers:
             values["machines"] = await asyncio.to_thread(timeline.machine_bands, found, groups, now)
         except HttpError as error:
             values["fault"], status = wording.shown(str(error), ()), error.status
-        frame = self.frame(visitor, "Report", "/report", query=request.query_params, **values)
-        return HTMLResponse(self._state.pages.page("report", frame), status)
+        return self.show("report", visitor, "Report", "/report", status, query=request.query_params, **values)
 
     async def _queue_lengths(self) -> dict[str, int]:
         return {row["client_id"]: row["queue_messages"] for row in (await self._state.plant.queues()).sessions}
@@ -395,8 +407,7 @@ class PageHandlers:
         return HTMLResponse(self._state.pages.page("login", values), status)
 
     def message(self, visitor: Visitor, title: str, here: str, text: str, status: int, back: str = "") -> Response:
-        values = self.frame(visitor, title, here, text=wording.shown(text, ()), back=back or here)
-        return HTMLResponse(self._state.pages.page("message", values), status)
+        return self.show("message", visitor, title, here, status, text=wording.shown(text, ()), back=back or here)
 
     async def not_found(self, request: Request, _: Exception) -> Response:
         """Answer an unknown address. The page needs no login, so it tells nothing about the gateway."""

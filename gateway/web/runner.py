@@ -84,3 +84,13 @@ class Runner:
 
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
+
+
+async def peek(runner: Runner, operation: Operation[Any, Any], caller: Caller, /, **arguments: object) -> Any:
+    """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
+    if not caller.has(operation.role):
+        return None  # the user has not asked for it, so this is no refusal for the audit log
+    try:
+        return (await runner.run(operation, caller, arguments)).result
+    except HttpError:
+        return None

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, final
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 
 from gateway.manage.draft import Change
 from gateway.manage.operation import DRY_RUN, IF_DIGEST
@@ -81,8 +81,9 @@ class TagsPage:
         is_refresh = "refresh" in request.query_params  # tags.js takes only the last values from it
         values["labels"] = labels = names.labels()
         title = f"Tags of {labels.get(page['source'], page['source'])}"
-        frame = self._pages.frame(visitor, title, "/sources", takes_result=not is_refresh, help_for=PATH, **values)
-        return HTMLResponse(self._state.pages.page("tags", frame), attempt.status)
+        return self._pages.show(
+            "tags", visitor, title, "/sources", attempt.status, takes_result=not is_refresh, help_for=PATH, **values
+        )
 
     async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:
         place = _place(request)

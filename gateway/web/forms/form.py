@@ -15,7 +15,7 @@ from gateway.web.callers import HttpError
 from gateway.web.forms.fields import Field, Options, filled
 from gateway.web.navigation import tab_of
 from gateway.web.render import Values
-from gateway.web.runner import Runner
+from gateway.web.runner import Runner, peek
 
 ROWS_MAX: Final = 200  # of a table
 SELECTION: Final = "selection"  # the field that holds the machines which a form is about
@@ -128,12 +128,7 @@ class Job:
 
     async def peek(self, operation: Operation[Any, Any], /, **arguments: object) -> Any:
         """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
-        if not self.caller.has(operation.role):
-            return None  # the user has not asked for it, so this is no refusal for the audit log
-        try:
-            return (await self._runner.run(operation, self.caller, arguments)).result
-        except HttpError:
-            return None
+        return await peek(self._runner, operation, self.caller, **arguments)
 
 
 async def _nothing(*_: object) -> Content:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple, final
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
+from starlette.responses import PlainTextResponse, RedirectResponse, Response
 
 from gateway.common.util.times import utc_ms
 from gateway.manage.draft import Change
@@ -81,10 +81,13 @@ class FormPages:
                 return RedirectResponse(form.ends_on(job), 303)
             paging = Paging(form.path, job.query, posted.get(ROWS, job.query.get(ROWS, "")), job.step)
             here = form.path if form.path in dict(tab_of(form.path).within) else form.back
-            frame = self._pages.frame(
+            template = "form" if view.texts is None else form.template
+            return self._pages.show(
+                template,
                 visitor,
                 form.title.format(name=_title_of(form, job)),
                 here,
+                view.status,
                 takes_result=request.method == "GET",  # an earlier preview may be answered just after a save
                 help_for=form.path,
                 form=form,
@@ -97,8 +100,6 @@ class FormPages:
                 zone=zone_at(utc_ms()),
                 action=form.path + (f"?{request.url.query}" if request.url.query else ""),
             )
-            template = "form" if view.texts is None else form.template
-            return HTMLResponse(self._state.pages.page(template, frame), view.status)
 
         return handle
 
