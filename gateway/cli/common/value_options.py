@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
-from gateway.cli.common.command import Command
+from gateway.cli.common.command import Command, set_parameters
 from gateway.common.base.value_options import Options
 from gateway.common.errors import UsageError
 from gateway.common.settings.groups.values import KEYS, VALUES, Given
@@ -61,8 +61,7 @@ def with_value_options(help: str = "", changes: bool = False) -> Callable[[Comma
             switch = typer.Option("--values/--no-values", help=help, rich_help_panel=_PANEL)
             parameters.append(_parameter("values", bool | None, switch, None))
         parameters += [_option(name, changes) for name in names]
-        vars(run)["__signature__"] = signature.replace(parameters=parameters)
-        run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+        set_parameters(run, parameters)
         return run
 
     return decorate

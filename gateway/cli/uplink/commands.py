@@ -16,7 +16,7 @@ from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, table
 from gateway.cli.uplink.add import add, set_uplink
 from gateway.cli.uplink.admit import admit, dismiss
-from gateway.cli.uplink.dead_letters import list_dead_letters, replay
+from gateway.cli.uplink.dead_letters import NameArgument, list_dead_letters, replay
 from gateway.common.base.destinations import UPLINK, DestinationId
 from gateway.common.errors import RefusedError
 from gateway.common.settings.uplink_presets import PRESETS
@@ -34,8 +34,6 @@ app.command("admit")(admit)
 app.command("dismiss")(dismiss)
 
 _POLL_S = 0.5  # between two lines of progress
-
-NameArgument = Annotated[str, typer.Argument(help="Name of the destination.", autocompletion=completion.uplinks)]
 
 
 @app.command("test")

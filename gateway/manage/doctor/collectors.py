@@ -272,7 +272,7 @@ def _wider_window(case: Case, session: Session) -> tuple[str, str]:
     wider = min(max(1000, 4 * session.window), WINDOW_MAX)
     if wider <= session.window or (rule is not None and session.window >= (rule.traits.widest_window or wider)):
         return "its log, and a smaller batch size or flush interval", COLLECTOR
-    elif rule is not None:
+    if rule is not None:
         fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"
     elif uplink_name(name):
         fix = f"max_inflight = {wider} in its [[uplink]] row"

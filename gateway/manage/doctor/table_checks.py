@@ -3,7 +3,6 @@
 import base64
 
 from gateway.common.control import commands
-from gateway.common.errors import RefusedError
 from gateway.common.problems.problem import Found
 from gateway.manage.doctor import checks
 from gateway.manage.gateway import Gateway, current_settings
@@ -21,10 +20,7 @@ def _problems(gateway: Gateway, _known: checks.Known) -> list[Found]:
 
 
 def _has_counters(gateway: Gateway) -> bool:
-    try:
-        current = gateway.ask(commands.current_messages, filters=["#", "spBv1.0/#"])
-    except RefusedError:  # a broker of another release may not know the question
-        return False
+    current = gateway.ask(commands.current_messages, filters=["#", "spBv1.0/#"])
     return any(may_have_counter(one["topic"].encode(), base64.b64decode(one["payload"])) for one in current)
 
 

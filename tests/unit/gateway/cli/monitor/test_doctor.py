@@ -160,8 +160,8 @@ def test_each_duration_reaches_its_own_check(monkeypatch):
     monkeypatch.setattr("gateway.manage.doctor.report.whole_report", checks)
     with mock.patch("gateway.cli.common.command.Invocation.call", side_effect=typer.Exit) as call:
         Scripted({}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
-    (operation,) = call.call_args.args
-    operation.function(mock.Mock(spec=Gateway), **call.call_args.kwargs)
+    operation, *limits = call.call_args.args
+    operation.function(mock.Mock(spec=Gateway), **operation.arguments(*limits))
     *_, wanted = checks.call_args.args
     assert (wanted.outage_s, wanted.unacked_s, wanted.keep_alive_s) == (7200, 45, 180)
 
