@@ -42,7 +42,7 @@ EXPLAIN: Final = Link("Explain", "/flows")  # the page of doctor's findings
 class Diagnosis(NamedTuple):
     """What doctor adds when it shows the problem as a finding. See ``gateway.manage.doctor.finding.Finding``."""
 
-    why: str
+    why: str = "{cause}"
     where: str = GATEWAY
     loses: tuple[str, ...] = ()
     only_while: str = ""

@@ -107,7 +107,6 @@ TRUST_FILE_PARTLY_USABLE: Final = _certificate(
 CERTIFICATE_NOT_RENEWED: Final = warning(
     name="certificate_not_renewed",
     message="the {kind} {subject} cannot be renewed",
-    why="{cause}",
     meaning="The automatic renewal of the gateway's certificate failed.",
     step=RENEW_CERTIFICATE,
 )

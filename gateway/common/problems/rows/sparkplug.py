@@ -131,7 +131,6 @@ SPARKPLUG_UNBUFFERED: Final = warning(
     name="sparkplug_unbuffered",
     message="{subject} publishes the Sparkplug node {node} at QoS 1, which alone keeps no values while its link is "
     "down",
-    why="{cause}",
     meaning="A probe has shown that a node at QoS 1 does not keep its data while it is offline. Without a probe, "
     "this is only a note.",
     where=PUBLISHER,
@@ -170,21 +169,18 @@ REPLAY_NO_STAND_IN: Final = note(
 REPLAY_STATE_IGNORED: Final = warning(
     name="replay_state_ignored",
     message="{subject} {ignored_state}",
-    why="{cause}",
     step="the host's clock, will or STATE payload; then restart the host{again}",
     meaning="A host's STATE was outdated or unreadable, or had no will. The host's data is kept.",
 )
 REPLAY_WAITING: Final = warning(
     name="replay_waiting",
     message="{subject} gets no Sparkplug data: {why}",
-    why="{cause}",
     meaning="A Sparkplug host is offline or unreachable. Its data stays queued.",
 )
 UPLINK_REPLAY_ERROR: Final = warning(
     name="uplink_replay_error",
     code="replay_error",
     message="{subject} does not get all Sparkplug data: {error}",
-    why="{cause}",
     step="the permissions and connection limits of the receiver",
     meaning="The Sparkplug nodes cannot connect to the central broker.",
 )
@@ -199,7 +195,6 @@ UPLINK_RAW_SPARKPLUG: Final = warning(
 DECODED_WAITING: Final = warning(
     name="decoded_waiting",
     message="{queued} Sparkplug messages wait to be decoded",
-    why="{cause}",
     step="the state of the disk in forebay status",
     meaning="The decoder waits for the store.",
 )
@@ -220,13 +215,11 @@ DECODED_DROPPED: Final = warning(
 MAPPING_WAITING: Final = warning(
     name="mapping_waiting",
     message="{queued} messages wait to be mapped to Sparkplug",
-    why="{cause}",
     meaning="The mappings wait for the store, or for the clock.",
 )
 MAPPING_DEAD_LETTERS: Final = warning(
     name="mapping_dead_letters",
     message="{dead_letters} messages could not be mapped in full",
-    why="{cause}",
     step="the mapping or the device: forebay queue peek '{queue}'",
     meaning="Plain messages could not be mapped to Sparkplug in full.",
 )

@@ -218,7 +218,6 @@ COMMIT_PACING_LIMITS: Final = warning(
     name="commit_pacing_limits",
     code="commit_pacing",
     message="spaced commits limit {names} to one inflight window per {interval_ms} ms{life}",
-    why="{cause}",
     meaning="Spaced commits limit a publisher to one inflight window for each commit.",
 )
 COMMITS_NOT_SHARED: Final = note(

@@ -1,5 +1,6 @@
 """The brokers that the gateway sends to."""
 
+import functools
 from typing import Final
 
 from gateway.common.base import destinations
@@ -165,14 +166,12 @@ UPLINK_PACE_LIFTED: Final = warning(
 UPLINK_BLOCKED: Final = warning(
     name="uplink_blocked",
     message="the queue of the broker {subject} does not move",
-    why="{cause}",
     meaning="An uplink's messages are not acknowledged, or one message is rejected again and again.",
     where=COLLECTOR,
 )
 UPLINK_TOPIC_REJECTED: Final = warning(
     name="uplink_topic_rejected",
     message="the broker {subject} does not take everything that the gateway sends",
-    why="{cause}",
     step="forebay uplink test {subject}",
     meaning="The remote broker rejects the status or heartbeat topic, or still holds a former session. Or the "
     "connections keep being reset.",
@@ -191,21 +190,14 @@ UPLINK_DEAD_LETTERS: Final = warning(
     step="forebay uplink dead-letters {subject}, then forebay uplink replay {subject}",
     meaning="An uplink has dead letters.",
 )
-UPLINK_REFUSED: Final = warning(
-    name="uplink_refused",
-    why="{cause}",
-    meaning="The connection is refused, or a certificate or password is unusable. The messages stay queued.",
-    message=_OFFLINE,
-    step=UPLINK_OFFLINE.step,
-    link=UPLINK_OFFLINE.link,
-    stands_for=UPLINK_OFFLINE.name,
+_while_offline: Final = functools.partial(
+    warning, message=_OFFLINE, step=UPLINK_OFFLINE.step, link=UPLINK_OFFLINE.link, stands_for=UPLINK_OFFLINE.name
 )
-UPLINK_NO_PROGRESS: Final = warning(
+UPLINK_REFUSED: Final = _while_offline(
+    name="uplink_refused",
+    meaning="The connection is refused, or a certificate or password is unusable. The messages stay queued.",
+)
+UPLINK_NO_PROGRESS: Final = _while_offline(
     name="uplink_no_progress",
-    why="{cause}",
     meaning="An uplink has made no progress for a minute.",
-    message=_OFFLINE,
-    step=UPLINK_OFFLINE.step,
-    link=UPLINK_OFFLINE.link,
-    stands_for=UPLINK_OFFLINE.name,
 )

@@ -7,20 +7,12 @@ from gateway.common.problems.findings import PUBLISHER
 from gateway.common.problems.problem import Fault, Link, Problem
 from gateway.common.problems.rows.parts import SETTLE_S, WRONG_CLOCK_FAULT, note, surveyed, warning
 
-_SET_ANY_CLOCK: Final = (
-    "set the device's clock and time zone, or the gateway's; or date its values by arrival: `forebay source set NAME "
-    "--arrival-time`"
-)
 _of_values: Final = functools.partial(Problem, delay_s=60, quiet_s=60)
 _READING: Final = (
     "correct the device; or give the source the reading options that `forebay doctor` suggests, "
     "and resend the period: `forebay resend DESTINATION --since TIME --reread SOURCE`"
 )
 _SHOW_VALUES: Final = Link("Show the values", "/values", "Correct the device, or the reading options of its source.")
-_SET_CLOCK: Final = "set the device's clock and time zone, or the gateway's; or date its values by arrival: `{command}`"
-_SHOW_TIMES: Final = Link(
-    "Show the values", "/values", "Set the device's clock and time zone, or let its source ignore the device's clock."
-)
 PAYLOAD_UNREADABLE: Final = _of_values(
     name="payload_unreadable",
     message="the payloads of {subject} no longer give values: on {topic}, {cause}",
@@ -121,31 +113,34 @@ NAMED_FIELD_STOPPED: Final = surveyed(
     source_state="values missing",
     machine_fault=Fault("no longer sends some values", "no longer send some values"),
 )
-DEVICE_CLOCK: Final = _of_values(
+_of_clock: Final = functools.partial(
+    _of_values,
+    step="set the device's clock and time zone, or the gateway's; or date its values by arrival: `{command}`",
+    general_step="set the device's clock and time zone, or the gateway's; or date its values by arrival: "
+    "`forebay source set NAME --arrival-time`",
+    link=Link(
+        "Show the values",
+        "/values",
+        "Set the device's clock and time zone, or let its source ignore the device's clock.",
+    ),
+    source_state="wrong clock",
+    guide="what-happens.md#a-devices-clock-is-wrong",
+)
+DEVICE_CLOCK: Final = _of_clock(
     name="device_clock",
     message="the clock of {subject} is {difference} the gateway's, as on {topic}",
-    step=_SET_CLOCK,
-    general_step=_SET_ANY_CLOCK,
     ends="at a message with the right time or after that step, or after an hour without messages",
     begins="device times are over 5 minutes ahead, or steadily that far behind; an upload of history is neither",
     recovery="{subject} no longer sends wrong times",
-    link=_SHOW_TIMES,
-    source_state="wrong clock",
     machine_fault=WRONG_CLOCK_FAULT,
-    guide="what-happens.md#a-devices-clock-is-wrong",
 )
-DEVICE_CLOCK_STOPPED: Final = _of_values(
+DEVICE_CLOCK_STOPPED: Final = _of_clock(
     name="device_clock_stopped",
     message="the clock of {subject} has stopped at {time}, as on {topic}",
-    step=_SET_CLOCK,
-    general_step=_SET_ANY_CLOCK,
     ends="at a message with another time or after that step, or after an hour without messages",
     begins="values change under one device time for over 5 minutes",
     recovery="{subject} no longer repeats one time",
-    link=_SHOW_TIMES,
-    source_state="wrong clock",
     machine_fault=Fault("has a stopped clock", "have a stopped clock"),
-    guide="what-happens.md#a-devices-clock-is-wrong",
 )
 
 # Only doctor shows these
