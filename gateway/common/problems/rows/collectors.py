@@ -22,10 +22,10 @@ from gateway.common.problems.rows.parts import (
 from gateway.common.status.health import FAILING
 
 _to_form: Final = functools.partial(Link, "Change the destination", "/collectors/edit?name={subject}", needs_admin=True)
-COLLECTOR_OFFLINE: Final = Problem(
+_of_collector: Final = functools.partial(Problem, about=destinations.COLLECTOR)
+COLLECTOR_OFFLINE: Final = _of_collector(
     name="collector_offline",
     summary="{subject} is offline, so its messages wait on the gateway",
-    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
@@ -45,10 +45,9 @@ COLLECTOR_OFFLINE: Final = Problem(
     destination_fault="is offline",
     guide="what-happens.md#the-database-is-down",
 )
-COLLECTOR_UNDRAINED: Final = Problem(
+COLLECTOR_UNDRAINED: Final = _of_collector(
     name="collector_undrained",
     summary="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway",
-    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
@@ -64,9 +63,8 @@ COLLECTOR_UNDRAINED: Final = Problem(
     destination_state="not fetching",
     destination_fault="does not fetch its queue",
 )
-COLLECTOR_REPLACED: Final = Problem(
+COLLECTOR_REPLACED: Final = _of_collector(
     name="collector_replaced",
-    about=destinations.COLLECTOR,
     quiet_s=900,
     message="the client {client_id} from {host} has replaced {former} as the destination {subject}, and gets its "
     "{count} queued messages",
@@ -81,10 +79,9 @@ COLLECTOR_REPLACED: Final = Problem(
         True,
     ),
 )
-COLLECTOR_STALLED: Final = Problem(
+COLLECTOR_STALLED: Final = _of_collector(
     name="collector_stalled",
     summary="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway",
-    about=destinations.COLLECTOR,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
@@ -103,9 +100,8 @@ COLLECTOR_STALLED: Final = Problem(
     destination_state="stalled",
     destination_fault="has acknowledged nothing",
 )
-COLLECTOR_SKIPS: Final = Problem(
+COLLECTOR_SKIPS: Final = _of_collector(
     name="collector_skips",
-    about=destinations.COLLECTOR,
     delay_s=60,
     message="the destination {subject} acknowledges newer messages, but not {count} older ones, which are sent again",
     step="read the log of the destination's program, since its database may reject these values",
@@ -116,9 +112,8 @@ COLLECTOR_SKIPS: Final = Problem(
     link=to_destinations("Read its log, since its database may reject these values."),
     destination_state="refuses values",
 )
-COLLECTOR_UNDATED: Final = Problem(
+COLLECTOR_UNDATED: Final = _of_collector(
     name="collector_undated",
-    about=destinations.COLLECTOR,
     message="the destination {subject} got {count} messages late and without a time, so their rows may have the time "
     "of delivery",
     step="add the arrival time: `forebay collector set {arg} --timestamp`; or, if that is not needed: `forebay "
@@ -161,9 +156,8 @@ REPUBLISH_BEHIND: Final = _behind(
     step="check the destination, its primary host and the link to them",
     begins="the same, for `sparkplug republish`",
 )
-MESSAGES_WAITING: Final = Problem(
+MESSAGES_WAITING: Final = _of_collector(
     name="messages_waiting",
-    about=destinations.COLLECTOR,
     health_code="subscription_missing",
     alarm_name="messages_waiting",
     message="{count} messages wait for the destination {subject}, but its subscriptions or ACL rules do not match "

@@ -7,7 +7,8 @@ from gateway.common.problems.problem import OFFLINE_AFTER, Fault, Link, Problem
 from gateway.common.problems.rows.parts import EXPIRING_FAULT, WRONG_CLOCK_FAULT
 
 _to_form: Final = functools.partial(Link, "Change the source", "/inputs/edit?name={subject}", needs_admin=True)
-INPUT_OFFLINE: Final = Problem(
+_of_input: Final = functools.partial(Problem, spares_data=True)
+INPUT_OFFLINE: Final = _of_input(
     name="input_offline",
     delay_s=OFFLINE_AFTER,
     message="the source {subject} is {state}, so no values are read: {cause}",
@@ -19,7 +20,6 @@ INPUT_OFFLINE: Final = Problem(
     link=_to_form("Check the PLC and its network, or correct its address."),
     source_state="offline",
     machine_fault=Fault("is offline", "are offline", is_outage=True, state="offline"),
-    spares_data=True,
     guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
 )
 INPUT_HALTED: Final = INPUT_OFFLINE.variant(
@@ -34,7 +34,7 @@ INPUT_HALTED: Final = INPUT_OFFLINE.variant(
     ),
     machine_fault=Fault("is not read, for a fault on the gateway", "are not read, for a fault on the gateway"),
 )
-INPUT_TAGS_FAILING: Final = Problem(
+INPUT_TAGS_FAILING: Final = _of_input(
     name="input_tags_failing",
     quiet_s=10,
     message="the source {subject} cannot read {tags}",
@@ -46,10 +46,9 @@ INPUT_TAGS_FAILING: Final = Problem(
     link=_to_form("Check a device that is busy or does not answer. Correct or remove wrong tags."),
     source_state="tags failing",
     machine_fault=Fault("has tags that cannot be read", "have tags that cannot be read"),
-    spares_data=True,
     guide="fix/troubleshoot.md#a-plc-is-offline-or-some-tags-cannot-be-read",
 )
-INPUT_SHORTFALL: Final = Problem(
+INPUT_SHORTFALL: Final = _of_input(
     name="input_shortfall",
     quiet_s=10,
     message="the source {subject} delivers {percent}% of its values: {cause}",
@@ -62,9 +61,8 @@ INPUT_SHORTFALL: Final = Problem(
     link=_to_form("Remove that cause, or adjust the source to it."),
     source_state="values missing",
     machine_fault=Fault("delivers too few values", "deliver too few values"),
-    spares_data=True,
 )
-INPUT_CERTIFICATE_EXPIRING: Final = Problem(
+INPUT_CERTIFICATE_EXPIRING: Final = _of_input(
     name="input_certificate_expiring",
     message="the PLC of the source {subject} has a certificate that expires in {left}",
     step="renew it on the PLC; `forebay input test {arg}` then shows the new fingerprint to trust",
@@ -74,7 +72,6 @@ INPUT_CERTIFICATE_EXPIRING: Final = Problem(
     link=_to_form("Renew it on the PLC, and trust the new one."),
     source_state="at risk",
     machine_fault=EXPIRING_FAULT,
-    spares_data=True,
 )
 INPUT_CLOCK: Final = Problem(
     name="input_clock",

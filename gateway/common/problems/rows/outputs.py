@@ -1,5 +1,6 @@
 """The databases that the gateway writes to."""
 
+import functools
 from typing import Final
 
 from gateway.common.base import destinations
@@ -8,10 +9,10 @@ from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Prob
 from gateway.common.problems.rows.parts import NOTHING_LOST, SETTLE_S, note, to_destination
 from gateway.common.status.health import OK
 
-OUTPUT_FAILING: Final = Problem(
+_of_output: Final = functools.partial(Problem, about=destinations.OUTPUT)
+OUTPUT_FAILING: Final = _of_output(
     name="output_failing",
     summary="the database {subject} cannot store values, so they wait on the gateway",
-    about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the database {subject} cannot store values, so they wait on the gateway " + NOTHING_LOST + ": {reason}",
@@ -28,10 +29,9 @@ OUTPUT_FAILING: Final = Problem(
     destination_fault="cannot store values",
     guide="fix/troubleshoot.md#the-database-cannot-store-values",
 )
-OUTPUT_PAUSED: Final = Problem(
+OUTPUT_PAUSED: Final = _of_output(
     name="output_paused",
     summary="the database {subject} is paused, so its values wait on the gateway",
-    about=destinations.OUTPUT,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message="the database {subject} is paused, so its values wait on the gateway " + NOTHING_LOST,
@@ -44,9 +44,8 @@ OUTPUT_PAUSED: Final = Problem(
     destination_fault="is paused",
     guide="what-happens.md#the-database-loses-rows",
 )
-OUTPUT_UPKEEP: Final = Problem(
+OUTPUT_UPKEEP: Final = _of_output(
     name="output_upkeep",
-    about=destinations.OUTPUT,
     delay_s=6 * 3600,  # a dump holds its locks for long
     message="the database {subject} stores values, but {reason}",
     step="end long transactions in the database, and let its administrator grant the rights that "
@@ -57,9 +56,8 @@ OUTPUT_UPKEEP: Final = Problem(
     recovery="the database {subject} maintains its partitions again",
     link=to_destination("End long transactions in the database, and let its administrator run the SQL from its page."),
 )
-OUTPUT_UNVERIFIED: Final = Problem(
+OUTPUT_UNVERIFIED: Final = _of_output(
     name="output_unverified",
-    about=destinations.OUTPUT,
     delay_s=SETTLE_S,
     message="the database {subject} stores values, but {reason}",
     step="let its login also read the database; or, to do without that check: `forebay output set {arg} "
@@ -72,9 +70,8 @@ OUTPUT_UNVERIFIED: Final = Problem(
         "Let its login also read the database. To do without that check, turn its automatic resend off."
     ),
 )
-OUTPUT_REPAIRED: Final = Problem(
+OUTPUT_REPAIRED: Final = _of_output(
     name="output_repaired",
-    about=destinations.OUTPUT,
     level=OK,
     message="the database {subject} had lost rows, and the gateway has resent {resent}",
     step="if nobody has restored the database or switched its server, find out why it lost them",

@@ -1,5 +1,6 @@
 """The MQTT clients that send values."""
 
+import functools
 from typing import Final
 
 from gateway.common.problems.findings import (
@@ -185,17 +186,16 @@ SENDS_FOR_OTHERS: Final = note(
     meaning="A device's login may publish for other machines, by `source allow` or because it did so before the "
     "update.",
 )
-PUBLISH_QOS0_UPGRADED: Final = warning(
+_of_lost_link: Final = functools.partial(warning, where=PUBLISHER, only_while="the source is connected")
+PUBLISH_QOS0_UPGRADED: Final = _of_lost_link(
     name="publish_qos0_upgraded",
     code="publish_qos0",
     message="{subject} publishes {topics} at QoS 0, upgraded on arrival",
     why="messages in transit when the link fails are not retransmitted",
     meaning="The device publishes at QoS 0, and the gateway queues its messages at QoS 1 for every collector.",
-    where=PUBLISHER,
     loses=(GATEWAY_DOWN, DEAD_LINK),
-    only_while="the source is connected",
 )
-PUBLISHER_DROPS_OFFLINE: Final = warning(
+PUBLISHER_DROPS_OFFLINE: Final = _of_lost_link(
     name="publisher_drops_offline",
     message="{product} ({subject}) drops messages produced offline",
     why="it queues only while it considers itself connected; with keep alive 0 it does not detect a network failure "
@@ -203,18 +203,14 @@ PUBLISHER_DROPS_OFFLINE: Final = warning(
     step="keep alive = 0",
     meaning="The product, such as Node-RED, drops messages while it is offline. This is only a note if its keep "
     "alive is 0.",
-    where=PUBLISHER,
     loses=(GATEWAY_DOWN,),
-    only_while="the source is connected",
 )
-PUBLISHER_CLEAN_SESSION: Final = warning(
+PUBLISHER_CLEAN_SESSION: Final = _of_lost_link(
     name="publisher_clean_session",
     message="{subject} has no persistent session",
     why="when it reconnects, it discards the messages that the gateway has not acknowledged yet",
     meaning="The device has a clean session, so a disconnect discards its unacknowledged messages.",
-    where=PUBLISHER,
     loses=(GATEWAY_DOWN,),
-    only_while="the source is connected",
 )
 PUBLISHER_RANDOM_ID: Final = warning(
     name="publisher_random_id",

@@ -17,10 +17,10 @@ from gateway.common.problems.rows.parts import (
 from gateway.common.status.health import FAILING
 
 _OFFLINE: Final = "the broker {subject} is {state}, so its messages wait on the gateway " + NOTHING_LOST
-UPLINK_OFFLINE: Final = Problem(
+_of_uplink: Final = functools.partial(Problem, about=destinations.UPLINK)
+UPLINK_OFFLINE: Final = _of_uplink(
     name="uplink_offline",
     summary="the broker {subject} is {state}, so its messages wait on the gateway",
-    about=destinations.UPLINK,
     delay_s=OFFLINE_AFTER,
     only_delays=True,
     message=_OFFLINE + ": {cause}",
@@ -37,10 +37,9 @@ UPLINK_OFFLINE: Final = Problem(
     destination_fault="is offline",
     guide="what-happens.md#the-database-is-down",
 )
-UPLINK_PAUSED: Final = Problem(
+UPLINK_PAUSED: Final = _of_uplink(
     name="uplink_paused",
     summary="the broker {subject} is paused, so its messages wait on the gateway",
-    about=destinations.UPLINK,
     health_code="uplink_offline",
     alarm_name="uplink_paused",
     delay_s=OFFLINE_AFTER,
@@ -56,9 +55,8 @@ UPLINK_PAUSED: Final = Problem(
     destination_state="paused",
     destination_fault="is paused",
 )
-UPLINK_TAKEN_OVER: Final = Problem(
+UPLINK_TAKEN_OVER: Final = _of_uplink(
     name="uplink_taken_over",
-    about=destinations.UPLINK,
     message="the destination {subject} keeps being disconnected as {client_id}: {cause}",
     step="client_id here, and in gateways with a copy of these settings or this data folder",
     general_step="give the destination a `client_id` of its own, also on gateways with a copy of these settings "
@@ -72,9 +70,8 @@ UPLINK_TAKEN_OVER: Final = Problem(
     diagnosis=Diagnosis("{cause}"),
     destination_state="taken over",
 )
-UPLINK_ORPHANED: Final = Problem(
+UPLINK_ORPHANED: Final = _of_uplink(
     name="uplink_orphaned",
-    about=destinations.UPLINK,
     alarm_name="queue_orphaned",
     message="nothing sends the queue of the former destination {subject}: {cause}",
     step="`forebay uplink list` shows how to move or drop it",
