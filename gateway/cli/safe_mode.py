@@ -8,10 +8,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.monitor.status import safe_mode_summary
 from gateway.manage.operations import broker
 
-app = typer.Typer(
-    help="Show or leave safe mode (last good settings, no uplinks), which follows repeated crashes.",
-    no_args_is_help=True,
-)
+app = typer.Typer(help="Show or leave safe mode (last good settings, no uplinks), which follows repeated crashes.")
 
 
 @command(app)

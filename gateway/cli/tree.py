@@ -174,6 +174,7 @@ def load(name: str) -> Any:
     else:
         group = importlib.import_module(f"gateway.cli.{module}").app
         command = get_group(group)
+        command.no_args_is_help = True
     command.name, command.rich_help_panel = name, _PANELS[name]
     for path, arguments in EXAMPLES.items():
         first, _, rest = path.partition(" ")

@@ -20,7 +20,7 @@ from gateway.common.settings.table import TABLE, as_toml
 from gateway.manage.editing.typed_values import from_toml
 from gateway.manage.operations import config as operations
 
-app = typer.Typer(help="Validate, show, edit, export, apply and import settings.", no_args_is_help=True)
+app = typer.Typer(help="Validate, show, edit, export, apply and import settings.")
 app.command("import")(import_settings)
 app.command()(edit.get)
 app.command("set")(edit.set_)

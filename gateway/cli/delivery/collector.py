@@ -30,7 +30,7 @@ from gateway.connectors.presets.collector_config import CA_COMMAND
 from gateway.manage.operations import collectors, sessions
 from gateway.manage.operations.collectors import DRAIN_RATE, MAX_INFLIGHT
 
-app = typer.Typer(help="Add destinations that fetch their values, such as Ignition or Telegraf.", no_args_is_help=True)
+app = typer.Typer(help="Add destinations that fetch their values, such as Ignition or Telegraf.")
 
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
 _VALUES_HELP = (

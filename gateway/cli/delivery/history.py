@@ -36,7 +36,7 @@ class ExportFormat(enum.StrEnum):
     XLSX = "xlsx"
 
 
-app = typer.Typer(help="Show, export or erase the delivered messages that are kept for a resend.", no_args_is_help=True)
+app = typer.Typer(help="Show, export or erase the delivered messages that are kept for a resend.")
 
 
 @command(app)

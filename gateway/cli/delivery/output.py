@@ -26,7 +26,7 @@ from gateway.common.status.outputs import FAILING, output_text
 from gateway.manage.editing.row_editor import ChangedRow
 from gateway.manage.operations import outputs
 
-app = typer.Typer(help=f"Add databases as destinations: {ALL_DATABASES}.", no_args_is_help=True)
+app = typer.Typer(help=f"Add databases as destinations: {ALL_DATABASES}.")
 
 _OPTIONS: Final = key_options(FIELDS)
 _TOPIC_HELP: Final = "Topic filter whose values it stores; may be repeated."

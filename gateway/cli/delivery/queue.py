@@ -75,7 +75,7 @@ class Exported(NamedTuple):
     properties: Properties
 
 
-app = typer.Typer(help="Inspect, export, drop and replay queued messages.", no_args_is_help=True)
+app = typer.Typer(help="Inspect, export, drop and replay queued messages.")
 
 ClientArgument = Annotated[
     str,

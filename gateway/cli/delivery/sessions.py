@@ -17,7 +17,7 @@ from gateway.common.util.units import size, span
 from gateway.manage.delivery import queued
 from gateway.manage.operations import sessions
 
-app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.", no_args_is_help=True)
+app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.")
 
 SessionArgument = Annotated[str, typer.Argument(metavar="CLIENT_ID", autocompletion=completion.sessions)]
 

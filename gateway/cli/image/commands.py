@@ -16,7 +16,7 @@ from gateway.cli.image.flash import flash_command
 from gateway.cli.image.keys import OUT, SigningOption
 from gateway.common.errors import RefusedError
 
-app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
+app = typer.Typer(help="Build, verify and flash appliance images.")
 
 BoardOption = Annotated[str, typer.Option("--board", help="Target board: a folder name under images/.")]
 

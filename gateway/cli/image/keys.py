@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 OUT = Path("/var/tmp/forebay-image")
 
-app = typer.Typer(help="Create and show the keys that sign images and updates.", no_args_is_help=True)
+app = typer.Typer(help="Create and show the keys that sign images and updates.")
 
 SigningOption = Annotated[
     Path | None,

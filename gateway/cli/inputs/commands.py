@@ -46,7 +46,7 @@ from gateway.manage.tag_import.answers import KEYS_USED
 from gateway.manage.tag_import.tag_import import list_tags
 from gateway.values.model import QUALITY_NAMES
 
-app = typer.Typer(help=f"Read PLCs over {ALL_PROTOCOLS}.", no_args_is_help=True)
+app = typer.Typer(help=f"Read PLCs over {ALL_PROTOCOLS}.")
 
 VALUES_SHOWN: Final = 10  # after a change
 NameArgument = Annotated[str, typer.Argument(help="Name of the source.")]

@@ -14,7 +14,7 @@ from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.alarms import CHANNEL_KEYS
 from gateway.manage.operations import broker, config
 
-app = typer.Typer(help="Choose who is told of alarms, and send a test.", no_args_is_help=True)
+app = typer.Typer(help="Choose who is told of alarms, and send a test.")
 
 Url = Annotated[str, typer.Argument(help="The address that the service gave you.")]
 

@@ -9,10 +9,7 @@ from gateway.cli.common.terminal import stdout, table
 from gateway.common.settings.rule_kinds import AclRules
 from gateway.manage.operations import acl
 
-app = typer.Typer(
-    help="Manage publish and subscribe permissions. Changes apply immediately.",
-    no_args_is_help=True,
-)
+app = typer.Typer(help="Manage publish and subscribe permissions. Changes apply immediately.")
 
 UserOption = Annotated[str, typer.Option("--user", help="Only this user. Supports * and ? wildcards.")]
 ClientOption = Annotated[str, typer.Option("--client-id", help="Only this client id. Supports * and ? wildcards.")]

@@ -18,10 +18,7 @@ from gateway.common.errors import UsageError
 from gateway.common.util import certificate_files, pem
 from gateway.manage.operations import certificates
 
-app = typer.Typer(
-    help="Manage the certificate authority (CA), its TLS certificates, and uploaded certificate files.",
-    no_args_is_help=True,
-)
+app = typer.Typer(help="Manage the certificate authority (CA), its TLS certificates, and uploaded certificate files.")
 
 FolderOption = Annotated[Path | None, typer.Option("--dir", help="CA folder (default: ca in the data folder).")]
 DaysOption = Annotated[int, typer.Option("--days", min=1, max=36525, help="Validity in days.")]

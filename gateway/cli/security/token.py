@@ -8,10 +8,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.common.auth.tokens import READ_ONLY, ROLES
 from gateway.manage.operations import tokens
 
-app = typer.Typer(
-    help="Manage API tokens for scripts (forebay --url).",
-    no_args_is_help=True,
-)
+app = typer.Typer(help="Manage API tokens for scripts (forebay --url).")
 
 NameArgument = Annotated[str, typer.Argument(help="Token name.")]
 

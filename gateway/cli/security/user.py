@@ -16,7 +16,7 @@ from gateway.common.util.units import span
 from gateway.manage.operations import users
 from gateway.manage.wording.login_text import cut_off_text
 
-app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
+app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.")
 
 NameArgument = Annotated[str, typer.Argument(autocompletion=completion.users)]
 ROLE_HELP = f"{', '.join([*ROLES, VIEWER, ADMIN])}, or a role named in ACL rules; none = no role."

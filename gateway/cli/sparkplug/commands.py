@@ -22,7 +22,7 @@ from sparkplug._codec.json_values import plain, value_text
 from sparkplug.model import Payload, PayloadError
 from sparkplug.payload import decode
 
-app = typer.Typer(help="Inspect, test, simulate and republish Sparkplug B nodes.", no_args_is_help=True)
+app = typer.Typer(help="Inspect, test, simulate and republish Sparkplug B nodes.")
 
 app.command()(nodes)
 app.command()(watch)

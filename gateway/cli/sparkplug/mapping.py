@@ -22,9 +22,7 @@ from gateway.common.settings.groups.mapping import FIELDS, TYPES
 from gateway.common.settings.groups.values import Given
 from gateway.manage.operations import mappings
 
-app = typer.Typer(
-    help="Present plain topics as Sparkplug edge nodes, for hosts such as Ignition.", no_args_is_help=True
-)
+app = typer.Typer(help="Present plain topics as Sparkplug edge nodes, for hosts such as Ignition.")
 
 _LIMITS = ("silence", "max_nodes", "max_metrics")  # they do not apply to one sample
 _VALUES_HELP = "Read tags with their own names, times and qualities (default), or name each JSON field by its path."

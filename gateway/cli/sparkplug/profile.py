@@ -16,7 +16,7 @@ from gateway.manage.commission.profiles import EVIDENCE_KINDS, ProfileError
 from gateway.manage.operations import nodes
 from gateway.manage.operations import profiles as operations
 
-app = typer.Typer(help="Look up, add and validate Sparkplug device profiles.", no_args_is_help=True)
+app = typer.Typer(help="Look up, add and validate Sparkplug device profiles.")
 
 
 @command(app, "list")

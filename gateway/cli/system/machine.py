@@ -18,7 +18,7 @@ from gateway.manage.operations import broker, machine
 RESTART_S: Final = 300.0
 _STOP_S: Final = 25.0  # by then, systemd has ended the old process
 
-app = typer.Typer(help="Show and set the gateway's clock.", no_args_is_help=True)
+app = typer.Typer(help="Show and set the gateway's clock.")
 
 
 @command()

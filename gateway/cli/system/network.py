@@ -15,7 +15,7 @@ from gateway.cli.common.terminal import json_text, print_note, shown
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import machine, pair
 
-app = typer.Typer(help="Show and change the host name and network of a flashed gateway.", no_args_is_help=True)
+app = typer.Typer(help="Show and change the host name and network of a flashed gateway.")
 
 
 @command(app)

@@ -20,7 +20,7 @@ from gateway.manage.wording import pair_text
 SWITCH_S: Final = 900.0  # a box that cannot unmount reboots, and a slow one needs minutes to start the gateway
 POLL_S: Final = 1.0
 
-app = typer.Typer(help="Show and switch a standby pair.", no_args_is_help=True)
+app = typer.Typer(help="Show and switch a standby pair.")
 
 
 @command(app)

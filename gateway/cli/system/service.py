@@ -26,9 +26,7 @@ from gateway.broker.net.control_path import NOT_STARTED
 from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.common.settings.table import SettingsOrigins, load
 
-app = typer.Typer(
-    help="Install and manage the systemd service, using the current Python environment.", no_args_is_help=True
-)
+app = typer.Typer(help="Install and manage the systemd service, using the current Python environment.")
 
 ConfigFile = Annotated[
     Path, typer.Option("--config", "-c", envvar="FOREBAY_CONFIG", help="Settings file of the service, TOML.")

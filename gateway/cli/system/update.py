@@ -33,7 +33,7 @@ ROOT = Path("/")
 TRIAL_S = 2400.0  # an unconfirmed version reboots after 30 minutes
 POLL_S = 2.0
 
-app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
+app = typer.Typer(help="Install and roll back appliance updates.")
 
 SourceArgument = Annotated[
     str, typer.Argument(metavar="SOURCE", help="Bundle file, URL, or locally a folder (default: a USB stick).")

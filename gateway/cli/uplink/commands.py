@@ -27,7 +27,7 @@ from gateway.manage.operations import uplinks
 
 _RECENT_S = 60
 
-app = typer.Typer(help="Add other MQTT brokers as destinations, and manage these bridges.", no_args_is_help=True)
+app = typer.Typer(help="Add other MQTT brokers as destinations, and manage these bridges.")
 app.command("add")(add)
 app.command("set")(set_uplink)
 app.command("admit")(admit)
