@@ -12,6 +12,7 @@ from gateway import __version__
 from gateway.common.installation import privileged
 from gateway.common.settings.groups.output import ALL_DATABASES
 from gateway.common.settings.plc.protocols import ANY_PROTOCOL
+from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.util.units import count, rate, size, span
 from gateway.web import manual
 from gateway.web.everyday_settings import labelled
@@ -75,7 +76,7 @@ class Pages:
         self._templates.globals["manual_for"] = manual.for_page
         self._templates.filters.update(pairs=_pairs, labelled=labelled, without_command=_without_command)
         self._templates.filters.update(number=count, size=size, span=span, rate=rate, clock=clock_of, named=named)
-        self._templates.globals["range_of"] = range_of
+        self._templates.globals.update(range_of=range_of, drop_reason=drop_reason)
 
     def fragment(self, name: str, values: Values) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))

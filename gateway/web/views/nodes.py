@@ -10,7 +10,6 @@ from gateway.manage.commission.profiles import Profile
 from gateway.manage.commission.protection import protection_of
 from gateway.manage.operations.probe_runs import run_of
 from gateway.web.render import Values
-from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 
 NODES_MAX: Final = 100  # in the list
@@ -94,7 +93,6 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
         "product": found.product and found.product.title,
         "product_advice": _product_advice(found.product),
         "can_upgrade": any(advice.ncmd for advice in stands.advice) or facts.data_qos() == 0,
-        "upgrade": facts.upgrade,
         "has_fallen": facts.has_fallen(),
         "run": run_of(facts.node),
         "source": SOURCES.get(stands.source, stands.source),
@@ -102,21 +100,10 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
         "made": " ".join(filter(None, (row["make"], row["model"], row["firmware"]))),
         "version": {3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0"}.get(row["mqtt_version"] or 0, ""),
         "clean": {None: "not seen", True: "clean", False: "persistent"}[row["clean"]],
-        "keep_alive": "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
-        "will": "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}",
-        "no_rebirth": "" if row["rebirth"] else "its birth has no Node Control/Rebirth",
-        "windows": [
-            {
-                "from": clock_of(window["from_ms"]),
-                "to": clock_of(window["to_ms"]),
-                "why": WHY.get(window["why"], window["why"]),
-                "messages": window["messages"],
-            }
-            for window in row["loss_windows"][-10:][::-1]
-        ],
+        "causes": WHY,
+        "upgrade": facts.upgrade,
+        "read": values,
         "values": _current(values.rows(), facts),
-        "left_out": values.left_out,
-        "unread": values.unreadable,
     }
 
 

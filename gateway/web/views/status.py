@@ -1,11 +1,11 @@
 """Convert broker reports to template values."""
 
 import re
+from collections import Counter
 from typing import Final
 
 from gateway.common.base.destinations import SERVICE, kind_of
 from gateway.common.status.broker import DelayedStatus, LogLine, Report, Status
-from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.store import WearStatus
 from gateway.common.util import units
@@ -29,44 +29,28 @@ LOG_ROWS: Final = 200
 def diagnostics(report: Report, history: RecentFigures) -> Values:
     status = report["status"]
     store, queue, drain = status["store"], status["queue"], status["drain"]
-    before = report["before"]["drops"]
-    drops = [
-        {
-            "reason": reason,
-            "count": count(n),
-            "since": count(n - before.get(reason, 0)),
-            "why": drop_reason(reason).description,
-            "fresh": n > before.get(reason, 0),
-            "harmless": drop_reason(reason).best_effort,
-        }
-        for reason, n in sorted(status["drops"].items(), key=lambda item: -item[1])
-        if n
-    ]
     fill = min(1.0, store["used_bytes"] / store["max_bytes"]) if store["max_bytes"] else 0.0
     written = history.series.get("written")
     per_day = sum(written.points) / len(written.points) * 86_400 if written is not None and written.points else 0.0
     return {
         "status": status,
         "rates": history.rates,
+        "drops": [(reason, total) for reason, total in Counter(status["drops"]).most_common() if total],
+        "dropped_before": report["before"]["drops"],
+        "queued": count(queued.in_gateway(status)),
+        "nodes": report["sparkplug"],
         "received": _all(status, "received_qos"),
         "sent": _all(status, "sent_qos"),
-        "queued": count(queued.in_gateway(status)),
         "queued_bytes": queued.size_text(queue["bytes"], status["inflight"]),
         "queue_chart": chart(history.series.get("queue")),
         "oldest": span(queue["oldest_ms"]) if queued.has_backlog(status) else "",
         "delayed": _delayed(status.get("delayed")),
-        "drops": drops,
         "fill": fill,
         "percent": percent(store["used_bytes"], store["max_bytes"]),
         "per_day": size(int(per_day)),
-        "p50": f"{store['commit_ms_p50']:.1f} ms",
-        "p99": f"{store['commit_ms_p99']:.1f} ms",
         "wear": _wear(status.get("wear")),
         "pair": pair_text.brief(status["pair"]) if "pair" in status else "",
         "eta": "" if drain["eta_s"] is None and not drain["messages_s"] else eta(drain["eta_s"]),
-        "kind": "compiled" if status["compiled"] else "interpreted",
-        "uptime": span(status["uptime_s"] * 1000),
-        "nodes": report["sparkplug"],
     }
 
 
@@ -107,16 +91,7 @@ def session_row(row: SessionRow, drawn: Chart) -> Values:
 
 def session(row: SessionRow, history: RecentFigures) -> Values:
     shown = session_row(row, chart(history.sessions.get(row["client_id"])))
-    filters = [
-        {
-            "filter": subscription["filter"],
-            "qos": subscription["qos"],
-            "members": subscription.get("members", [])[:MEMBERS_MAX],
-            "more": max(0, len(subscription.get("members", [])) - MEMBERS_MAX),
-        }
-        for subscription in subscriptions_of(row)
-    ]
-    return shown | {"filters": filters, "filters_max": FILTERS_MAX}
+    return shown | {"filters": subscriptions_of(row), "filters_max": FILTERS_MAX, "members_max": MEMBERS_MAX}
 
 
 def log(lines: list[LogLine], wanted: str = "") -> Values:

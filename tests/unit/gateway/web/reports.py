@@ -204,6 +204,7 @@ def judged(**gateway: Any) -> dict[str, Any]:
         "completeness": completeness,
         "surveyed": None,
         "value_samples": [],
+        "current_messages": [],
     }
 
 

@@ -1,6 +1,7 @@
 """The display of Sparkplug nodes on the web pages."""
 
 import base64
+import re
 
 from gateway.web.views import nodes
 from gateway.web.views.times import clock_of
@@ -33,9 +34,9 @@ def test_node_shows_loss_risk_and_connection_facts() -> None:
     assert found["verdict"] in nodes.VERDICTS.values()
     assert found["step"] in nodes.STEPS.values()
     assert found["answer"].startswith("If its link fails")
-    assert (found["version"], found["clean"], found["keep_alive"], found["qos"]) == ("MQTT 3.1.1", "clean", "30 s", "1")
-    (window,) = found["windows"]
-    assert window["why"] == "connection lost"
+    assert (found["version"], found["clean"], found["qos"]) == ("MQTT 3.1.1", "clean", "1")
+    text = text_of("live/node", found)
+    assert "keep alive, will 30 s" in text and text.count("connection lost") == 1
     assert found["values"] == []
 
 
@@ -45,17 +46,18 @@ def test_page_keeps_zero_settings_and_lists_the_latest_losses():
         keep_alive_s=0, will_qos=0, connected=False, rebirths_asked=5, rebirths_answered=4, loss_windows=windows
     )
     found = nodes.node(given, {}, "", NodeValues("presses/p7"))
-    assert (found["keep_alive"], found["will"]) == ("0 s", "QoS 0")
-    assert "rebirths answered 4 of 5" in text_of("live/node", found)
-    assert [window["messages"] for window in found["windows"]] == list(range(11, 1, -1))
+    text = text_of("live/node", found)
+    assert "will 0 s, QoS 0" in text and "rebirths answered 4 of 5" in text
+    assert re.findall(r"connection lost, (\d+) messages", text) == [str(number) for number in range(11, 1, -1)]
 
 
 def test_page_shows_an_open_loss_and_offers_no_rebirth_that_the_node_lacks():
     window = row()["loss_windows"][0]
     found = nodes.node(row(rebirth=False, keep_alive_s=None, loss_open=window), {}, "", NodeValues("presses/p7"))
-    assert found["keep_alive"] == "not seen"
-    assert f"since {clock_of(window['from_ms'])}" in text_of("live/node", found)
-    assert "no Node Control/Rebirth" in found["no_rebirth"]
+    text = text_of("live/node", found)
+    assert "will not seen" in text
+    assert f"since {clock_of(window['from_ms'])}" in text
+    assert "no Node Control/Rebirth" in text
 
 
 def test_node_without_a_birth_is_online_and_says_what_is_missing():

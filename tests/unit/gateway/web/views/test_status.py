@@ -1,9 +1,11 @@
 """How the pages present the broker's status report."""
 
+import re
 from typing import Any
 
 import pytest
 
+from gateway.web.render import Pages
 from gateway.web.views import overview, status
 from gateway.web.views.history import EMPTY, RecentFigures
 from tests.support.appliance.pair_status import pair_status
@@ -27,10 +29,8 @@ def with_store(**more: Any) -> dict[str, Any]:
 def test_diagnostics_list_drop_reasons_by_descending_count() -> None:
     given = report()
     found = status.diagnostics(given, taken(given))
-    assert [(drop["reason"], drop["since"], drop["count"]) for drop in found["drops"]] == [
-        ("expired", "5", "25"),
-        ("queue_full", "3", "3"),
-    ]
+    assert [reason for reason, _ in found["drops"]] == ["expired", "queue_full"]
+    assert re.search(r"expired \D+ 5 25 queue_full \D+ 3 3 ", text_of("live/diagnostics", found))
     assert (found["queued"], found["queued_bytes"]) == ("76", "6.9 KiB waiting, 6 in flight")
     assert found["percent"] == "25 %"
     assert found["eta"] == "empty in 9.0 s"
@@ -134,17 +134,15 @@ def test_diagnostics_show_each_figure_in_its_unit():
         "delayed": "2, the next in 4.0 s",
         "fill": 0.25,
         "percent": "25 %",
-        "p50": "1.0 ms",
-        "p99": "4.0 ms",
         "wear": "75 %, 3.5 years at this rate",
         "eta": "empty in 9.0 s",
-        "uptime": "2 h 0 min",
     }
     found = status.diagnostics(given, history)
     assert {key: found[key] for key in wanted} == wanted
     text = text_of("live/diagnostics", found)
     assert "in 11 messages/s, 13 B/s out 12 messages/s, 14 B/s" in text and "free disk space 8.6 MiB" in text
-    assert [drop["fresh"] for drop in found["drops"]] == [False, True]
+    assert "p50 1.0 ms, p99 4.0 ms" in text and "up 2 h 0 min" in text
+    assert re.findall(r'class="num bad">(\d+)', Pages().fragment("live/diagnostics", found)) == ["3"]
 
 
 @pytest.mark.parametrize(("state", "shown"), [("live", "here"), ("replaying", "here"), ("waiting_for_host", "away")])
@@ -164,7 +162,8 @@ def test_diagnostics_leave_out_what_is_unknown_or_zero(wear, text) -> None:
     given["status"] |= {"wear": wear, "delayed": {"messages": 0}, "drops": {"expired": 0}, "compiled": False}
     given["status"]["drain"] |= {"eta_s": None, "messages_s": 0}
     found = status.diagnostics(given, RecentFigures())
-    assert [found[key] for key in ("wear", "delayed", "drops", "eta", "kind")] == [text, "", [], "", "interpreted"]
+    assert [found[key] for key in ("wear", "delayed", "drops", "eta")] == [text, "", [], ""]
+    assert ", interpreted" in text_of("live/diagnostics", found)
 
 
 def test_session_without_a_backlog_shows_its_user_and_what_it_publishes() -> None:
