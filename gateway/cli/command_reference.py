@@ -1,8 +1,9 @@
 """Generate the page of all commands: ``python -m gateway.cli.command_reference > docs/reference/commands.md``."""
 
+import functools
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from typer.core import TyperGroup
@@ -10,6 +11,8 @@ from typer.main import get_command
 
 from gateway.cli.main import app
 from gateway.cli.manual import argument_usage, help_text, option_help
+from gateway.common.settings.groups import collector, input, mapping, output, values
+from gateway.common.settings.row_kinds import Key
 
 _HEAD: Final = """# All commands
 
@@ -23,22 +26,44 @@ lists the exit codes. Many commands take these options, which the lists below le
 - `--data-dir FOLDER`: Use the local gateway with this data folder.
 - `--json`: Print JSON for a program to read.
 
-An option that several commands share is described once, at the first of them. Two options stand in the usage lines:
+An option that several commands share is described once, at the first of them. An option that sets a key of the
+[settings](settings.md) is described there, with `_` in place of `-`. If that key is true or false, the option also has a
+form with `--no-`. Two options stand in the usage lines:
 
 - `--dry-run`: Show the changes without saving them.
 - `--yes`, `-y`: Do not ask for confirmation.
 """
+_READING_OPTIONS: Final = """## Reading options
+
+A command with `[READING OPTIONS]` in its usage line takes these [options for reading values](values.md#options). With
+`set`, each switch also has a form such as `--no-decimal-comma`.
+"""
+_READING_NAMES: Final = frozenset("--" + key.replace("_", "-") for key in values.KEYS)
+_KEYS_OF_GROUPS: Final[Mapping[str, tuple[str, Mapping[str, Key]]]] = {
+    "collector": ("optional keys of a collector", collector.OPTIONS),
+    "input": ("keys of an input", input.FIELDS),
+    "mapping": ("keys of a mapping", mapping.FIELDS),
+    "output": ("keys of an output", output.FIELDS),
+}
 _COMMON_OPTIONS: Final = ("--gateway", "--config", "--data-dir", "--json")
 _SAYS_ONLY_NAME: Final = re.compile(r"Name of the \w+\.")  # the usage line says as much
 
 
 class Option(NamedTuple):
     name: str
+    help: str
     row: str  # its line in a list
 
 
 def page() -> str:
-    return "\n".join([_HEAD, *_sections(get_command(app), ["forebay"], {})])
+    reading = "".join(option.row for option in _reading_options())
+    return "\n".join([_HEAD, _READING_OPTIONS, reading, *_sections(get_command(app), ["forebay"], {})])
+
+
+@functools.cache
+def _reading_options() -> list[Option]:
+    root: Any = get_command(app)
+    return [option for option in _options(root.commands["values"]) if option.name in _READING_NAMES]
 
 
 def _sections(group: Any, words: list[str], described_at: dict[Option, str]) -> Iterator[str]:
@@ -59,9 +84,18 @@ def _usage_and_options(command: Any, title: str, described_at: dict[Option, str]
     arguments = [param for param in command.params if param.param_type_name == "argument"]
     usage = [title, *map(argument_usage, arguments)]
     rows = [_argument_row(param) for param in arguments if param.help and not _SAYS_ONLY_NAME.fullmatch(param.help)]
+    options = list(_options(command))
+    if _READING_NAMES <= {option.name for option in options}:
+        usage.append("[READING OPTIONS]")
+        described = {(option.name, option.help) for option in _reading_options()}
+        options = [option for option in options if (option.name, option.help) not in described]
+    keys_heading, keys = _KEYS_OF_GROUPS.get(title.split()[1], ("", {}))
+    of_keys = []
     shared: dict[str, list[str]] = {}
-    for option in _options(command):
-        if option.row in _HEAD:
+    for option in options:
+        if _says_the_same(option, keys):
+            of_keys.append(f"`{option.name}`")
+        elif option.row in _HEAD:
             usage.append(f"[{option.name}]")
         elif option in described_at:
             shared.setdefault(described_at[option], []).append(f"`{option.name}`")
@@ -72,9 +106,17 @@ def _usage_and_options(command: Any, title: str, described_at: dict[Option, str]
         yield f"    {' '.join(usage)}\n"
     if rows:
         yield "".join(rows)
+    if of_keys:
+        yield f"For the [{keys_heading}](settings.md#{keys_heading.replace(' ', '-')}): {', '.join(of_keys)}.\n"
     if shared:
         lists = (f"{_link(first)}: {', '.join(names)}" for first, names in shared.items())
         yield f"As for {'; '.join(lists)}.\n"
+
+
+def _says_the_same(option: Option, keys: Mapping[str, Key]) -> bool:
+    """Tell whether the page of settings has the option's help, at the key of the same name."""
+    key = keys.get(option.name.removeprefix("--").replace("-", "_"))
+    return key is not None and option.help.startswith(key.help.replace("`", ""))
 
 
 def _link(title: str) -> str:
@@ -99,7 +141,7 @@ def _options(command: Any) -> Iterator[Option]:
             continue
         value = "" if param.is_flag else f" {param.metavar or param.opts[0].lstrip('-').upper()}"
         names = ", ".join(f"`{name}{value}`" for name in [*param.opts, *param.secondary_opts])
-        yield Option(param.opts[0], f"- {names}: {_escaped(option_help(param))}\n")
+        yield Option(param.opts[0], option_help(param), f"- {names}: {_escaped(option_help(param))}\n")
 
 
 def _escaped(text: str) -> str:

@@ -15,8 +15,10 @@ _HEAD: Final = """# Problems
 
 Look up a reason of the [health](monitoring.md#health) or an [alarm](monitoring.md#alarms) by its code. The gateway's
 own message gives the names and figures that stand here in capitals. A problem of the level `ok` only announces a loss;
-the health counts its gap. Causes that stand together share the lines below them. An alarm marked with \\* can come
-[five minutes later](monitoring.md#when-the-gateway-checks).
+the health counts its gap. Causes that stand together share the lines below them.
+
+Unless its entry says otherwise, a problem has the level `attention`, and raises an alarm of its own code at once. An
+alarm marked with \\* can come [five minutes later](monitoring.md#when-the-gateway-checks).
 """
 
 
@@ -36,22 +38,23 @@ def _facts(problem: Problem) -> str:
     ends = problem.ends
     if problem.quiet_s:
         ends += f"; the alarm recovers {span(1000 * problem.quiet_s)} later"
+    level = "" if problem.level == "attention" else f"Level `{problem.level}`. "
     return (
         f"- **Next:** {problem.general_step or _with_placeholders(problem.step)}.\n"
-        f"- Level `{problem.level}`; {_alarm(problem)}. "
-        f"It ends {ends}.\n"
+        f"- {level}{_alarm(problem)}It ends {ends}.\n"
     )
 
 
 def _alarm(problem: Problem) -> str:
-    alarm = "alarm" if problem.alarm == problem.code else f"alarm `{problem.alarm}`"
+    """Say what is unusual about the alarm, if anything."""
+    alarm = "Alarm" if problem.alarm == problem.code else f"Alarm `{problem.alarm}`"
     if problem.surveyed:
         alarm += "\\*"
     if problem.delay_s == OFFLINE_AFTER:
-        return f"{alarm} after `alarms.offline_after`"
+        return f"{alarm} after `alarms.offline_after`. "
     if problem.delay_s:
-        return f"{alarm} after {span(1000 * problem.delay_s)}"
-    return f"{alarm} at once"
+        return f"{alarm} after {span(1000 * problem.delay_s)}. "
+    return "" if alarm == "Alarm" else f"{alarm} at once. "
 
 
 def _with_placeholders(template: str) -> str:

@@ -33,8 +33,8 @@ class BoardSettings:
         AutoBoolean(),
         AUTO,
         "Reduce flash wear without spaced commits: hold a PUBACK for up to 0.5 s while that does not slow its "
-        'publisher, and give Sparkplug the crash window of plain QoS 0. "auto" = on for a new gateway, unless a '
-        "commit window, commit interval or wear allowance is set; an update leaves it as it was.",
+        'publisher, and give Sparkplug the crash window of plain QoS 0. "auto" = on, unless a '
+        "commit window, commit interval or wear allowance is set.",
     )
     store_accepted_life_years: int = setting(
         "store.accepted_life_years",

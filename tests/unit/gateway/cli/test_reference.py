@@ -20,6 +20,16 @@ def test_every_setting_has_a_row_in_the_reference() -> None:
 def test_pipes_are_escaped_and_http_examples_use_http_ports() -> None:
     rows = {line.split("`")[1]: line for line in reversed(list(lines())) if line.startswith("| `")}
     for name in TABLE:
-        assert rows[name].replace(r"\|", "").count("|") == 6, name
+        assert rows[name].replace(r"\|", "").count("|") == 5, name
     assert ":8080" in rows["http.listen"] and ":8443" in rows["http.listen_tls"]
-    assert "Needs a restart" in rows["data_dir"] and "restart" not in rows["log.level"]
+
+
+def test_the_settings_that_need_a_restart_are_listed() -> None:
+    section = PAGE.read_text().partition("## Settings that need a restart")[2].partition("##")[0]
+    assert "`data_dir`" in section and "`log.level`" not in section
+
+
+def test_each_environment_variable_follows_the_rule_of_the_page() -> None:
+    for name, entry in TABLE.items():
+        assert entry.env == "FOREBAY_" + name.upper().replace(".", "_").replace("-", "_")
+        assert not entry.foreign_env or f"`{entry.foreign_env}`" in PAGE.read_text()
