@@ -27,8 +27,8 @@ lists the exit codes. Many commands take these options, which the lists below le
 - `--json`: Print JSON for a program to read.
 
 An option that several commands share is described once, at the first of them. An option that sets a key of the
-[settings](settings.md) is described there, with `_` in place of `-`. If that key is true or false, the option also has a
-form with `--no-`. Two options stand in the usage lines:
+[settings](settings.md) is described there, with `_` in place of `-`. If that key is true or false, the option also has
+a form with `--no-`. Two options stand in the usage lines:
 
 - `--dry-run`: Show the changes without saving them.
 - `--yes`, `-y`: Do not ask for confirmation.

@@ -25,7 +25,6 @@ GUIDE.append(DOCS / "what-happens.md")
 FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "tools")
 WITH_EARLIER_RELEASES = (
     "CHANGELOG.md",
-    "UPGRADING-EARLIER.md",
     "upgrade-notes.md",
     "store-format.md",
     "history-format.md",

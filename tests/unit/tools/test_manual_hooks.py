@@ -6,7 +6,7 @@ from tests.support.process.harness import REPO
 from tools.manual import hooks
 
 SERVED = hooks.served_pages(str(REPO / "docs"))
-LINKS = "[ties](../design/ties.md#rule), [gaps](report.md#gaps) and [older notes](../../UPGRADING-EARLIER.md)"
+LINKS = "[ties](../design/ties.md#rule), [gaps](report.md#gaps) and [changelog](../../CHANGELOG.md)"
 
 
 def served_text(markdown):
@@ -20,11 +20,16 @@ def test_only_the_pages_for_users_are_served():
     assert not {"contributing.md", "advanced/release.md", "design/architecture.md"} & SERVED
 
 
+def test_the_served_manual_has_at_most_128_000_words():
+    words = sum(len((REPO / "docs" / page).read_text().split()) for page in SERVED)
+    assert words <= 128_000, "leave a topic out, or move it to the pages for developers"
+
+
 def test_a_link_to_another_page_names_its_file(monkeypatch):
     monkeypatch.delenv("GITHUB_REPOSITORY", raising=False)
     assert served_text(LINKS) == (
         "ties (`docs/design/ties.md` in Forebay's source), [gaps](report.md#gaps) "
-        "and older notes (`UPGRADING-EARLIER.md` in Forebay's source)"
+        "and changelog (`CHANGELOG.md` in Forebay's source)"
     )
 
 
