@@ -23,11 +23,10 @@ from gateway.common.status.health import FAILING
 
 _to_form: Final = functools.partial(Link, "Change the destination", "/collectors/edit?name={subject}", needs_admin=True)
 _of_collector: Final = functools.partial(Problem, about=destinations.COLLECTOR)
-COLLECTOR_OFFLINE: Final = _of_collector(
+_of_delay: Final = functools.partial(_of_collector, delay_s=OFFLINE_AFTER, only_delays=True)
+COLLECTOR_OFFLINE: Final = _of_delay(
     name="collector_offline",
     summary="{subject} is offline, so its messages wait on the gateway",
-    delay_s=OFFLINE_AFTER,
-    only_delays=True,
     message="{subject} is offline, so its messages wait on the gateway " + NOTHING_LOST,
     step="start the program {subject} on its computer, or restore its connection to the gateway",
     general_step="start the destination's program on its computer, or restore its connection to the gateway",
@@ -45,11 +44,9 @@ COLLECTOR_OFFLINE: Final = _of_collector(
     destination_fault="is offline",
     guide="what-happens.md#the-database-is-down",
 )
-COLLECTOR_UNDRAINED: Final = _of_collector(
+COLLECTOR_UNDRAINED: Final = _of_delay(
     name="collector_undrained",
     summary="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway",
-    delay_s=OFFLINE_AFTER,
-    only_delays=True,
     message="{subject} is connected as {other}, but does not fetch its queue, so messages wait on the gateway "
     + NOTHING_LOST,
     step="set its client id to {queue}; or, if it must keep its own: `forebay collector set --client-id {client_id} "
@@ -79,11 +76,9 @@ COLLECTOR_REPLACED: Final = _of_collector(
         True,
     ),
 )
-COLLECTOR_STALLED: Final = _of_collector(
+COLLECTOR_STALLED: Final = _of_delay(
     name="collector_stalled",
     summary="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway",
-    delay_s=OFFLINE_AFTER,
-    only_delays=True,
     message="{subject} has acknowledged nothing for {duration}, so its messages wait on the gateway "
     + NOTHING_LOST
     + ": {cause}",
@@ -245,13 +240,13 @@ COLLECTOR_MISSING: Final = surveyed(
     destination_state="never connected",
     destination_fault="has never connected",
 )
-COLLECTOR_WRONG_USER: Final = surveyed(
+_of_client_setting: Final = functools.partial(surveyed, ends=CLIENT_CORRECTED)
+COLLECTOR_WRONG_USER: Final = _of_client_setting(
     name="collector_wrong_user",
     message="{subject} does not log in as the user {user}",
     step="the user name {user} and its password",
     general_step="in the destination's program, enter its user name and password",
     begins="a collector does not log in as its user",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "its settings apply only to that user, so QoS 0 is not queued and its queue is not kept",
         where=COLLECTOR,
@@ -277,36 +272,33 @@ COLLECTOR_POISONED: Final = surveyed(
     meaning="Three connections in a row have ended with the same message unacknowledged. This is not checked for "
     "line protocol.",
 )
-COLLECTOR_CLEAN_SESSION: Final = surveyed(
+COLLECTOR_CLEAN_SESSION: Final = _of_client_setting(
     name="collector_clean_session",
     message="{subject} connects with {flag}",
     general_step="in the destination's program, turn clean session off, or persistent session on",
     begins="a collector's session ends with its connection",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "its subscriptions and queued messages are deleted on disconnect", where=COLLECTOR, loses=WHILE_AWAY
     ),
 )
-COLLECTOR_CLEAN_START: Final = surveyed(
+COLLECTOR_CLEAN_START: Final = _of_client_setting(
     name="collector_clean_start",
     message="{subject} connects with clean start = 1",
     step="clean start = 0",
     general_step="in the destination's program, turn clean start off",
     begins="a collector discards its queue with a clean start",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "its queue is deleted whenever it reconnects, unless it is an added destination with keep_queue",
         where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
 )
-COLLECTOR_NO_EXPIRY: Final = surveyed(
+COLLECTOR_NO_EXPIRY: Final = _of_client_setting(
     name="collector_no_expiry",
     message="{subject} sets no session expiry interval",
     step="{setting} = {outage_s} (s) or more",
     general_step=LENGTHEN_SESSION,
     begins="an MQTT 5 collector sets no session expiry interval",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "without one, its queue is deleted when it disconnects, even with clean start = 0; if the program "
         "cannot set it, use min_session_expiry on the gateway",
@@ -327,25 +319,23 @@ COLLECTOR_RANDOM_ID: Final = surveyed(
         loses=(COLLECTOR_AWAY,),
     ),
 )
-COLLECTOR_MAX_PACKET: Final = surveyed(
+COLLECTOR_MAX_PACKET: Final = _of_client_setting(
     name="collector_max_packet",
     level=FAILING,
     message="{subject} accepts packets of at most {limit} bytes, {publisher} sends {size}",
     step="maximum packet size = {needed} or more",
     general_step="in the destination's program, raise the maximum packet size, or remove that limit",
     begins="messages are larger than a collector accepts",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "larger messages are dropped for this client, as requested in its CONNECT", where=COLLECTOR, loses=(ALWAYS,)
     ),
 )
-GROUP_NOT_PERSISTENT: Final = surveyed(
+GROUP_NOT_PERSISTENT: Final = _of_client_setting(
     name="group_not_persistent",
     message="no member of {subject} has a persistent session",
     step="clean session = false for a member, with a fixed client id",
     general_step="give one member a fixed client id, and turn its clean session off",
     begins="no member of a shared subscription has a persistent session",
-    ends=CLIENT_CORRECTED,
     diagnosis=Diagnosis(
         "a shared subscription queues messages only if a member has a persistent session ({members})",
         where=COLLECTOR,

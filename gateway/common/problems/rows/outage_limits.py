@@ -1,5 +1,6 @@
 """Limits that an outage would reach."""
 
+import functools
 from typing import Final
 
 from gateway.common.problems.findings import AWAY_TOO_LONG, COLLECTOR
@@ -65,41 +66,34 @@ _QUEUE_LIMIT: Final = Diagnosis(
     only_while=SHORT_OUTAGE,
 )
 _DEVICE_QUEUE: Final = "mqtt.persistent-session.device.persisted-messages"
-RETENTION_AGE: Final = surveyed(
+_queue_limit: Final = functools.partial(surveyed, ends=SETTING_CHANGED, diagnosis=_QUEUE_LIMIT)
+RETENTION_AGE: Final = _queue_limit(
     name="retention_age",
     message="unread messages of {subject} are deleted after {lasts}",
     step='max_age = "{wanted}" {place}',
     general_step="raise `max_age` of the destination, of the `[[client_type]]` row or under `[application_log]`",
     begins="a queue's age limit would drop messages during an outage",
-    ends=SETTING_CHANGED,
-    diagnosis=_QUEUE_LIMIT,
 )
-RETENTION_BYTES: Final = surveyed(
+RETENTION_BYTES: Final = _queue_limit(
     name="retention_bytes",
     message="the queue of {subject} is limited to {limit}",
     step='max_bytes = "{wanted}" {place}',
     general_step="raise `max_bytes` of the destination, of the `[[client_type]]` row or under `[application_log]`",
     begins="a queue's size limit would drop messages during an outage",
-    ends=SETTING_CHANGED,
-    diagnosis=_QUEUE_LIMIT,
 )
-DEVICE_TTL: Final = surveyed(
+DEVICE_TTL: Final = _queue_limit(
     name="device_ttl",
     message="messages for {subject} are dropped after {lasts}",
     step=_DEVICE_QUEUE + '.ttl = "{wanted}"',
     general_step="raise `mqtt.persistent-session.device.persisted-messages.ttl`",
     begins="messages for a client of the type DEVICE would expire during an outage",
-    ends=SETTING_CHANGED,
-    diagnosis=_QUEUE_LIMIT,
 )
-DEVICE_LIMIT: Final = surveyed(
+DEVICE_LIMIT: Final = _queue_limit(
     name="device_limit",
     message="only the newest {limit} messages are queued for {subject}",
     step=_DEVICE_QUEUE + ".limit = {wanted}",
     general_step="raise `mqtt.persistent-session.device.persisted-messages.limit`",
     begins="the queue of a client of the type DEVICE is too short for an outage",
-    ends=SETTING_CHANGED,
-    diagnosis=_QUEUE_LIMIT,
 )
 DISK_BUDGET: Final = surveyed(
     name="disk_budget",
