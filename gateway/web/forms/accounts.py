@@ -124,12 +124,10 @@ ADMIT_GATEWAY: Final = Form(
     done="The line gateway {name} is admitted.",
     result=_line_command,
 )
-EDIT_USER: Final = Form(
+EDIT_USER: Final = Form.changing("account")(
     path="/users/edit",
-    title="Change the account {name}",
     listed_on="/users",
     operation=users.set_,
-    edits=True,
     load=_user,
     fields=(
         Field("password", "New password", SECRET, f"Leave it empty to keep the present one. {_LENGTH}"),
@@ -142,21 +140,17 @@ EDIT_USER: Final = Form(
         ),
     ),
     arguments=_changes,
-    button="Save the changes",
     done="The account {name} is changed.",
     result=_new_password,
 )
-REMOVE_USER: Final = Form(
+REMOVE_USER: Final = Form.removing("account")(
     path="/users/remove",
-    title="Remove the account {name}?",
     listed_on="/users",
     operation=users.remove,
     load=_loses,
     fields=(removal.END, removal.QUEUED),
     check=removal.require_as_counted,
     arguments=removal.arguments,
-    destroys=True,
-    button="Remove the account",
     done="The account {name} is removed.",
     result=removal.finished,
 )

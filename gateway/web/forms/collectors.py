@@ -143,17 +143,13 @@ ADD: Final = Form(
     done="Destination {name} is added.",
     result=_added,
 )
-REMOVE: Final = Form(
+REMOVE: Final = Form.removing("destination")(
     path="/collectors/remove",
-    title="Remove the destination {name}?",
     operation=collectors.remove,
     load=_loses,
     fields=(removal.END, removal.QUEUED),
     check=removal.require_as_counted,
     arguments=removal.arguments,
-    destroys=True,
-    button="Remove the destination",
-    done="Destination {name} is removed.",
     result=removal.finished,
 )
 COLLECTORS: Final = dataclasses.replace(
@@ -161,18 +157,14 @@ COLLECTORS: Final = dataclasses.replace(
 )
 FORMS: Final = (
     ADD,
-    Form(
+    Form.changing("destination")(
         path="/collectors/edit",
-        title="Change the destination {name}",
         lead="Its queue and its password stay.",
         operation=collectors.set_,
-        edits=True,
         load=_collector,
         fields=(_TOPICS, *payloads.FORMAT, *payloads.READER, *payloads.SAMPLE, *_KEYS),
         arguments=_changes,
         preview=_preview,
-        button="Save the changes",
-        done="Destination {name} is changed.",
         result=_changed,
     ),
     Form(

@@ -3,6 +3,7 @@
 import dataclasses
 import urllib.parse
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, final
 
 from gateway.common.settings.table import Settings
@@ -176,6 +177,18 @@ class Form:
     @property
     def back(self) -> str:
         return self.listed_on or tab_of(self.path).path
+
+    @classmethod
+    def changing(cls, noun: str) -> "partial[Form]":
+        """Begin the form that changes a source, a destination or the like."""
+        title, done = f"Change the {noun} {{name}}", f"{noun.capitalize()} {{name}} is changed."
+        return partial(cls, title=title, button="Save the changes", done=done, edits=True)
+
+    @classmethod
+    def removing(cls, noun: str) -> "partial[Form]":
+        """Begin the form that removes one."""
+        title, done = f"Remove the {noun} {{name}}?", f"{noun.capitalize()} {{name}} is removed."
+        return partial(cls, title=title, button=f"Remove the {noun}", done=done, destroys=True)
 
 
 def row_named(rows: Sequence[Values], name: str, kind: str, key: str = "name") -> Values:

@@ -371,28 +371,20 @@ _ADD: Final = Form(
 FORMS: Final = (
     _ADD,
     dataclasses.replace(_ADD, path="/inputs/browse", title="Browse a PLC"),
-    Form(
+    Form.changing("source")(
         path="/inputs/edit",
-        title="Change the source {name}",
         operation=inputs.set_,
-        edits=True,
         load=_input,
         fields=(_PROTOCOL, *_EDIT_FIELDS),
         arguments=lambda job: {"name": job.name, "changes": _changes(job)},
         check=_import,
         preview=_ask,
         steps=_STEPS,
-        button="Save the changes",
-        done="Source {name} is changed.",
     ),
-    Form(
+    Form.removing("source")(
         path="/inputs/remove",
-        title="Remove the source {name}?",
         operation=inputs.remove,
         load=_loses,
-        destroys=True,
-        button="Remove the source",
-        done="Source {name} is removed.",
     ),
     Form(
         path="/inputs/certificate",

@@ -114,17 +114,13 @@ FORMS: Final = (
         done="Mapping {name} is added.",
         result=_added,
     ),
-    Form(
+    Form.changing("mapping")(
         path="/mappings/edit",
-        title="Change the mapping {name}",
         operation=mappings.set_,
-        edits=True,
         load=_mapping,
         fields=_FIELDS,
         arguments=_changes,
         preview=_preview,
-        button="Save the changes",
-        done="Mapping {name} is changed.",
         result=_changed,
     ),
     Form(
@@ -147,13 +143,9 @@ FORMS: Final = (
         done="Mapping {name} has no stale metrics now.",
         result=_forgotten,
     ),
-    Form(
+    Form.removing("mapping")(
         path="/mappings/remove",
-        title="Remove the mapping {name}?",
         operation=mappings.remove,
         load=_loses,
-        destroys=True,
-        button="Remove the mapping",
-        done="Mapping {name} is removed.",
     ),
 )

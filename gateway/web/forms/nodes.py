@@ -1,12 +1,13 @@
 """The forms of a Sparkplug node: upgrade its QoS, withdraw that, probe it, and choose its profile."""
 
+import functools
 import json
 from typing import Final
 
 from gateway.manage.operations import nodes, probe_runs, profiles
 from gateway.web.callers import HttpError
 from gateway.web.forms.fields import CHOICE, Field
-from gateway.web.forms.form import Content, Form, Job, Link, Note, link
+from gateway.web.forms.form import Content, Form, Job, Note, link
 from gateway.web.render import Values
 
 _FOR_GOOD: Final = "now, and again whenever the device has forgotten it. You can withdraw this on the node's page."
@@ -16,12 +17,8 @@ def _node(job: Job) -> Values:
     return {"node": job.name}
 
 
-def _to_node(job: Job) -> Link:
-    return link("Show the node", "/node", id=job.name)
-
-
 async def _back(job: Job, _: object) -> Content:
-    return Content(links=[_to_node(job)])
+    return Content(links=[link("Show the node", "/node", id=job.name)])
 
 
 async def _command(job: Job) -> Content:
@@ -65,13 +62,13 @@ async def _products(job: Job) -> Content:
     return Content(values={"profile": chosen}, options={"profile": (("", "Recognize it by its birth"), *options)})
 
 
+_of_node: Final = functools.partial(Form, listed_on="/sparkplug", result=_back)
 FORMS: Final = (
-    Form(
+    _of_node(
         path="/node/upgrade",
         title="Upgrade {name} to QoS 1?",
         lead="At QoS 1, the device can repeat a message that was lost on its way. Only some devices also keep their "
         "data while they are offline, so test the node afterwards.",
-        listed_on="/sparkplug",
         operation=nodes.upgrade,
         load=_command,
         fields=(Field("metric", "Metric for the QoS", CHOICE),),
@@ -79,54 +76,45 @@ FORMS: Final = (
         arguments=_node_and_metric,
         button="Upgrade the node",
         done="The command was sent to {name}. The node's page shows whether its data arrives at QoS 1.",
-        result=_back,
     ),
-    Form(
+    _of_node(
         path="/node/withdraw",
         title="Accept QoS 0 from {name}?",
         lead="The gateway then writes nothing more to the device, which keeps its present setting.",
-        listed_on="/sparkplug",
         operation=nodes.withdraw,
         arguments=_node,
         button="Accept QoS 0",
         done="The gateway no longer keeps {name} at QoS 1.",
-        result=_back,
     ),
-    Form(
+    _of_node(
         path="/node/probe",
         title="Test what {name} loses?",
         lead="A probe interrupts the node's connection on purpose, and counts the values that never arrive.",
-        listed_on="/sparkplug",
         operation=probe_runs.start,
         load=_announcement,
         arguments=_node,
         destroys=True,
         button="Start the probe",
         done="The probe of {name} has started. The node's page shows its progress and its result.",
-        result=_back,
     ),
-    Form(
+    _of_node(
         path="/node/probe/stop",
         title="Stop the probe of {name}?",
         lead="The node can then connect again at once.",
-        listed_on="/sparkplug",
         operation=probe_runs.stop,
         arguments=_node,
         button="Stop the probe",
         done="The probe of {name} is stopped.",
-        result=_back,
     ),
-    Form(
+    _of_node(
         path="/node/profile",
         title="Which product is {name}?",
         lead="The node's page then shows that product's advice, such as how to turn on its own store and forward.",
-        listed_on="/sparkplug",
         operation=profiles.use,
         load=_products,
         fields=(Field("profile", "Product", CHOICE),),
         arguments=lambda job: _node(job) | {"profile": job.given["profile"] or ""},
         button="Use this profile",
         done="The profile of {name} is saved.",
-        result=_back,
     ),
 )

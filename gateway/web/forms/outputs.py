@@ -144,18 +144,15 @@ FORMS: Final = (
         operation=outputs.show,
         load=_sql,
     ),
-    Form(
+    Form.changing("destination")(
         path="/outputs/edit",
         title="Change the database {name}",
         operation=outputs.set_,
-        edits=True,
         load=_output,
         fields=tuple(field for field in _FIELDS if field.name != "layout"),
         arguments=lambda job: {"name": job.name, "changes": _changes(job)},
         preview=_test,
         steps=_TEST,
-        button="Save the changes",
-        done="Destination {name} is changed.",
     ),
     Form(
         path="/outputs/pause",
@@ -173,15 +170,11 @@ FORMS: Final = (
         button="Resume",
         done="Destination {name} is resumed.",
     ),
-    Form(
+    Form.removing("destination")(
         path="/outputs/remove",
-        title="Remove the destination {name}?",
         operation=outputs.remove,
         load=_loses,
         fields=(Field("discard", "Delete its queued and refused messages", SWITCH), removal.QUEUED),
         check=removal.require_as_counted,
-        destroys=True,
-        button="Remove the destination",
-        done="Destination {name} is removed.",
     ),
 )

@@ -198,15 +198,11 @@ FORMS: Final = (
         button="Save the topics",
         done="The topics of {name} are saved.",
     ),
-    Form(
+    Form.removing("source")(
         path="/sources/retire",
-        title="Remove the source {name}?",
         lead="For a machine that is gone. Its values stay in the queues, the history and the databases.",
         operation=source_changes.retire,
         load=_loses,
-        destroys=True,
-        button="Remove the source",
-        done="Source {name} is removed.",
     ),
     Form(
         path="/sources/allow",

@@ -114,25 +114,18 @@ FORMS: Final = (
         button="Add the source",
         done="Source {name} is added.",
     ),
-    Form(
+    Form.changing("source")(
         path="/sources/edit",
-        title="Change the source {name}",
         operation=sources.set_,
-        edits=True,
         load=_source,
         fields=_FIELDS,
         arguments=_changes,
         preview=_preview,
-        button="Save the changes",
-        done="Source {name} is changed.",
     ),
-    Form(
+    Form.removing("source")(
         path="/sources/remove",
         title="Stop expecting {name}?",
         operation=sources.remove,
         load=_loses,
-        destroys=True,
-        button="Remove the source",
-        done="Source {name} is removed.",
     ),
 )

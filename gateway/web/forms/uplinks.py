@@ -211,23 +211,18 @@ ACTIONS: Final = {
         done="Destination {name} is added.",
         result=_added,
     ),
-    "edit": Form(
+    "edit": Form.changing("destination")(
         path="/uplinks/edit",
-        title="Change the destination {name}",
         lead="Its queue stays.",
         operation=uplinks.set_,
-        edits=True,
         load=_uplink,
         fields=(*_FIELDS, *folded(QUEUE_SECTION, DISCARD)),
         arguments=_changes,
         preview=lambda job: payloads.preview(job, OUT),
-        button="Save the changes",
-        done="Destination {name} is changed.",
         result=_changed,
     ),
-    "remove": Form(
+    "remove": Form.removing("destination")(
         path="/uplinks/remove",
-        title="Remove the destination {name}?",
         operation=uplinks.remove,
         load=_loses,
         fields=(
@@ -235,9 +230,6 @@ ACTIONS: Final = {
             removal.QUEUED,
         ),
         check=removal.require_as_counted,
-        destroys=True,
-        button="Remove the destination",
-        done="Destination {name} is removed.",
         result=_removed,
     ),
     "test": dataclasses.replace(
