@@ -1,5 +1,6 @@
 """The ASGI application: its routes, and the security and cache headers of every response."""
 
+from functools import partial
 from pathlib import Path
 from typing import Final, final
 
@@ -10,7 +11,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from gateway.web import manual
+from gateway.web import manual, own_password
 from gateway.web.api import Api
 from gateway.web.forms.routes import form_routes
 from gateway.web.health import Health
@@ -19,7 +20,6 @@ from gateway.web.machine_data import MachineData
 from gateway.web.manage_pages import ManagePages
 from gateway.web.navigation import OWN_PASSWORD
 from gateway.web.origin import SameOriginOnly
-from gateway.web.own_password import OwnPassword
 from gateway.web.page_state import PageState
 from gateway.web.pages import Guard, PageHandlers
 from gateway.web.tags_page import TAGS_BYTES_MAX, TagsPage
@@ -85,7 +85,7 @@ def application(state: PageState) -> ASGIApp:
         Route("/sparkplug", guard.wrap(pages.sparkplug)),
         Route("/node", guard.wrap(pages.node)),
         Route("/node/rebirth", guard.wrap(pages.rebirth), methods=["POST"]),
-        Route(OWN_PASSWORD, guard.wrap(OwnPassword(state, pages).page), methods=["GET", "POST"]),
+        Route(OWN_PASSWORD, guard.wrap(partial(own_password.page, state, pages)), methods=["GET", "POST"]),
         Route("/log", guard.wrap(pages.log)),
         Route("/live", guard.wrap(lambda request, *_: live(state, request))),
         Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),

@@ -1,6 +1,6 @@
 """The list of changes to the settings, and the page that shows the thing which a change was about."""
 
-from typing import Final, final
+from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -22,28 +22,20 @@ FIRST_COUNT: Final = 20
 _DESTINATIONS: Final = {"output": OUTPUT, "collector": COLLECTOR, "uplink": UPLINK}  # by table
 
 
-@final
-class ChangesPage:
-    def __init__(self, state: PageState, pages: PageHandlers) -> None:
-        self._state = state
-        self._pages = pages
-
-    async def show(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        caller = self._state.callers.of_visitor(request, visitor)
-        if not caller.has(changes.list_.role):
-            return self._pages.message(visitor, "Changes", PATH, f"This needs a login as {changes.list_.role}.", 403)
-        count = RECORDS_MAX if "all" in request.query_params else FIRST_COUNT
-        try:
-            found = await self._pages.run(changes.list_, request, visitor, count=count)
-        except HttpError as error:
-            return self._pages.message(visitor, "Changes", PATH, str(error), error.status)
-        rows = [
-            change | {"time": clock_of(change["time_ms"]), "is_allowed": caller.has(change["needs"])}
-            for change in reversed(found)
-        ]
-        return self._pages.show(
-            "changes", visitor, "Changes", PATH, changes=rows, has_more=len(rows) == count < RECORDS_MAX
-        )
+async def show(state: PageState, pages: PageHandlers, request: Request, visitor: Visitor, _: Form) -> Response:
+    caller = state.callers.of_visitor(request, visitor)
+    if not caller.has(changes.list_.role):
+        return pages.message(visitor, "Changes", PATH, f"This needs a login as {changes.list_.role}.", 403)
+    count = RECORDS_MAX if "all" in request.query_params else FIRST_COUNT
+    try:
+        found = await pages.run(changes.list_, request, visitor, count=count)
+    except HttpError as error:
+        return pages.message(visitor, "Changes", PATH, str(error), error.status)
+    rows = [
+        change | {"time": clock_of(change["time_ms"]), "is_allowed": caller.has(change["needs"])}
+        for change in reversed(found)
+    ]
+    return pages.show("changes", visitor, "Changes", PATH, changes=rows, has_more=len(rows) == count < RECORDS_MAX)
 
 
 def page_of(change: Change) -> str:

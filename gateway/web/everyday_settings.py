@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from gateway.manage.editing.typed_values import from_toml
+from gateway.manage.editing.toml_text import from_toml
 
 
 class Everyday(NamedTuple):

@@ -1,6 +1,5 @@
 """The page on which people change their own password."""
 
-from typing import final
 
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
@@ -23,40 +22,33 @@ def change(gateway: Gateway, password: str) -> None:
     users.set_.function(gateway, gateway.caller.user, password)
 
 
-@final
-class OwnPassword:
-    def __init__(self, state: PageState, pages: PageHandlers) -> None:
-        self._state = state
-        self._pages = pages
-
-    async def page(self, request: Request, visitor: Visitor, form: Form) -> Response:
-        if not visitor.user:
-            return RedirectResponse(f"/login?to={OWN_PASSWORD}", 303)
-        fault, status = "", 200
-        if request.method == "POST":
-            try:
-                await self._change(request, visitor, form)
-            except HttpError as error:
-                fault, status = str(error), error.status
-            else:
-                response = RedirectResponse(f"{OWN_PASSWORD}?changed", 303)
-                # The new password has ended all logins of this user, and only this browser gets a new one.
-                self._state.access.remember(response, visitor, request.url.scheme == "https")
-                return response
-        notice = "Your password is changed. Your other logins have ended." if "changed" in request.query_params else ""
-        return self._pages.show(
-            "own_password", visitor, "Change your password", OWN_PASSWORD, status, fault=fault, notice=notice
-        )
-
-    async def _change(self, request: Request, visitor: Visitor, form: Form) -> None:
-        password = form.get("password", "")
-        if not password or password != form.get("again"):
-            raise HttpError(422, "Type the same new password twice.")
-        access, present = self._state.access, form.get("present", "")
+async def page(state: PageState, pages: PageHandlers, request: Request, visitor: Visitor, form: Form) -> Response:
+    if not visitor.user:
+        return RedirectResponse(f"/login?to={OWN_PASSWORD}", 303)
+    fault, status = "", 200
+    if request.method == "POST":
         try:
-            is_right = await access.knows(address_of(request), visitor.user, present, lambda user: True)
-        except BusyError as error:
-            raise HttpError(429, str(error)) from None
-        if not is_right:
-            raise HttpError(403, "The present password is wrong.")
-        await self._pages.run(change, request, visitor, password=password)
+            await _change(state, pages, request, visitor, form)
+        except HttpError as error:
+            fault, status = str(error), error.status
+        else:
+            response = RedirectResponse(f"{OWN_PASSWORD}?changed", 303)
+            # The new password has ended all logins of this user, and only this browser gets a new one.
+            state.access.remember(response, visitor, request.url.scheme == "https")
+            return response
+    notice = "Your password is changed. Your other logins have ended." if "changed" in request.query_params else ""
+    return pages.show("own_password", visitor, "Change your password", OWN_PASSWORD, status, fault=fault, notice=notice)
+
+
+async def _change(state: PageState, pages: PageHandlers, request: Request, visitor: Visitor, form: Form) -> None:
+    password = form.get("password", "")
+    if not password or password != form.get("again"):
+        raise HttpError(422, "Type the same new password twice.")
+    access, present = state.access, form.get("present", "")
+    try:
+        is_right = await access.knows(address_of(request), visitor.user, present, lambda user: True)
+    except BusyError as error:
+        raise HttpError(429, str(error)) from None
+    if not is_right:
+        raise HttpError(403, "The present password is wrong.")
+    await pages.run(change, request, visitor, password=password)

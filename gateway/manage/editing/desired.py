@@ -31,7 +31,7 @@ from gateway.common.system import container
 from gateway.manage.editing import masked
 from gateway.manage.editing.difference_lines import Difference, difference_lines
 from gateway.manage.editing.overrides import OVERRIDDEN, from_secret_files, overridden
-from gateway.manage.editing.toml_text import assignment, inline, key_text, section, value_of
+from gateway.manage.editing.toml_text import assignment, from_toml, inline, key_text, section
 from gateway.manage.gateway import Gateway
 
 RULES: Final = "access.rules"
@@ -87,7 +87,7 @@ def _masked_differences(name: str, old: Any, new: Any) -> list[str]:
 
 def _exported_value(settings: Settings, name: str) -> Any:
     """Return a TOML value without its defaults. A key that overrides a kept shape stays, or that shape would return."""
-    value, kept = value_of(TABLE[name].kind.show(_value(settings, name))), settings.kept_shapes.get(name)
+    value, kept = from_toml(TABLE[name].kind.show(_value(settings, name))), settings.kept_shapes.get(name)
     if kept:
         for row, given in zip(value, rows_of(settings.destination_tables[name]), strict=True):
             row |= {key: given[key] for key in kept.get(row["name"], {}) if key in given and key not in row}
@@ -122,7 +122,7 @@ def _exported_access(gateway: Gateway, access: Access) -> Iterator[str]:
     for line in access.damage:
         gateway.warn(line)
     if access.rules:
-        yield assignment(RULES, value_of(_ACL.show(access.rules)))
+        yield assignment(RULES, from_toml(_ACL.show(access.rules)))
     for user in sorted(access.roles.keys() - {setup_code.USER}):
         if access.roles[user] == ADMIN:  # as opposed to a gateway's admin, who is stored as an operator
             gateway.warn(f"{user}: not exported, because its own role {ADMIN} would become that of a gateway's admin")

@@ -6,7 +6,7 @@ from typing import Any, NotRequired, TypedDict
 from gateway.common.settings.effects import TagTable
 from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
-from gateway.manage.editing.toml_text import inline, is_list_of_tables, key_text, value_of
+from gateway.manage.editing.toml_text import from_toml, inline, is_list_of_tables, key_text
 
 
 class Difference(TypedDict):
@@ -20,7 +20,7 @@ class Difference(TypedDict):
 def difference_lines(differences: Mapping[str, Difference]) -> Iterator[str]:
     """A line begins with - for the gateway's value, with + for the file's, and with ~ if neither is shown."""
     for name, sides in differences.items():
-        old, new = (None if text is None else value_of(text) for text in (sides["gateway"], sides["file"]))
+        old, new = (None if text is None else from_toml(text) for text in (sides["gateway"], sides["file"]))
         yield from _lines(name, TABLE[name].kind if name in TABLE else None, old, new)
         for secret in sides.get("secrets") or ([name] if old == new else []):
             yield f"~ {secret}: a secret differs"

@@ -15,7 +15,7 @@ _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 _PLACEHOLDER_BRACE: Final = re.compile(r"(?<=\$)\{|\{(?=gateway\})")
 
 
-def value_of(text: str) -> Any:
+def from_toml(text: str) -> Any:
     return tomllib.loads(f"value = {text}")["value"]
 
 

@@ -2,14 +2,9 @@
 
 import contextlib
 import json
-import tomllib
-from typing import Any
 
 from gateway.common.settings.kinds import ValueKind
-
-
-def from_toml(value: str) -> Any:
-    return tomllib.loads(f"value = {value}")["value"]
+from gateway.manage.editing.toml_text import from_toml
 
 
 def typed_value(kind: ValueKind, text: str) -> object:

@@ -1,8 +1,8 @@
 """The form for the gateway's name, which the first steps ask for."""
 
-import tomllib
 from typing import Final
 
+from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import config
 from gateway.web.forms.fields import Field
 from gateway.web.forms.form import Content, Form, Job
@@ -10,7 +10,7 @@ from gateway.web.forms.form import Content, Form, Job
 
 async def _load(job: Job) -> Content:
     shown = await job.run(config.running)
-    return Content(values=tomllib.loads(f"name = {shown['name']}"))
+    return Content(values={"name": from_toml(shown["name"])})
 
 
 FORMS: Final = (

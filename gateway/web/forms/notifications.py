@@ -1,11 +1,11 @@
 """The form for who is told of alarms, with its test."""
 
 import re
-import tomllib
 from typing import Final
 
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.manage.editing.settings_edit import Saved
+from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import broker, config
 from gateway.manage.wording.notification_text import channels_of, is_working, state_line
 from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, FieldKind, folded
@@ -62,7 +62,7 @@ def _states(alarms: AlarmsStatus) -> list[Note]:
 async def _load(job: Job) -> Content:
     shown = await job.run(config.running)
     names = [field.name for field in _FIELDS if field is not _FORGET]
-    values = {name: tomllib.loads(f"value = {shown[name]}")["value"] for name in names}
+    values = {name: from_toml(shown[name]) for name in names}
     without = [] if values.pop(_PASSWORD) else [_FORGET.name]
     states = _states(await job.run(broker.alarms))
     return Content(states, values=values, options=await uploads(job, [_CA]), without=without)

@@ -1,11 +1,12 @@
 """All forms, and their routes."""
 
 import dataclasses
+from functools import partial
 from typing import Final
 
 from starlette.routing import Route
 
-from gateway.web.changes_page import ChangesPage
+from gateway.web import changes_page
 from gateway.web.forms import (
     accounts,
     changes,
@@ -68,7 +69,7 @@ def form_routes(state: PageState, pages: PageHandlers, guard: Guard) -> list[Rou
     return [
         Route("/settings", settings_page),
         *(Route(path, settings_page, methods=["POST"]) for path in ("/settings/review", "/settings/save")),
-        Route("/changes", guard.wrap(ChangesPage(state, pages).show)),
+        Route("/changes", guard.wrap(partial(changes_page.show, state, pages))),
         *(
             Route(
                 form.path,

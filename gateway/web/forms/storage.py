@@ -2,12 +2,12 @@
 
 import contextlib
 import shutil
-import tomllib
 from typing import Final, cast
 
 from gateway.common.settings.table import TABLE
 from gateway.common.util.units import size
 from gateway.manage.editing.settings_edit import Saved
+from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import broker, config
 from gateway.web.forms.fields import CHOICE, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job
@@ -43,14 +43,10 @@ _SETTINGS: Final = (
 )
 
 
-async def running(job: Job) -> Values:
-    """Return the values that the broker runs with."""
-    shown = await job.run(config.running)
-    return {field.name: tomllib.loads(f"value = {shown[field.name]}")["value"] for field in _SETTINGS}
-
-
 async def _load(job: Job) -> Content:
-    return Content(values=await running(job))
+    """Show the values that the broker runs with."""
+    shown = await job.run(config.running)
+    return Content(values={field.name: from_toml(shown[field.name]) for field in _SETTINGS})
 
 
 async def require_room(job: Job, field: str, limit: object) -> None:
