@@ -1,6 +1,5 @@
 """The page on which people change their own password."""
 
-
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 

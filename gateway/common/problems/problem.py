@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.destinations import COLLECTOR, SUBSCRIBER, DestinationId, destination_of, destination_of_user
-from gateway.common.problems.findings import ERROR, GATEWAY, HERE
+from gateway.common.problems.findings import ERROR, GATEWAY, HERE, PUBLISHER
 from gateway.common.status.alarms import ProblemRow
 from gateway.common.status.health import ATTENTION, Reason
 
@@ -184,6 +184,11 @@ class Found(NamedTuple):
         self, machine: str = HERE, *, where: str = "", publisher: str = "", topic: str = "", collector: str = ""
     ) -> "Found":
         return self._replace(place=Place(machine, where, publisher, topic, collector))
+
+    def at_client(self, machine: str, role: str, where: str = "") -> "Found":
+        """Limit it to the flows of its subject, whose role is that of a publisher or of a collector."""
+        publisher, collector = (self.subject, "") if role == PUBLISHER else ("", self.subject)
+        return self.at(machine, where=where, publisher=publisher, collector=collector)
 
     def lowered_if(self, condition: bool) -> "Found":
         """Make an error a warning, or a warning a note."""

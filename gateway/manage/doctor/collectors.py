@@ -15,13 +15,12 @@ from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.base.topics import check_filter, matches, split_share, without_share
 from gateway.common.base.wording import first_few
 from gateway.common.problems import catalogue
-from gateway.common.problems.findings import COLLECTOR, GATEWAY
+from gateway.common.problems.findings import COLLECTOR, GATEWAY, PUBLISHER
 from gateway.common.problems.problem import Found, argument
 from gateway.common.settings.groups.collector import CollectorRule, covers_sparkplug, is_sparkplug, set_command
 from gateway.common.status.diagnostics import Client, Session
 from gateway.common.util.units import figure, in_one_unit
 from gateway.manage.doctor import checks
-from gateway.manage.doctor.finding import Scope
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.manage.doctor.snapshot_index import REFUSED, Case, replayed, setting_span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -309,7 +308,7 @@ def _duplicate_id(case: Case, client: Client) -> Iterator[Found]:
         found = catalogue.DUPLICATE_CLIENT_ID.found(
             client.client_id, rival=client.rival, peer=client.peer, count=client.quarrels, fix=fix
         )
-        yield found.at(f"{client.rival} or {client.peer}", where=_role(case, client), **_side(case, client))
+        yield found.at_client(f"{client.rival} or {client.peer}", _role(case, client), where=_role(case, client))
 
 
 def _timeouts(case: Case, client: Client) -> Iterator[Found]:
@@ -320,15 +319,11 @@ def _timeouts(case: Case, client: Client) -> Iterator[Found]:
             silences=client.silences,
             fix=case.product(client.client_id).word(KEEP_ALIVE),
         )
-        yield found.at(case.machine(client.client_id), **_side(case, client))
+        yield found.at_client(case.machine(client.client_id), _role(case, client))
 
 
 def _role(case: Case, client: Client) -> str:
-    return COLLECTOR if client.client_id in case.names else "publisher"
-
-
-def _side(case: Case, client: Client) -> Scope:
-    return {"collector": client.client_id} if client.client_id in case.names else {"publisher": client.client_id}
+    return COLLECTOR if client.client_id in case.names else PUBLISHER
 
 
 @checks.cheap

@@ -5,7 +5,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypedDict, TypeVar, final
+from typing import Any, Final, TypeVar, final
 
 from gateway.common.problems.findings import SEVERITIES
 from gateway.common.problems.problem import Found, filled, parameters
@@ -15,13 +15,6 @@ NO: Final = "no"
 ONLY_WHILE: Final = "only_while"
 _FOR_TEXT: Final = ("problem", "subject", "variant", "what_parts", "condition", "faults")
 _Row = TypeVar("_Row", "Finding", "Flow")
-
-
-class Scope(TypedDict, total=False):
-    """The client that a finding is about."""
-
-    publisher: str
-    collector: str
 
 
 @final

@@ -13,7 +13,6 @@ from gateway.common.problems.problem import Found
 from gateway.common.status.diagnostics import Client, Route
 from gateway.common.util.units import in_one_unit
 from gateway.manage.doctor import checks
-from gateway.manage.doctor.finding import Scope
 from gateway.manage.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, KEEPS, QOS
 from gateway.manage.doctor.snapshot_index import Case
 
@@ -189,11 +188,10 @@ def _keep_alives(case: Case) -> Iterator[Found]:
         if client is None or (name in publishing and case.product(name).offline == DROPS):
             continue
         gap = client.keep_alive_s * case.gateway.keep_alive_percent / 100
-        where = COLLECTOR if name in collecting else PUBLISHER
-        common: Scope = {"collector": name} if name in collecting else {"publisher": name}
+        role = COLLECTOR if name in collecting else PUBLISHER
         word, machine = case.product(name).word(KEEP_ALIVE), case.machine(name)
         if client.keep_alive_s == 0:
-            yield case.found(catalogue.KEEP_ALIVE_OFF, name, fix=word).at(machine, where=where, **common)
+            yield case.found(catalogue.KEEP_ALIVE_OFF, name, fix=word).at_client(machine, role, where=role)
         elif client.keep_alive_s > case.ask.keep_alive_s:
             found = case.found(
                 catalogue.KEEP_ALIVE_LONG,
@@ -203,7 +201,7 @@ def _keep_alives(case: Case) -> Iterator[Found]:
                 factor=case.gateway.keep_alive_percent / 100,
                 fix=word,
             )
-            yield found.at(machine, where=where, **common)
+            yield found.at_client(machine, role, where=role)
 
 
 def _no_subscriber(case: Case) -> Iterator[Found]:

@@ -86,8 +86,7 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
     facts = NodeFacts.from_dict(row)
     found = protection_of(known.values(), facts, host_id)
     stands = found.level
-    shown = brief(row, known, host_id)
-    return shown | {
+    return brief(row, known, host_id) | {
         "why": stands.why,
         "no_birth": WITHOUT_BIRTH if row.get("without_birth") else "",
         "product": found.product and found.product.title,

@@ -63,7 +63,7 @@ def sessions(report: Report, history: RecentFigures) -> Values:
             here = host["state"] in ("live", "replaying")
             row |= {"owner": replays.title(host), "state": "here" if here else "away"}
     total = report["status"]["sessions"]["total"]
-    return {"rows": rows[:SESSION_ROWS], "total": total, "more": max(0, total - SESSION_ROWS)}
+    return {"rows": rows[:SESSION_ROWS], "more": max(0, total - SESSION_ROWS)}
 
 
 def session_row(row: SessionRow, drawn: Chart) -> Values:

@@ -12,6 +12,7 @@ from gateway.common.problems.rows.parts import (
     NOTHING_LOST,
     SETTING_CHANGED,
     WHILE_AWAY,
+    at_collector,
     note,
     surveyed,
     to_destination,
@@ -163,9 +164,7 @@ MESSAGES_WAITING: Final = _of_collector(
     "subscriptions, or its ACL denies them",
     recovery="no more messages wait for a subscription of the destination {subject}",
     link=_to_form("Let it subscribe to its topics, or change them."),
-    diagnosis=Diagnosis(
-        "they stay queued until it subscribes to {topics}, and its ACL rules allow that", where=COLLECTOR
-    ),
+    diagnosis=at_collector("they stay queued until it subscribes to {topics}, and its ACL rules allow that"),
     destination_state="not subscribed",
 )
 ENGINE_AWAITS_SUBSCRIPTION: Final = MESSAGES_WAITING.variant(
@@ -185,9 +184,8 @@ SUBSCRIPTION_MISSING: Final = surveyed(
     general_step="subscribe it to the topics that `forebay collector list` shows",
     begins="a collector is not subscribed to all its topics",
     ends="when it subscribes to them",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "the settings list these topics for it, but only subscribed topics are queued",
-        where=COLLECTOR,
         loses=(ALWAYS,),
     ),
     destination_state="not subscribed",
@@ -215,9 +213,8 @@ SUBSCRIPTION_QOS0: Final = surveyed(
     general_step="in the destination's program, set the QoS of its subscriptions to 1",
     begins="a collector subscribes at QoS 0, so nothing is queued for it",
     ends="when it subscribes at QoS 1",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "delivery uses the lower of publish and subscription QoS, and QoS 0 is not queued for offline clients",
-        where=COLLECTOR,
         loses=WHILE_AWAY,
     ),
     meaning="The collector subscribes at QoS 0, so nothing is queued while it is offline. This does not apply if the "
@@ -232,9 +229,8 @@ COLLECTOR_MISSING: Final = surveyed(
     general_step="connect it with the settings that `forebay collector show NAME` prints",
     begins="a collector has no session",
     ends="when it connects",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "messages are not queued for it until it has connected and subscribed once",
-        where=COLLECTOR,
         loses=(ALWAYS,),
     ),
     destination_state="never connected",
@@ -247,9 +243,8 @@ COLLECTOR_WRONG_USER: Final = _of_client_setting(
     step="the user name {user} and its password",
     general_step="in the destination's program, enter its user name and password",
     begins="a collector does not log in as its user",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "its settings apply only to that user, so QoS 0 is not queued and its queue is not kept",
-        where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
 )
@@ -262,9 +257,8 @@ COLLECTOR_POISONED: Final = surveyed(
     begins="a collector is stuck on one message",
     ends="when it acknowledges that message",
     link=to_destinations("Read the client's log, and the first message of its queue."),
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "its last {count} connections ended without acknowledging the message at position {position} on {topic}",
-        where=COLLECTOR,
         step="the client's log; only if that blames the message: `forebay queue drop --position {position} -- "
         "{quoted}`",
     ),
@@ -277,9 +271,7 @@ COLLECTOR_CLEAN_SESSION: Final = _of_client_setting(
     message="{subject} connects with {flag}",
     general_step="in the destination's program, turn clean session off, or persistent session on",
     begins="a collector's session ends with its connection",
-    diagnosis=Diagnosis(
-        "its subscriptions and queued messages are deleted on disconnect", where=COLLECTOR, loses=WHILE_AWAY
-    ),
+    diagnosis=at_collector("its subscriptions and queued messages are deleted on disconnect", loses=WHILE_AWAY),
 )
 COLLECTOR_CLEAN_START: Final = _of_client_setting(
     name="collector_clean_start",
@@ -287,9 +279,8 @@ COLLECTOR_CLEAN_START: Final = _of_client_setting(
     step="clean start = 0",
     general_step="in the destination's program, turn clean start off",
     begins="a collector discards its queue with a clean start",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "its queue is deleted whenever it reconnects, unless it is an added destination with keep_queue",
-        where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
 )
@@ -299,10 +290,9 @@ COLLECTOR_NO_EXPIRY: Final = _of_client_setting(
     step="{setting} = {outage_s} (s) or more",
     general_step=LENGTHEN_SESSION,
     begins="an MQTT 5 collector sets no session expiry interval",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "without one, its queue is deleted when it disconnects, even with clean start = 0; if the program "
         "cannot set it, use min_session_expiry on the gateway",
-        where=COLLECTOR,
         loses=WHILE_AWAY,
     ),
     meaning="The collector sends no Session Expiry Interval. `[[min_session_expiry]]` can supply it.",
@@ -313,9 +303,8 @@ COLLECTOR_RANDOM_ID: Final = surveyed(
     general_step="give it a fixed client id, and delete its old queues with `forebay sessions remove CLIENT_ID`",
     begins="a collector's client id changes at every start",
     ends="when it has a fixed client id, and its old sessions are removed",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "a queue belongs to a client id, so a new id abandons the old queue",
-        where=COLLECTOR,
         loses=(COLLECTOR_AWAY,),
     ),
 )
@@ -326,9 +315,7 @@ COLLECTOR_MAX_PACKET: Final = _of_client_setting(
     step="maximum packet size = {needed} or more",
     general_step="in the destination's program, raise the maximum packet size, or remove that limit",
     begins="messages are larger than a collector accepts",
-    diagnosis=Diagnosis(
-        "larger messages are dropped for this client, as requested in its CONNECT", where=COLLECTOR, loses=(ALWAYS,)
-    ),
+    diagnosis=at_collector("larger messages are dropped for this client, as requested in its CONNECT", loses=(ALWAYS,)),
 )
 GROUP_NOT_PERSISTENT: Final = _of_client_setting(
     name="group_not_persistent",
@@ -336,9 +323,8 @@ GROUP_NOT_PERSISTENT: Final = _of_client_setting(
     step="clean session = false for a member, with a fixed client id",
     general_step="give one member a fixed client id, and turn its clean session off",
     begins="no member of a shared subscription has a persistent session",
-    diagnosis=Diagnosis(
+    diagnosis=at_collector(
         "a shared subscription queues messages only if a member has a persistent session ({members})",
-        where=COLLECTOR,
         loses=WHILE_AWAY,
     ),
 )

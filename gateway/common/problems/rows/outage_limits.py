@@ -3,13 +3,14 @@
 import functools
 from typing import Final
 
-from gateway.common.problems.findings import AWAY_TOO_LONG, COLLECTOR
+from gateway.common.problems.findings import AWAY_TOO_LONG
 from gateway.common.problems.problem import Diagnosis
 from gateway.common.problems.rows.parts import (
     CLIENT_CORRECTED,
     LENGTHEN_SESSION,
     SETTING_CHANGED,
     SHORT_OUTAGE,
+    at_collector,
     surveyed,
     to_setting,
 )
@@ -47,7 +48,7 @@ COLLECTOR_EXPIRY: Final = surveyed(
     general_step=LENGTHEN_SESSION,
     begins="a collector's session would expire during an outage",
     ends=CLIENT_CORRECTED,
-    diagnosis=Diagnosis(_EXPIRES, where=COLLECTOR, loses=(AWAY_TOO_LONG,), only_while=SHORT_OUTAGE),
+    diagnosis=at_collector(_EXPIRES, loses=(AWAY_TOO_LONG,), only_while=SHORT_OUTAGE),
 )
 MESSAGE_EXPIRY: Final = surveyed(
     name="message_expiry",

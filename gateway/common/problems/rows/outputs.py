@@ -4,9 +4,9 @@ import functools
 from typing import Final
 
 from gateway.common.base import destinations
-from gateway.common.problems.findings import COLLECTOR, WARNING
-from gateway.common.problems.problem import OFFLINE_AFTER, Diagnosis, Link, Problem
-from gateway.common.problems.rows.parts import NOTHING_LOST, SETTLE_S, note, to_destination
+from gateway.common.problems.findings import WARNING
+from gateway.common.problems.problem import OFFLINE_AFTER, Link, Problem
+from gateway.common.problems.rows.parts import NOTHING_LOST, SETTLE_S, at_collector, note, to_destination
 from gateway.common.status.health import OK
 
 _of_output: Final = functools.partial(Problem, about=destinations.OUTPUT)
@@ -21,9 +21,7 @@ OUTPUT_FAILING: Final = _of_output(
     begins="an [output](outputs.md) cannot reach its database, or the database refuses its login or all its values",
     recovery="the database {subject} stores values again",
     link=to_destination("{fix}. Forebay then catches up by itself."),
-    diagnosis=Diagnosis(
-        "the values wait with their original times", where=COLLECTOR, severity=WARNING, touches_flows=False
-    ),
+    diagnosis=at_collector("the values wait with their original times", severity=WARNING, touches_flows=False),
     general_step="check the database, its network and the login; `forebay output test NAME` tries it again",
     destination_state="failing",
     destination_fault="cannot store values",

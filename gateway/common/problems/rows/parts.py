@@ -3,7 +3,7 @@
 import functools
 from typing import Any, Final
 
-from gateway.common.problems.findings import COLLECTOR_AWAY, GATEWAY_KILLED, NOTE, WARNING
+from gateway.common.problems.findings import COLLECTOR, COLLECTOR_AWAY, GATEWAY_KILLED, NOTE, PUBLISHER, WARNING
 from gateway.common.problems.problem import EXPLAIN, Diagnosis, Fault, Link, Problem
 
 SETTLE_S: Final = 300  # time to finish setting something up, or for a fault to pass
@@ -20,6 +20,9 @@ def _of_doctor(
 
 warning: Final = functools.partial(_of_doctor, severity=WARNING)
 note: Final = functools.partial(_of_doctor, severity=NOTE)
+# The diagnosis of a problem whose step is to be taken on another machine
+at_collector: Final = functools.partial(Diagnosis, where=COLLECTOR)
+at_publisher: Final = functools.partial(Diagnosis, where=PUBLISHER)
 
 
 def to_destinations(text: str) -> Link:

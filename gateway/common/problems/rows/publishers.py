@@ -18,6 +18,7 @@ from gateway.common.problems.problem import Diagnosis, Fault, Link
 from gateway.common.problems.rows.parts import (
     SETTING_CHANGED,
     SHORT_OUTAGE,
+    at_publisher,
     note,
     surveyed,
     to_doctor,
@@ -35,10 +36,9 @@ PUBLISH_QOS0: Final = surveyed(
     begins="a client publishes at QoS 0, which is not queued for a collector",
     ends="when the gateway queues QoS 0 for every collector, or the publisher has reconnected and sent those "
     "topics at QoS 1",
-    diagnosis=Diagnosis(
+    diagnosis=at_publisher(
         "QoS 0 is neither retransmitted nor stored, regardless of the subscription's QoS; to deliver it at "
         "QoS 1 from this gateway: {cure}",
-        where=PUBLISHER,
         loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK),
     ),
     machine_fault=_QOS0_FAULT,
@@ -48,10 +48,9 @@ PUBLISH_QOS0_STORED: Final = PUBLISH_QOS0.variant(
     name="publish_qos0_stored",
     begins="a client publishes at QoS 0, which is queued but delivered without confirmation",
     ends="when the gateway queues QoS 0 at QoS 1, or the publisher has reconnected and sent those topics at QoS 1",
-    diagnosis=Diagnosis(
+    diagnosis=at_publisher(
         "QoS 0 is queued, but not retransmitted, regardless of the subscription's QoS; to deliver it at QoS 1"
         " from this gateway: {cure}",
-        where=PUBLISHER,
         loses=(GATEWAY_DOWN, DEAD_LINK),
     ),
     meaning="",
@@ -93,9 +92,8 @@ PUBLISHER_MESSAGE_EXPIRY: Final = surveyed(
     general_step="in the publisher, turn the message expiry off, or make it longer than the longest outage",
     begins="a publisher's messages would expire during an outage",
     ends="when the publisher has reconnected and sent those topics without such an expiry",
-    diagnosis=Diagnosis(
+    diagnosis=at_publisher(
         "messages queued for longer are dropped, as the publisher requested",
-        where=PUBLISHER,
         loses=(AWAY_TOO_LONG,),
         only_while=SHORT_OUTAGE,
     ),
@@ -109,7 +107,7 @@ PUBLISHER_STUCK: Final = surveyed(
     begins="a publisher is disconnected for the same packet again and again",
     ends="five minutes after the last such disconnect",
     link=to_setting("mqtt.max_packet_size"),
-    diagnosis=Diagnosis("{count} times: {cause}; its later messages wait behind that one", where=PUBLISHER),
+    diagnosis=at_publisher("{count} times: {cause}; its later messages wait behind that one"),
     source_state="refused",
     machine_fault=Fault("keeps being disconnected", "keep being disconnected"),
     meaning="A client was disconnected three times, under five minutes apart, for the same violation of the protocol "
@@ -124,7 +122,7 @@ LOGIN_REFUSED: Final = surveyed(
     begins="the login of an existing user is refused",
     ends="when it logs in from that address, or 15 minutes after its last attempt",
     link=Link("Show the accounts", "/users", needs_admin=True),
-    diagnosis=Diagnosis("it can neither send nor receive", where=PUBLISHER, severity=WARNING),
+    diagnosis=at_publisher("it can neither send nor receive", severity=WARNING),
     destination_state="refused",
     machine_fault=Fault("is refused", "are refused", state="refused"),
     spares_data=True,
@@ -150,10 +148,9 @@ DUPLICATE_CLIENT_ID: Final = surveyed(
     general_step="give each a client id of its own; `forebay doctor` shows their addresses",
     begins="two clients use one client id, and keep disconnecting each other",
     ends="15 minutes after the last takeover",
-    diagnosis=Diagnosis(
+    diagnosis=at_publisher(
         "they keep disconnecting each other ({count} times so far), and share one queue",
         is_about_id=True,
-        where=PUBLISHER,
         loses=(ALWAYS,),
     ),
     guide="fix/troubleshoot.md#a-device-keeps-reconnecting",
@@ -169,9 +166,8 @@ DUPLICATE_NODE_ID: Final = surveyed(
     general_step="give each an edge node id of its own",
     begins="two clients publish as the same Sparkplug node",
     ends="when one of them disconnects",
-    diagnosis=Diagnosis(
+    diagnosis=at_publisher(
         "only the last birth is in force, so the other client's values have no names, or mix with those of the first",
-        where=PUBLISHER,
         loses=(ALWAYS,),
     ),
 )

@@ -8,6 +8,7 @@ from gateway.common.problems.findings import COLLECTOR
 from gateway.common.problems.problem import EXPLAIN, OFFLINE_AFTER, Diagnosis, Link, Problem
 from gateway.common.problems.rows.parts import (
     NOTHING_LOST,
+    at_collector,
     note,
     surveyed,
     to_destination,
@@ -97,7 +98,7 @@ UPLINK_REJECTED: Final = surveyed(
     begins="the remote broker accepts no message from an uplink",
     ends="when it accepts one",
     link=to_destination("{fix}. Forebay then catches up by itself."),
-    diagnosis=Diagnosis("the messages wait in their order", where=COLLECTOR),
+    diagnosis=at_collector("the messages wait in their order"),
     destination_state="refused",
     destination_fault="accepts no messages",
     meaning="The remote broker rejects or ignores every message. The uplink keeps the messages, and retries.",
@@ -111,7 +112,7 @@ UPLINK_DENIED: Final = surveyed(
     general_step="on that broker, let the gateway's user subscribe to the topic",
     begins="the remote broker denies an uplink a subscription",
     ends="when it grants the subscription",
-    diagnosis=Diagnosis("SUBACK returned 0x{code:02X}: no messages are received on this topic", where=COLLECTOR),
+    diagnosis=at_collector("SUBACK returned 0x{code:02X}: no messages are received on this topic"),
 )
 UPLINK_HEARTBEAT: Final = surveyed(
     name="uplink_heartbeat",
@@ -127,7 +128,7 @@ UPLINK_HEARTBEAT: Final = surveyed(
         text="On the remote broker, let this destination's user publish and subscribe to the heartbeat topic, and "
         "check that broker's own bridge. A heartbeat interval of 0 turns the check off."
     ),
-    diagnosis=Diagnosis("{cause}: the remote broker may not be forwarding the messages it receives", where=COLLECTOR),
+    diagnosis=at_collector("{cause}: the remote broker may not be forwarding the messages it receives"),
     destination_state="stalled",
 )
 
