@@ -174,7 +174,6 @@ def load(name: str) -> Any:
     else:
         group = importlib.import_module(f"gateway.cli.{module}").app
         command = get_group(group)
-        command.no_args_is_help = True
     command.name, command.rich_help_panel = name, _PANELS[name]
     for path, arguments in EXAMPLES.items():
         first, _, rest = path.partition(" ")
@@ -186,6 +185,7 @@ def load(name: str) -> Any:
         for parameter in visible.get_params(typer.Context(visible, help_option_names=HELP_OPTIONS)):
             plain_values.use_for(parameter)
         if isinstance(visible, TyperGroup):
+            visible.no_args_is_help = True
             group_help.put_commands_first(visible)
     return command
 

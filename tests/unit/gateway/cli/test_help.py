@@ -81,3 +81,8 @@ def test_the_summary_of_a_command_is_the_first_paragraph_of_its_help(name: str) 
 def test_commands_come_before_the_options(forebay: Forebay, words: tuple[str, ...], command: str) -> None:
     out = forebay(*words, "--help").out
     assert out.index(f" {command}  ") < out.index(" Options ─") < out.index("Show this message")
+
+
+@pytest.mark.parametrize("words", [("source",), ("image", "keys")])
+def test_a_group_without_a_command_prints_its_help(forebay: Forebay, words: tuple[str, ...]) -> None:
+    assert "Show this message" in forebay(*words).out
