@@ -31,6 +31,7 @@ def _masked(text: str) -> str:
 
 
 def _failure_of(error: Exception) -> Failure | None:
+    from gateway.appliance.image.plan import BuildError
     from gateway.appliance.service_install import ServiceError
     from gateway.broker.store.admin.queue_reader import QueueError
     from gateway.broker.store.db.connection import StoreError
@@ -62,6 +63,7 @@ def _failure_of(error: Exception) -> Failure | None:
         QueueError,
         TokenError,
         ServiceError,
+        BuildError,
         PrivilegedError,
     )
     return Failure(FAILED, str(error)) if isinstance(error, refusals) else None

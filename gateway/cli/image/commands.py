@@ -14,7 +14,6 @@ from gateway.cli.common.terminal import JsonOption, print_error, print_note, say
 from gateway.cli.image import keys
 from gateway.cli.image.flash import flash_command
 from gateway.cli.image.keys import OUT, SigningOption
-from gateway.common.errors import RefusedError
 
 app = typer.Typer(help="Build, verify and flash appliance images.")
 
@@ -38,26 +37,23 @@ def build(
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     from gateway.appliance.image.build import build as build_image
     from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import BuildError, read_plan
+    from gateway.appliance.image.plan import read_plan
 
     _require_board(board, tree)
     for package in packages:
         if not package.is_file():
             raise UsageError(f"--deb {package}: expected a .deb file")
-    try:
-        order = BuildRequest(
-            plan=read_plan(tree / "images", board),
-            tree=tree,
-            packages=[package.resolve() for package in packages],
-            apt=apt,
-            signing=find_signing(signing, out, print_error),
-            out=(out / board).resolve(),
-            epoch=source_epoch(tree),
-        )
-        image = build_image(order, lambda step: print_note(f"{step} ..."))
-        say(as_json, str(image), image=image)
-    except BuildError as error:
-        raise RefusedError(str(error)) from None
+    order = BuildRequest(
+        plan=read_plan(tree / "images", board),
+        tree=tree,
+        packages=[package.resolve() for package in packages],
+        apt=apt,
+        signing=find_signing(signing, out, print_error),
+        out=(out / board).resolve(),
+        epoch=source_epoch(tree),
+    )
+    image = build_image(order, lambda step: print_note(f"{step} ..."))
+    say(as_json, str(image), image=image)
 
 
 @app.command()
@@ -68,12 +64,8 @@ def verify(
 ) -> None:
     """Verify an image's signature and contents."""
     from gateway.appliance.image.manifest import verify as verify_image
-    from gateway.appliance.image.plan import BuildError
 
-    try:
-        found = verify_image(image, authority)
-    except BuildError as error:
-        raise RefusedError(str(error)) from None
+    found = verify_image(image, authority)
     if as_json:
         typer.echo(json.dumps(found, indent=2))
         return
@@ -91,16 +83,13 @@ def bundle_command(
     """Create a signed update bundle from an image build, with an index for a web server."""
     from gateway.appliance.image.bundling import make_bundle
     from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import BuildError, read_plan
+    from gateway.appliance.image.plan import read_plan
 
     _require_board(board, tree)
-    try:
-        plan, signer = read_plan(tree / "images", board), find_signing(signing, out, print_error)
-        version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
-        bundle = make_bundle(plan, (out / board).resolve(), version, signer, (out / board).resolve())
-        say(as_json, str(bundle), bundle=bundle)
-    except BuildError as error:
-        raise RefusedError(str(error)) from None
+    plan, signer = read_plan(tree / "images", board), find_signing(signing, out, print_error)
+    version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
+    bundle = make_bundle(plan, (out / board).resolve(), version, signer, (out / board).resolve())
+    say(as_json, str(bundle), bundle=bundle)
 
 
 def _require_board(board: str, tree: Path) -> None:

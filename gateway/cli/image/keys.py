@@ -95,9 +95,5 @@ def _show(signing: "Signing", as_json: bool) -> None:
 
 @contextmanager
 def _refusing() -> Iterator[None]:
-    from gateway.appliance.image.plan import BuildError
 
-    try:
-        yield
-    except BuildError as error:
-        raise RefusedError(str(error)) from None
+    yield

@@ -177,9 +177,5 @@ def tag_of(node: Node, prefix: str = "") -> Tag:
 
 
 def _text(file: Path) -> str:
-    return decode(_content(file))
-
-
-def _content(file: Path) -> bytes:
     with open_upload(file) as source:
-        return source.read(BYTES_MAX + 1)
+        return decode(source.read(BYTES_MAX + 1))
