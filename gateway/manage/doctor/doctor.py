@@ -79,8 +79,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
         raised = (sparkplug and case.gateway.bridge) or queued
         lowest = min(published)
         qos = max(lowest, subscribed) if case.gateway.upgrade_qos else min(max(lowest, int(raised)), subscribed)
-        verdict = _verdict(troubles)
-        yield Flow(
+        flow = Flow(
             publisher,
             tuple(route.topic for route in routes[:TOPICS_SHOWN]),
             len(routes),
@@ -88,13 +87,12 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             published,
             subscribed,
             qos,
-            verdict.buffered,
-            verdict.because,
-            tuple(dict.fromkeys(loss for f in troubles for loss in f.loses)),
-            tuple(dict.fromkeys(f.code for f in touching)),
-            verdict.condition,
-            verdict.faults,
+            buffered=YES,
+            because="the queue covers the outage; whether the source keeps its own values was not checked",
+            loses=tuple(dict.fromkeys(loss for f in troubles for loss in f.loses)),
+            findings=tuple(dict.fromkeys(f.code for f in touching)),
         )
+        yield _judged(flow, troubles)
 
 
 def _touches_flows(finding: Finding) -> bool:
@@ -124,22 +122,14 @@ class Index:
         return [self._findings[position] for position in sorted(positions)]
 
 
-class _Verdict(NamedTuple):
-    """The fields of a Flow that tell whether it is buffered."""
-
-    buffered: str
-    because: str
-    condition: str = ""
-    faults: tuple[tuple[str, ...], ...] = ()
-
-
-def _verdict(troubles: Iterable[Finding]) -> _Verdict:
+def _judged(flow: Flow, troubles: Iterable[Finding]) -> Flow:
+    """A flow stays buffered unless one of these findings loses data."""
     losing = [f for f in troubles if f.loses]
     fatal = [f for f in losing if ALWAYS in f.loses or COLLECTOR_AWAY in f.loses]
     if fatal:
         faults = {f.what: f.what_parts for f in fatal}
-        return _Verdict(NO, "; ".join(faults), faults=tuple(faults.values()))
+        return dataclasses.replace(flow, buffered=NO, because="; ".join(faults), faults=tuple(faults.values()))
     if losing:
         condition = ", and ".join(dict.fromkeys(f.only_while or f"not: {f.what}" for f in losing))
-        return _Verdict(ONLY_WHILE, f"only while {condition}", condition)
-    return _Verdict(YES, "the queue covers the outage; whether the source keeps its own values was not checked")
+        return dataclasses.replace(flow, buffered=ONLY_WHILE, because=f"only while {condition}", condition=condition)
+    return flow
