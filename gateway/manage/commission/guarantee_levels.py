@@ -17,7 +17,6 @@ from gateway.manage.commission.profiles import Ncmd, Profile, Upgrade
 
 RESENT: Final = ("qos1_persistent", "qos1_ram")
 LOSSY: Final = ("qos1_no_retry", "qos0_lossy")
-VERDICTS: Final = (*RESENT, "qos1_no_retry", "qos0_native_sf", "qos0_lossy", "unknown")
 
 
 class Step(enum.Enum):

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from gateway.broker.services.nodes.facts import LossWindow, NodeFacts
-from gateway.manage.commission.guarantee_levels import VERDICTS, NodeLevel, Probed, Step, outcome, stand
+from gateway.manage.commission.guarantee_levels import LOSSY, RESENT, NodeLevel, Probed, Step, outcome, stand
 from gateway.manage.commission.profiles import Ncmd, Profile, load, parse, schema
 
 NCMD = {"metric": "Properties/QoS", "datatype": "Int32", "value": 1}
@@ -158,7 +158,8 @@ def test_every_built_in_profile_yields_a_guarantee_level() -> None:
 
 
 def test_verdicts_match_the_profile_schema() -> None:
-    assert list(VERDICTS) == schema()["properties"]["evidence"]["properties"]["verdict"]["enum"]
+    verdicts = schema()["properties"]["evidence"]["properties"]["verdict"]["enum"]
+    assert set(verdicts) == {*RESENT, *LOSSY, "qos0_native_sf", "unknown"}
 
 
 def test_qos_upgrade_is_verified_from_the_traffic_that_follows_it() -> None:
