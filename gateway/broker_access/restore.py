@@ -30,6 +30,7 @@ from gateway.broker_access.backup import (
     removed,
     verify,
 )
+from gateway.broker_access.stored_revisions import keep_later_revisions
 from gateway.common.settings import earlier_toml
 from gateway.common.util.files import PRIVATE, copy_owner, make_folder, sync_folder
 
@@ -96,6 +97,8 @@ def restore(
             return done
     except ReadError as error:
         raise BackupError(f"the write-ahead log of the old database: {error}") from error
+    except sqlite3.Error as error:
+        raise BackupError(f"{file}: its database cannot be written: {error}") from error
     except OSError as error:
         raise BackupError(f"{error.filename or file}: cannot be written: {error.strerror or error}") from error
 
@@ -183,6 +186,7 @@ def _restore(
             parts[name].chmod(tar.getmember(name).mode & 0o777)  # some, such as CA bundles, must stay readable
             copy_owner(parts[name], place if place.exists() else data_dir)
         verify(file, parts[DATABASE])
+        keep_later_revisions(places[DATABASE], parts[DATABASE])
         done = _settle(places[DATABASE], asides[DATABASE], undo)
         for name, place in places.items():
             done += _swap(parts[name], place, asides[name], undo)

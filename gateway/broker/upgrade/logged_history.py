@@ -12,8 +12,8 @@ from typing import Final
 from gateway.broker.core.model.history_coverage import UNWRITTEN_MS, Coverage
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.manifest import Manifest
-from gateway.broker.history.opening import KEY_STAMP, KEY_STORE_ID, new_store_id, read_own_manifest
-from gateway.broker.store.admin.history_files import FOLDER, has_logged_history, logged_coverage
+from gateway.broker.history.opening import KEY_STAMP, new_store_id, read_own_manifest
+from gateway.broker.store.admin.history_files import FOLDER, KEY_STORE_ID, has_logged_history, logged_coverage
 from gateway.common.status.history import RESET
 from gateway.common.system.clock import KEY_WALL_MS
 

@@ -132,3 +132,19 @@ def test_backup_has_the_revisions(plant, tmp_path):
 
     plant.restart(restore)
     assert [row[1] for row in plant.exported() if "kwh" in row[1]] == ["kwh", "A7/kwh"]
+
+
+@only_new
+def test_restore_keeps_the_tags_with_which_later_rows_were_written(plant, tmp_path):
+    send(plant, 10)
+    plant.run("source tags meter --set kwh,scale=0.5")
+    send(plant, 20)
+    plant.run(f"backup {tmp_path}/backup.tar")
+    plant.run("source tags meter --set kwh,scale=2")
+    send(plant, 30)
+    before = dict(plant.tables["db"].stored)
+    plant.restart(lambda: plant.gateway.run(f"restore {tmp_path}/backup.tar --replace --yes"))
+    plant.run("resend db --since 1h --yes", 1)  # the restore has left a hole
+    send(plant, 40)
+    assert before.items() <= plant.tables["db"].stored.items()
+    assert energy(plant)[-1] == ("kwh", 20)

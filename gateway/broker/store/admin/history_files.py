@@ -16,6 +16,7 @@ FOLDER: Final = "history"
 RESTORED: Final = "history.restored"  # a restore writes here, so that two histories are never mixed
 MANIFEST: Final = "manifest"
 ENDING: Final = ".fbh"
+KEY_STORE_ID: Final = "history.store_id"  # in ``meta``; a history and its database have the same
 
 # Rows of ``meta`` that describe a history of the old format, which is in the queue's log.
 KEY_LEGACY_STAMP: Final = "history.wall_ms"  # equal to the clock stamp while they are valid

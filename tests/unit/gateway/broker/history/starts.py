@@ -6,7 +6,8 @@ from unittest.mock import Mock
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.history_coverage import Coverage
 from gateway.broker.history.index import NUMBER_MAX
-from gateway.broker.history.opening import KEY_STAMP, KEY_STORE_ID, Opening
+from gateway.broker.history.opening import KEY_STAMP, Opening
+from gateway.broker.store.admin.history_files import KEY_STORE_ID
 from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.system.clock import KEY_WALL_MS

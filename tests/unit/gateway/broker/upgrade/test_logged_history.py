@@ -9,8 +9,8 @@ import pytest
 
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.manifest import read_manifest
-from gateway.broker.history.opening import KEY_STAMP, KEY_STORE_ID
-from gateway.broker.store.admin.history_files import FOLDER, KEY_LEGACY_COVERAGE, KEY_LEGACY_STAMP
+from gateway.broker.history.opening import KEY_STAMP
+from gateway.broker.store.admin.history_files import FOLDER, KEY_LEGACY_COVERAGE, KEY_LEGACY_STAMP, KEY_STORE_ID
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.totals import DAMAGE_FOUND, KEY_RUNNING
 from gateway.broker.upgrade.steps import bring_forward
