@@ -325,3 +325,10 @@ def test_the_gap_of_a_removed_output_ends(database):
         assert gaps_in(database, "north") == [("quota", True)]
         client.write_facts(FactBatch("", complete=Complete("output:new", T + 9000, T, "output:new")))
     assert gaps_in(database, "north") == [("quota", False)]
+
+
+def test_the_catalog_has_a_tags_present_unit(postgresql):
+    with prepared(postgresql) as client:
+        for second, unit in enumerate((b"kWh", b"Wh")):
+            client.write([at(second).replace(b"quality=192i", b'quality=192i,unit="%b"' % unit)])
+    assert postgresql.query("SELECT name, unit FROM forebay_values_catalog") == [("speed", "Wh")]

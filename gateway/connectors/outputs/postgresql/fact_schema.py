@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.common.status.report import FAILING_TAGS, MISSED_POLLS, PAUSED
 from gateway.connectors.outputs.postgresql.names import HOME, Names
-from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, readings_of_tag
+from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, last_rows, readings_of_tag
 from gateway.connectors.outputs.postgresql.set_schema import has_sets
 
 _KEEP_VALUES: Final = (
@@ -25,8 +25,7 @@ _IN_KEYS: Final = ("gateway", "source", "name")  # an index serves only a condit
 def add_facts(names: Names) -> str:
     """Return one statement. It finds out by itself which layout the values have."""
     home = names.at_home()
-    slow_catalog = _catalog(home, f"SELECT gateway, source, name, unit FROM {home.values}")
-    catalog = _catalog(home, f"SELECT * FROM {home.tags} WHERE part <= 1")
+    slow_catalog = _catalog(home, f"SELECT gateway, source, name, unit FROM {home.values}", "NULL")
     return f"""\
 DO $facts$ DECLARE
     home text := (SELECT relnamespace::regnamespace FROM pg_class WHERE oid = '{names.values}'::regclass);
@@ -40,9 +39,9 @@ BEGIN
 IF data IS NULL THEN
 {names.executed_at_home(slow_catalog + _durations(home, readings_of_tag(home, False, False)))}\
 ELSIF {has_sets(names)} THEN
-{names.executed_at_home(catalog + _durations(home, readings_of_tag(home, True, True)))}\
+{names.executed_at_home(_catalog_of_tags(home, True) + _durations(home, readings_of_tag(home, True, True)))}\
 ELSE
-{names.executed_at_home(catalog + _durations(home, readings_of_tag(home, True, False)))}\
+{names.executed_at_home(_catalog_of_tags(home, False) + _durations(home, readings_of_tag(home, True, False)))}\
 END IF;
     -- Whoever can read or write all rows can do the same with the facts.
     FOR login, may_write IN
@@ -130,8 +129,15 @@ def _named_view(names: Names) -> str:
     return _view_with_names(names.named, names.named_rows, VALUE_COLUMNS, names.values, names.machines)
 
 
-def _catalog(names: Names, tags: str) -> str:
-    rows = f"""(SELECT gateway, source, name, max(unit) AS unit FROM ({tags}) AS tags
+def _catalog_of_tags(names: Names, has_sets: bool) -> str:
+    """A tag's row keeps its first unit, so the present unit is that of its last value."""
+    is_tag = "(last.gateway, last.source, last.name) = (tags.gateway, tags.source, tags.name)"
+    last_unit = f"(SELECT last.unit FROM ({last_rows(names, has_sets)}) AS last WHERE {is_tag} LIMIT 1)"
+    return _catalog(names, f"SELECT * FROM {names.tags} WHERE part <= 1", last_unit)
+
+
+def _catalog(names: Names, tags: str, last_unit: str) -> str:
+    rows = f"""(SELECT gateway, source, name, coalesce({last_unit}, max(unit)) AS unit FROM ({tags}) AS tags
     WHERE name <> '' GROUP BY gateway, source, name)"""
     return _view_with_names(names.catalog, names.catalog_rows, _TAG_COLUMNS, rows, names.machines)
 
