@@ -73,17 +73,23 @@ def levels_of_new_device(typed: Part, move: Move, own_levels: Sequence[str]) -> 
     return list(dict.fromkeys([*levels, *(move.new_levels() if is_told else ())]))
 
 
-def move_to(typed: Part, parts: Sequence[Part], has_topics_below: bool = False) -> Move:
-    """Compare a filter or topic of the new device with the most similar part. Of equal parts, the first counts."""
+def most_similar(typed: Part, parts: Sequence[Part]) -> list[Part]:
+    """Return the parts that differ least from a fitted filter or topic of the new device."""
 
     def difference(part: Part) -> tuple[int, int]:
         old, new = part.head.split("/"), typed.head.split("/")
         return _differing(old, new), abs(len(old) - len(new))
 
+    least = min(map(difference, parts))
+    return [part for part in parts if difference(part) == least]
+
+
+def move_to(typed: Part, parts: Sequence[Part], has_topics_below: bool = False) -> Move:
+    """Compare a filter or topic of the new device with the most similar part. Of equal parts, the first counts."""
     if typed.is_node:
         return Move(parts[0].head, typed.head)
     typed = fitted(typed, parts)
-    return _move_from(min(parts, key=difference), typed, has_topics_below, has_other_parts=len(parts) > 1)
+    return _move_from(most_similar(typed, parts)[0], typed, has_topics_below, has_other_parts=len(parts) > 1)
 
 
 def _move_from(part: Part, typed: Part, has_topics_below: bool, has_other_parts: bool) -> Move:

@@ -41,7 +41,6 @@ class PlcSwap:
         self._gateway, self._name, self._old = gateway, name, plc
         self._new = new if added is None else dataclasses.replace(new, trust=added.trust or new.trust)
         self.is_moved = new.address != plc.address
-        self.numbers = last_numbers(gateway, [Part(plc.topic)], counters)
         self._counts: list[Count] = []
         self._read: dict[str, TagValue] = {}  # from the new PLC, by the tag's name
         if self.is_moved:
@@ -49,6 +48,8 @@ class PlcSwap:
             self._read = {value["name"]: value for value in probe.get("values", ()) if value["value"] is not None}
             if probe["error"]:
                 gateway.warn(f"{self._new.address} cannot be read now: {probe['error']}")
+        # The former PLC may have been polled again during the probe.
+        self.numbers = last_numbers(gateway, [Part(plc.topic)], counters)
 
     def restarts(self, numbers: Sequence[Number]) -> list[Restart]:
         """Return where these counts begin again. A new PLC that cannot be read yet is taken to begin at zero."""

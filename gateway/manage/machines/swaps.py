@@ -8,11 +8,14 @@ from gateway.broker.machines.sources import ANY, node_of
 from gateway.broker.report.traffic_summary import Seen
 from gateway.common.base.acl import covers
 from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
+from gateway.common.errors import UsageError
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import PARTS_MAX, Part, distance
 from gateway.common.status.sources import SourceSummary
 from gateway.common.util.times import utc_ms
-from gateway.manage.machines.device_moves import Move, move_to
+from gateway.manage.machines.claims import NAMED_MAX
+from gateway.manage.machines.device_moves import Move, most_similar, move_to
 from gateway.manage.machines.own_filters import own_parts, own_topics, record_of
 from gateway.manage.machines.source_directory import QUIET_MS
 
@@ -50,6 +53,27 @@ def sent_beside(records: Records, seen: Mapping[str, Seen], new: Sequence[Part],
     stopped = max((last_of(one, seen) for part in old for one in records.sent_within(part.filter)), default=0)
     sent = (one for part in new for one in records.sent_within(part.filter))
     return [one for one in sent if one.times.first + OVERLAP_MS < stopped < last_of(one, seen) + QUIET_MS]
+
+
+def move_from_stopped_device(records: Records, seen: Mapping[str, Seen], typed: Part, parts: Sequence[Part]) -> Move:
+    """A machine may have several alike devices, such as the plugs of one login. The new device follows the one that
+    has not sent beside it. Raises UsageError if that does not tell them apart.
+    """
+    has_topics_below = any(topic.startswith(f"{typed.head}/") for topic in seen)
+    move = move_to(typed, parts, has_topics_below)
+    first, *others = most_similar(typed, parts)
+    neighbours = [part for part in others if move.applied(part.head) == part.head]
+    if typed.is_node or not neighbours or move.old == move.new:
+        return move
+    alike = [first, *neighbours]
+    stopped = [part for part in alike if not sent_beside(records, seen, [Part(f"{typed.head}/#")], [part])]
+    if len(stopped) != 1:
+        named = first_few([part.filter for part in stopped or alike], NAMED_MAX)
+        raise UsageError(
+            f"{typed.filter} could replace any of {named}. "
+            "Replace it after the swap, when the new device and all of its neighbours have sent"
+        )
+    return move_to(typed, [*stopped, *parts], has_topics_below)
 
 
 def parts_of_old_device(records: Records, source: SourceSummary, typed: Part | None) -> list[Part]:

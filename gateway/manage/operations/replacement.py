@@ -340,7 +340,7 @@ class _Machine:
             expected = "a Sparkplug node" if self.parts[0].is_node else "a device with a topic filter"
             raise UsageError(f"{self.name}: only {expected} can continue its series")
         seen = _seen(self._gateway)
-        move = move_to(typed, present, any(topic.startswith(f"{typed.head}/") for topic in seen))
+        move = swaps.move_from_stopped_device(self._records, seen, typed, present)
         if self._rule is not None and self._rule.has_topics and not typed.is_node:
             further = swaps.undeclared_parts(self._records, self._source, self._rule, move)
             present, self.parts = [*present, *further], [*self.parts, *further]

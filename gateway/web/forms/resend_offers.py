@@ -4,6 +4,7 @@ import shlex
 from itertools import pairwise
 from typing import Final
 
+from gateway.common.base.destinations import output_id
 from gateway.common.messages import Message
 from gateway.common.util.times import parse_time
 from gateway.web.forms.form import Link, Note, link
@@ -20,5 +21,5 @@ def resend_link(command: str) -> Link:
     """The command has the form ``forebay resend DATABASE --since TIME --reread NAME ...``."""
     _, _, database, _, since, *options = shlex.split(command)
     sources = "\n".join(value for option, value in pairwise(options) if option == "--reread")
-    query = {"to": database, "since": parse_time(since, 0), "reading": "today", REREAD: sources}
+    query = {"to": output_id(database), "since": parse_time(since, 0), "reading": "today", REREAD: sources}
     return link(f"Resend the rows to {database}", "/resend", **query)

@@ -252,3 +252,24 @@ def test_removal_of_a_machine_does_not_end_its_series_with_a_raw_value(plant, re
     plant.run(removal)
     time.sleep(6)
     assert counted(plant)[-1] == 5
+
+
+def test_new_plug_follows_the_one_of_a_machines_plugs_that_has_stopped(plant):
+    def run(totals):
+        for _ in range(3):
+            for number, total in totals.items():
+                count(plant, total, login="plugs", topic=f"plant/p{number}/status")
+
+    add(plant, "plugs")
+    run({1: 100, 2: 200, 3: 300})
+    plant.run("source topics plugs --topic plant/p1/# --topic plant/p2/# --topic plant/p3/#")
+    plant.run("source tags plugs --set kwh,unit=kWh")
+    assert "could replace any of" in plant.run("source replace plugs --topic plant/p5/#", 2).err
+    run({1: 101, 2: 201, 5: 1})
+    replace(plant, "plugs --topic plant/p5/# --counter kwh")
+    run({1: 102, 2: 202, 5: 2})
+    assert [counted(plant, f"plant/p{number}/status") for number in (1, 2, 3)] == [
+        [100, 101, 102],
+        [200, 201, 202],
+        [300, 301, 302],
+    ]

@@ -36,7 +36,7 @@ async def test_replacement_offers_the_new_topic_and_passes_on_the_resend():
     assert notes((await site.open("/sources/replace", name="meter")).content)[1][0].endswith("enter m/SN3/a")
     view = await site.open("/sources/replace", {"topic": "m/SN3/#"}, name="meter")
     assert notes(view.content) == [("To add them, resend them with the button below.", True)]
-    assert view.content.links[0].href == "/resend?to=db&since=1769839210000&reading=today&reread=meter"
+    assert view.content.links[0].href == "/resend?to=output%3Adb&since=1769839210000&reading=today&reread=meter"
 
 
 async def test_replacement_offers_to_continue_a_count_but_does_not_ask_for_it():
