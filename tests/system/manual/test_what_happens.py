@@ -37,17 +37,20 @@ def interruptions(site):
     return [one["source"] for one in site.json("report")["interruptions"]]
 
 
-def test_a_rebooted_node_leaves_no_row_until_its_birth_and_raises_no_alarm(site, postgresql):
+def test_a_rebooted_node_has_a_bad_row_until_its_birth_and_raises_no_alarm(site, postgresql):
+    def readings():
+        return postgresql.query("SELECT value, quality FROM forebay_values ORDER BY time, tie")
+
     robot = Robot(site.broker.port)
     site.until(lambda: rows_of(postgresql, "Speed"), "the birth is stored")
     robot.close()
     site.until(lambda: "Plant/robot" in interruptions(site), "the report lists the absence")
-    site.drains()
-    assert (len(postgresql.rows()), problems(site)) == (1, {})
+    site.until(lambda: len(readings()) == 2, "the death ends the series")
+    assert problems(site) == {}
 
     site.callback(Robot(site.broker.port, boot=1).close)
-    site.until(lambda: len(postgresql.rows()) == 2, "the second birth is stored")
-    assert [row.value for row in rows_of(postgresql, "Speed")] == [1.5, 1.5]
+    site.until(lambda: len(readings()) == 3, "the second birth is stored")
+    assert readings() == [(1.5, 192), (None, 0), (1.5, 192)]
 
 
 def test_a_lost_plc_gets_a_bad_row_and_is_read_again(site, postgresql, oven):
