@@ -7,6 +7,7 @@ from typing import Final
 
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.problem import OFFLINE_AFTER, Problem
+from gateway.common.problems.rows.parts import CLIENT_CORRECTED, SETTING_CHANGED
 from gateway.common.util.units import span
 
 _HEAD: Final = """# Problems
@@ -17,9 +18,11 @@ Look up a reason of the [health](monitoring.md#health) or an [alarm](monitoring.
 own message gives the names and figures that stand here in capitals. A problem of the level `ok` only announces a loss;
 the health counts its gap. Causes that stand together share the lines below them.
 
-Unless its entry says otherwise, a problem has the level `attention`, and raises an alarm of its own code at once. An
-alarm marked with \\* can come [five minutes later](monitoring.md#when-the-gateway-checks).
+Unless its entry says otherwise, a problem has the level `attention`, raises an alarm of its own code at once, and ends
+when its next step has taken effect. An alarm marked with \\* can come
+[five minutes later](monitoring.md#when-the-gateway-checks).
 """
+_ENDS_BY_ITS_STEP: Final = (SETTING_CHANGED, CLIENT_CORRECTED, "by that step")
 
 
 def page() -> str:
@@ -39,10 +42,9 @@ def _facts(problem: Problem) -> str:
     if problem.quiet_s:
         ends += f"; the alarm recovers {span(1000 * problem.quiet_s)} later"
     level = "" if problem.level == "attention" else f"Level `{problem.level}`. "
-    return (
-        f"- **Next:** {problem.general_step or _with_placeholders(problem.step)}.\n"
-        f"- {level}{_alarm(problem)}It ends {ends}.\n"
-    )
+    end = "" if ends in _ENDS_BY_ITS_STEP else f"It ends {ends}."
+    items = [f"**Next:** {problem.general_step or _with_placeholders(problem.step)}.", level + _alarm(problem) + end]
+    return "".join(f"- {item.strip()}\n" for item in items if item)
 
 
 def _alarm(problem: Problem) -> str:

@@ -76,7 +76,7 @@ TOKEN_EXPIRY: Final = Problem(
     message="the token in {subject} {expiry}",
     step="get a new token from that service, and put it in the place of this one",
     ends="when it is replaced",
-    begins="NATS credentials, or an uplink's JWT or SAS token, [expire soon](monitoring.md#sources)",
+    begins="NATS credentials, or an uplink's JWT or SAS token, [expire soon](monitoring.md#credentials-that-expire)",
     recovery="the token in {subject} no longer expires soon",
     diagnosis=Diagnosis("the service refuses an expired token", severity=WARNING),
     meaning="NATS credentials or the token of an uplink expire soon, or have expired.",
