@@ -73,6 +73,11 @@ def invalid(argument: str, value: object, expected: str) -> Message:
     )
 
 
+def for_form(text: str) -> str:
+    """Return a note as a page shows it, without the command for which the page has a button."""
+    return text.in_form(str, True) if isinstance(text, Message) else text
+
+
 def parts_of(error: BaseException) -> Parts | None:
     text = str(error)
     return text.parts if isinstance(text, Message) else None

@@ -1,9 +1,9 @@
 """The settings with which the settings page opens. They have labels in words, and values without TOML's syntax."""
 
-import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from gateway.common.messages import Message
 from gateway.manage.editing.toml_text import from_toml
 
 
@@ -14,9 +14,6 @@ class Everyday(NamedTuple):
 
 
 _SEVERAL: Final = "Separate several with commas."
-_CHANGED_SETTING: Final = re.compile(
-    r"(?P<name>[\w.]+): from (?P<old>.+?)(?P<old_mark> \(default\))? to (?P<new>.+?)(?P<new_mark> \(default\))?"
-)
 
 EVERYDAY: Final[Mapping[str, Everyday]] = {
     "name": Everyday("Gateway's name", "Such as lyon/line-4. Databases and brokers that you add from now on use it."),
@@ -86,12 +83,11 @@ def label_of(name: str) -> str:
 
 def labelled(line: str) -> str:
     """Put a line of a change, such as "log.level: from info to debug", into the words of the settings page."""
-    found = _CHANGED_SETTING.fullmatch(line)
-    if found is None or found["name"] not in EVERYDAY:
+    if not isinstance(line, Message) or line.parts.about not in EVERYDAY:
         return line
-    label, _, choices = EVERYDAY[found["name"]]
-    old, new = (f'"{choices[value]}"' if value in choices else value for value in found.group("old", "new"))
-    return f"{label}: from {old}{found['old_mark'] or ''} to {new}{found['new_mark'] or ''}"
+    (label, _, choices), fields = EVERYDAY[line.parts.about], line.parts.fields
+    words = {side: f'"{choices[fields[side]]}"' for side in ("old", "new") if fields[side] in choices}
+    return Message(line.parts._replace(fields={**fields, **words, "place": f"{label}:"}))
 
 
 def plain(toml: str) -> str:

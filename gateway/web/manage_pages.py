@@ -9,7 +9,7 @@ from gateway.appliance.provisioning import setup_code
 from gateway.broker_access.login_lockout import BusyError
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Download, Operation
-from gateway.manage.operations import backups, certificates, login, machine, queues, support, updates
+from gateway.manage.operations import backups, certificates, changes, login, machine, queues, support, updates
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError, with_host
@@ -128,14 +128,16 @@ class ManagePages:
         await self._state.runner.run(login.setup, self._state.callers.of_visitor(request, visitor), arguments)
 
     async def _system(self, caller: Caller) -> Values:
-        changes = await peek(self._state.runner, support.audit_log, caller, lines=20, changes=True) or []
+        entries = await peek(self._state.runner, support.audit_log, caller, lines=20, changes=True) or []
+        records = await peek(self._state.runner, changes.list_, caller, count=20) or []
+        recorded = {change["number"] or 0: change["lines"] for change in records}
         return {
             "ca": await peek(self._state.runner, certificates.ca, caller),
             "update": await peek(self._state.runner, updates.status, caller),
             "authorities": await peek(self._state.runner, updates.trusted, caller) or [],
             "files": await peek(self._state.runner, certificates.uploads, caller) or [],
             "changes": [
-                row | {"time": clock_of(row["time_ms"] or 0), "text": audit_entries.text_of(row)}
-                for row in reversed(changes)
+                row | {"time": clock_of(row["time_ms"] or 0), "text": audit_entries.text_of(row, recorded)}
+                for row in reversed(entries)
             ],
         }

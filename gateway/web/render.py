@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from gateway import __version__
 from gateway.common.installation import privileged
+from gateway.common.messages import for_form
 from gateway.common.settings.groups.output import ALL_DATABASES
 from gateway.common.settings.plc.protocols import ANY_PROTOCOL
 from gateway.common.status.drop_reasons import drop_reason
@@ -74,7 +75,7 @@ class Pages:
         self._templates.globals.update(all_databases=ALL_DATABASES, any_protocol=ANY_PROTOCOL)
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.globals["manual_for"] = manual.for_page
-        self._templates.filters.update(pairs=_pairs, labelled=labelled, without_command=_without_command)
+        self._templates.filters.update(pairs=_pairs, labelled=labelled, for_form=for_form)
         self._templates.filters.update(number=count, size=size, span=span, rate=rate, clock=clock_of, named=named)
         self._templates.globals.update(range_of=range_of, drop_reason=drop_reason)
 
@@ -83,11 +84,6 @@ class Pages:
 
     def page(self, name: str, values: Values) -> str:
         return self._templates.get_template(f"{name}.html").render(values)
-
-
-def _without_command(line: str) -> str:
-    """Leave out the command that a line of a change offers beside the page."""
-    return line.partition(", or with: forebay ")[0]
 
 
 def _pairs(items: Iterable[Any], value: str = "", text: str = "") -> list[tuple[str, str]]:

@@ -21,6 +21,7 @@ from gateway.common.changes.differences import (
 )
 from gateway.common.changes.machine_keys import by_key
 from gateway.common.changes.snapshot import is_stand_in, public
+from gateway.common.messages import message
 from gateway.common.settings.effects import DELETES_ROWS, Cells
 from gateway.common.settings.groups.source import LINKS
 from gateway.common.settings.row_kinds import Unset
@@ -131,7 +132,7 @@ def line(difference: Difference) -> str:
         return f"{before}: {path[0]} renamed to {after}"
     if len(path) == CELL and path[-1] == "name" and path[TAG - 1] == after and before:
         return f"{thing}: tag {before} renamed to {after}"
-    return f"{place_of(path)}{':' if len(path) == SETTING else ''} {_from_to(path, before, after)}"
+    return _from_to(path, before, after)
 
 
 def _of_counts(before: list[Cells], after: list[Cells]) -> str:
@@ -229,20 +230,26 @@ def _keys(member: dict[str, Any], path: Path) -> str:
 
 
 def _from_to(path: Path, before: Any, after: Any) -> str:
-    old, new = (_unset(path) if value is None else _shown(value) for value in (before, after))
-    if old == new and (is_stand_in(before) or is_stand_in(after)):
-        return "changed"
-    return f"from {old} to {new}"
+    """The line has fields, so that a page can put a setting and its values into its own words."""
+    place, setting = (f"{path[0]}:", path[0]) if len(path) == SETTING else (place_of(path), "")
+    (old, old_mark), (new, new_mark) = _marked(path, before), _marked(path, after)
+    if (old, old_mark) == (new, new_mark) and (is_stand_in(before) or is_stand_in(after)):
+        return f"{place} changed"
+    text = "{place} from {old}{old_mark} to {new}{new_mark}"
+    return message("changed", text, about=setting, place=place, old=old, old_mark=old_mark, new=new, new_mark=new_mark)
 
 
-def _unset(path: Path) -> str:
+def _marked(path: Path, value: Any) -> tuple[str, str]:
+    """Return a value in words, and the mark of a default."""
+    if value is not None:
+        return _shown(value), ""
     if may_be_kept(path):
-        return "not set"
+        return "not set", ""
     declared = TABLE.get(path[0]) if len(path) == SETTING else key_at(path) if len(path) == KEY else None
     default = None if declared is None else declared.default
     if isinstance(default, Unset):
-        return "the default"
-    return "none" if default in (None, "", [], {}) else f"{_shown(default)} (default)"
+        return "the default", ""
+    return ("none", "") if default in (None, "", [], {}) else (_shown(default), " (default)")
 
 
 def _shown(value: Any) -> str:

@@ -1,6 +1,5 @@
 """The record of changes to the settings, and their undo."""
 
-import shlex
 from collections.abc import Iterator
 from typing import Annotated, Final
 
@@ -28,7 +27,7 @@ from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import look_up
 from gateway.manage.operation import Range, operation
 from gateway.manage.operations import collectors, outputs, source_changes, sources, uplinks
-from gateway.manage.wording.history_text import resend_offer
+from gateway.manage.wording.history_text import resend_command, resend_offer
 
 _OTHER_AUTHOR: Final = "another user"  # as with the audit log, only an admin learns who
 _RESEND_MARGIN_MS: Final = 60_000  # covers what was still queued; a resend doubles no row
@@ -87,14 +86,14 @@ def _resends_of_own_rows(gateway: Gateway, record: Record, earlier_sources: list
     names = {difference["path"][1] for difference in record["differences"] if difference["path"][0] == "source"}
     filters = [part.filter for rule in earlier_sources if rule.name in names for part in rule.parts]
     owners = {part.filter: rule.name for rule in gateway.settings.source for part in rule.parts}
-    reread = [word for name in dict.fromkeys(owners.get(own, own) for own in filters) for word in ("--reread", name)]
+    reread = list(dict.fromkeys(owners.get(own, own) for own in filters))
     try:
         queues = sources.queues_taking(gateway, gateway.settings, filters)
     except (NoBrokerError, RefusedError):
         return []
     since = f"{utc_text(record['time_ms'])[:19]}Z"
     databases = dict.fromkeys(filter(None, map(output_name, queues)))
-    return [shlex.join(["forebay", "resend", database, "--since", since, *reread]) for database in databases]
+    return [resend_command(database, since, reread) for database in databases]
 
 
 def take_back(gateway: Gateway, record: Record, records: list[Record], discard: bool, dry_run: bool = False) -> Saved:
@@ -169,7 +168,8 @@ def _offer_resends(gateway: Gateway, record: Record) -> None:
     for name in names:
         own = [gap for gap in gaps if gap["destination"] == output_id(name) and gap["cause"] != MISDATED]
         period = resend_period(own) if own else f"--since {utc_text(record['time_ms'] - _RESEND_MARGIN_MS)}"
-        offer = f"Resend the values on the page of {name}, or with: forebay resend {period} {argument(name)}"
+        text, advice = "Resend the values on the page of {name}", ", or with: forebay resend {period} {target}"
+        offer = message("resend_offer", text, advice=advice, name=name, period=period, target=argument(name))
         change["not_returned"] = [*change["not_returned"], offer]
 
 

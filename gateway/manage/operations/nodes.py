@@ -11,6 +11,7 @@ from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError
+from gateway.common.messages import message
 from gateway.common.problems.problem import argument
 from gateway.common.status.sparkplug import NodeCommand, NodeRow
 from gateway.manage.commission.protection import Protection, protection_of
@@ -135,7 +136,8 @@ def _command_for(gateway: Gateway, node: str, name: str) -> NodeCommand:
 def _step_for_product(found: Protection, node: str) -> str:
     product = found.product or found.suggestion
     if product is None:
-        return f"Choose its product, whose profile has the step for it: forebay profile use {argument(node)}"
+        text = "Choose its product, whose profile has the step for it"
+        return message("product_unknown", text, advice=": forebay profile use {node}", node=argument(node))
     lead = f"{product.title}:" if found.product else f'If it is "{product.title}":'
     buffer = f" To turn on its own buffer: {product.native.how}" if product.native.how else ""
     return f"{lead} {product.upgrade.text}{buffer}"

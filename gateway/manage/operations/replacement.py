@@ -49,7 +49,7 @@ from gateway.manage.machines.source_lookup import (
 )
 from gateway.manage.operation import operation
 from gateway.manage.operations import source_changes, sources
-from gateway.manage.wording.history_text import resend_offer
+from gateway.manage.wording.history_text import resend_command, resend_offer
 
 if TYPE_CHECKING:
     from gateway.manage.machines.counters import Number
@@ -585,7 +585,7 @@ def _offer_resends(
     """Add the note, and a command for each database that takes one of the filters."""
     queues = sources.queues_taking(gateway, gateway.settings, filters)
     databases = list(dict.fromkeys(filter(None, map(output_name, queues))))
-    replaced["resends"] = [f"forebay resend {database} --since {since} --reread {name}" for database in databases]
+    replaced["resends"] = [resend_command(database, since, [name]) for database in databases]
     replaced["notes"].append(resend_offer(f"{note} {purpose}") if databases else note)
 
 

@@ -4,6 +4,7 @@ import functools
 import json
 from typing import Final
 
+from gateway.common.messages import for_form
 from gateway.manage.operations import nodes, probe_runs, profiles
 from gateway.web.callers import HttpError
 from gateway.web.forms.fields import CHOICE, Field
@@ -25,7 +26,7 @@ async def _command(job: Job) -> Content:
     planned = await job.run(nodes.upgrade, node=job.name, dry_run=True)
     command, likely = planned["command"], planned.get("likely_metrics", [])
     # On this page, the button "Choose its product" takes the place of the command.
-    advice = f"{job.name}: {planned['why']}. {planned.get('step', '').partition(': forebay ')[0]}".strip()
+    advice = f"{job.name}: {planned['why']}. {for_form(planned.get('step', ''))}".strip()
     if command is None and not likely:
         raise HttpError(409, advice)
     if command is None:

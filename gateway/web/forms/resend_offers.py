@@ -1,11 +1,9 @@
 """Show the resends that an operation offers as buttons, which open the form for a resend."""
 
-import shlex
-from itertools import pairwise
 from typing import Final
 
 from gateway.common.base.destinations import output_id
-from gateway.common.messages import Message
+from gateway.common.messages import Message, for_form
 from gateway.common.util.times import parse_time
 from gateway.web.forms.form import Link, Note, link
 
@@ -14,12 +12,11 @@ REREAD: Final = "reread"  # in the form's link: the sources to which it is limit
 
 def as_note(text: str) -> Note:
     """The offer of a resend is the only note that a form words differently."""
-    return Note(text.in_form(str, True), bad=True) if isinstance(text, Message) else Note(text)
+    return Note(for_form(text), bad=isinstance(text, Message))
 
 
 def resend_link(command: str) -> Link:
-    """The command has the form ``forebay resend DATABASE --since TIME --reread NAME ...``."""
-    _, _, database, _, since, *options = shlex.split(command)
-    sources = "\n".join(value for option, value in pairwise(options) if option == "--reread")
-    query = {"to": output_id(database), "since": parse_time(since, 0), "reading": "today", REREAD: sources}
+    assert isinstance(command, Message)  # from ``resend_command``
+    database, since, sources = (command.parts.fields[name] for name in ("database", "since", "sources"))
+    query = {"to": output_id(database), "since": parse_time(since, 0), "reading": "today", REREAD: "\n".join(sources)}
     return link(f"Resend the rows to {database}", "/resend", **query)

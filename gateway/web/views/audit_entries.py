@@ -26,8 +26,9 @@ _IN_WORDS: Final = {  # the other operations are told by the start of their desc
 }
 
 
-def text_of(entry: Mapping[str, Any]) -> str:
-    if changes := entry.get("changes"):
+def text_of(entry: Mapping[str, Any], recorded: Mapping[int, list[str]]) -> str:
+    """``recorded`` has the lines of each change by its number. Unlike those in the log, they can be labelled."""
+    if changes := recorded.get(entry.get("change", 0)) or entry.get("changes"):
         return "; ".join(map(labelled, changes))
     operation, found = entry["operation"], _SUBJECT.search(entry["details"])
     subject = json.loads(found[1]) if found else ""

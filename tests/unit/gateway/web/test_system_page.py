@@ -3,6 +3,7 @@
 import socket
 
 from gateway.common.installation.privileged import SOCKET_VARIABLE
+from tests.unit.gateway.web.forms.test_settings import confirm, review
 from tests.unit.gateway.web.rig import rig as rig
 
 
@@ -30,3 +31,8 @@ async def test_recent_changes_are_told_in_words(rig) -> None:
     await rig.post("/users", form={"name": "eve", "password": "long enough", "role": "operator"})
     page = (await rig.get("/system")).text
     assert "Saved the account eve" in page and "users.add" not in page
+
+
+async def test_recent_changes_name_a_setting_by_its_label(rig) -> None:
+    await confirm(rig, await review(rig, {"set.log.level": "debug"}))
+    assert "What the log shows: from" in (await rig.get("/system")).text

@@ -1,12 +1,12 @@
 import pytest
 
 from gateway.manage.operations import replacement, sessions, sources
-from gateway.manage.wording.history_text import resend_offer
+from gateway.manage.wording.history_text import resend_command, resend_offer
 from gateway.web.forms import handler
 from tests.unit.gateway.web.forms.scripted import Site, notes
 
 TOTAL = {"name": "total", "topic": "m/SN1/a", "last": "5000", "unit": "kWh"}
-RESEND = "forebay resend db --since 2026-01-31T06:00:10Z --reread meter"
+RESEND = resend_command("db", "2026-01-31T06:00:10Z", ["meter"])
 
 
 def site_with_meter(successor="", counters=()):
