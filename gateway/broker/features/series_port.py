@@ -55,6 +55,11 @@ class SeriesPort:
             return int(self._core.arrivals.time_of(message, 0)[0])
         return 0
 
+    def connected_topics(self, topics: set[str]) -> set[str]:
+        """Return those of the topics on which a client that is still connected has published."""
+        routes = (route for connection in self._core.connections for route in connection.routes.values())
+        return {route.name for route in routes if route.name in topics and not route.is_blocked}
+
     def take_lives(self) -> list[Life | Vanished]:
         """Return the Sparkplug births and deaths since the last call, and the elements that arrays have lost."""
         arrays = conversion_of(self._core).array_elements

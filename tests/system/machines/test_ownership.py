@@ -77,7 +77,7 @@ def test_doctor_corrects_a_table_that_covers_another_machine(plant):
     assert values(plant, "plant/data/oven", "ai1") == []
 
     follow(plant, finding["setting"])
-    assert values(plant, "plant/data/oven", "ai1") == [850, 850]  # the resent row, and the first row
+    assert values(plant, "plant/data/oven", "ai1") == [850]  # the resent row
     assert values(plant, "plant/data/oven", "Pressure") == [8.5, None]
     assert [row[1:] for row in plant.tables["db"].values() if row[0] == "plant/data/press"] == [("Pressure", 4)]
     assert not findings(plant, "table_covers_other") and not reasons(plant, "table_covers_other")
@@ -243,6 +243,16 @@ def test_value_that_may_no_longer_hold_gets_no_first_row(plant, cause):
     plant.gateway.machine.skip(60 + service.CURRENT_MS // 1000 * (cause == "old"))
     plant.run("source tags press --set ai1,name=Pressure")
     assert [row[1:] for row in plant.tables["db"].values()] == [("ai1", 400), ("ai1", None)]
+
+
+@pytest.mark.parametrize(("silent_s", "rows"), [(0, [401]), (60, [])])
+def test_device_that_has_left_gets_a_first_row_only_while_it_keeps_its_rhythm(plant, silent_s, rows):
+    add(plant, "press")
+    for value in (400, 401):
+        send(plant, "press", "plant/press", ai1=value)
+    time.sleep(silent_s)
+    plant.run("source tags press --set ai1,name=Pressure")
+    assert values(plant, "plant/press", "Pressure") == rows
 
 
 def test_named_field_that_stops_needs_attention(plant):

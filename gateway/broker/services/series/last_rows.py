@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
@@ -20,6 +20,7 @@ SERIES_MAX: Final = 50_000
 MESSAGES_MAX: Final = 50_000  # that are searched
 KNOWN_AFTER: Final = 300  # messages in a row without a new series, after which a topic is searched no further
 REACH_MS: Final = 7 * 86_400_000  # before the newest message that is found
+OVERDUE_FACTOR: Final = 3
 _FIRST_WINDOW_MS: Final = 10_000
 _WINDOW_FACTOR: Final = 8
 
@@ -70,6 +71,7 @@ class LastRows:
         self._sent_count = 0
         self._values = StoredValues()
         self._fruitless: dict[str, int] = {}  # by topic: the messages since its last new series
+        self._arrivals: dict[str, list[int]] = {}  # by topic, of the messages that the search has read
         self._births: set[tuple[str, int]] = set()  # the topics and offsets of those that were read
 
     def search(self, data_dir: Path, is_wanted: Callable[[str], bool], now_utc: int) -> None:
@@ -87,6 +89,8 @@ class LastRows:
             reading = Reading(data_dir, Selection(since, until, is_unknown, is_quick=True))
             for stored in islice(reading, left):
                 self.take(stored)
+                if not ends_in(stored.message.props):
+                    self._arrivals.setdefault(stored.message.topic.decode(errors="replace"), []).append(stored.arrived)
                 earliest, left = earliest or max(stored.arrived - REACH_MS, 0), left - 1
             holes = [hole.last for hole in reading.missing()] if left else [until]
             self.hole_until = max([self.hole_until, *holes])
@@ -97,6 +101,12 @@ class LastRows:
     def is_surely_last(self, topic: str, last: LastValue) -> bool:
         """Tell whether the search has seen every later message of a value's topic."""
         return last.arrived > max(self.hole_until, self._unsearched_until.get(topic, 0))
+
+    def is_overdue(self, topic: str, now_utc: int) -> bool:
+        """Tell whether a topic has been silent for much longer than between any of the messages that were read."""
+        arrivals = sorted(self._arrivals.get(topic, ()))
+        pauses = [later - earlier for earlier, later in pairwise(arrivals)]
+        return bool(pauses) and now_utc - arrivals[-1] > OVERDUE_FACTOR * max(pauses)
 
     def take_all(self, messages: Iterable[StoredMessage]) -> None:
         for stored in messages:
