@@ -124,16 +124,22 @@ class Claim:
         known = {own for part in (rule.parts if rule else ()) for own in (part.filter, part.stored_filter)}
         known |= {own.stored_filter for own in like}
         senders = {sent.sender for own in like for sent in records.sent_within(own.filter)}
-        # A new client of the login that the machine's devices share counts as that login for its first seconds.
         devices = (*like, *(rule.parts if rule else ()))
         logins = {sent.login for own in devices for sent in records.sent_within(own.filter)}
         hubs = {sender for sender in senders if sender.rule is None or sender.rule.parts[:1] != tuple(like[:1])}
-        hubs |= {device for login in logins if (device := records.of_login(login)) and device.rule is None}
+        shared_logins = {device for login in logins if (device := records.of_login(login))}
+
+        def is_new_client(owner: MachineRecord, claimed: Part) -> bool:
+            """A new client of the login that the machine's devices share counts as that login at first."""
+            declared = owner.rule.filters if owner.rule else ()
+            return owner in shared_logins and not any(overlap(own, claimed.filter) for own in declared)
+
         found: dict[MachineRecord, Part] = {}
         for part in (part for part in self.parts if not part.is_former):
             for claimed in (Part(own) for own in dict.fromkeys((part.filter, part.stored_filter)) if own not in known):
                 for owner in self._owners_within(claimed, like):
-                    if owner is not self._record and owner not in self._left and owner not in hubs:
+                    is_other = owner is not self._record and owner not in self._left and owner not in hubs
+                    if is_other and not is_new_client(owner, claimed):
                         found.setdefault(owner, claimed)
         return found
 

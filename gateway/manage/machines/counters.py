@@ -144,7 +144,8 @@ def before_restart(settings: Settings, number: Number, restart: Restart) -> Numb
         return number._replace(values=[plc.scaling_of(number.address).apply(count)])
     tags = settings.source_options.tags_for(number.sent_on)
     rule = None if tags is None else tags.rule_of(number.address)
-    return number._replace(values=[(rule and rule.scaled(count)) or count])
+    scaled = None if rule is None else rule.scaled(count)
+    return number._replace(values=[count if scaled is None else scaled])
 
 
 def fallen_counters(

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import Any, final
+from typing import Any, Final, final
 
 from gateway.common.settings.groups.counts import Count, carried, number_text
 from gateway.common.settings.groups.input import InputRow
@@ -20,6 +20,27 @@ from gateway.manage.machines.counters import Number, last_numbers, restarts_of
 from gateway.manage.machines.restarts import CountReading, Field, Restart
 from gateway.values.model import GOOD
 
+_PLACE: Final = ("address", "unit_id", "rack", "slot", "remote_tsap")  # the keys that tell which device answers
+# These keys of an input say what is stored. The others say how to talk to its device.
+_OF_THE_SERIES: Final = (
+    "name",
+    "topic",
+    "tag_topics",
+    "interval",
+    "repeat",
+    "changes_only",
+    "deadband",
+    "working_hours",
+    "first_address",
+    "tags",
+    "counts",
+)
+
+
+def keys_of_device(own: dict[str, Any], added: dict[str, Any]) -> dict[str, Any]:
+    """Return the keys with which an input talks to the device of an added input. None removes a key."""
+    return {key: added.get(key) for key in own | added if key not in _OF_THE_SERIES}
+
 
 def added_at(inputs: Sequence[InputRow], new: InputRow) -> InputRow | None:
     """Return another input that reads the same tags from the same PLC. Meters on one bus differ in their unit."""
@@ -33,14 +54,11 @@ def added_at(inputs: Sequence[InputRow], new: InputRow) -> InputRow | None:
 
 @final
 class PlcSwap:
-    """``new`` is the input with the address of the new PLC. ``added`` is the input that reads that PLC so far."""
+    """``new`` is the input as it reaches the new PLC."""
 
-    def __init__(
-        self, gateway: Gateway, name: str, plc: InputRow, new: InputRow, added: InputRow | None, counters: Sequence[str]
-    ) -> None:
-        self._gateway, self._name, self._old = gateway, name, plc
-        self._new = new if added is None else dataclasses.replace(new, trust=added.trust or new.trust)
-        self.is_moved = new.address != plc.address
+    def __init__(self, gateway: Gateway, name: str, plc: InputRow, new: InputRow, counters: Sequence[str]) -> None:
+        self._gateway, self._name, self._old, self._new = gateway, name, plc, new
+        self.is_moved = any(getattr(new, key) != getattr(plc, key) for key in _PLACE)
         self._counts: list[Count] = []
         self._read: dict[str, TagValue] = {}  # from the new PLC, by the tag's name
         if self.is_moved:
@@ -71,12 +89,8 @@ class PlcSwap:
             count = count._replace(until=utc_ms(), lacking=number_text(lacking))
         self._counts.append(count)
 
-    def changes(self) -> dict[str, Any]:
-        """Return the keys of the input that change."""
-        keys = key_of_counts([*self._old.counts, *self._counts]) if self._counts else {}
-        if self._new.trust != self._old.trust:
-            keys["trust"] = self._new.trust
-        return keys | ({"address": str(self._new.address)} if self.is_moved else {})
+    def key_of_counts(self) -> dict[str, Any]:
+        return key_of_counts([*self._old.counts, *self._counts]) if self._counts else {}
 
     def preview(self) -> RowPreview:
         """Compare the last stored numbers with those that the next poll will store."""

@@ -24,6 +24,7 @@ from gateway.manage.editing.masked import complaint, with_input_password
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, ChangedRow, Edit
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines import input_probe
+from gateway.manage.machines.claims import key_of_counts
 from gateway.manage.machines.machine_rows import checked_group, says_nothing
 from gateway.manage.machines.source_lookup import look_up, read_titles, require_free_name
 from gateway.manage.operation import operation
@@ -132,6 +133,8 @@ def set_(gateway: Gateway, name: str, changes: dict[str, Any], group: str | None
     edit, old = Edit(gateway), _named(gateway, name)
     row = _usable(gateway, edit.merged(INPUTS, old.name, changes))
     _refuse_doubts(row, old)
+    if "counts" not in changes:
+        changes |= _renamed_counts(old, row)
     machine = gateway.settings.machines.of_input(old.name)
     keys = _keys_in_step(machine.source, old, row, has_hours="working_hours" in changes) if machine else {}
     if group is not None:
@@ -328,6 +331,15 @@ def _refuse_doubts(row: InputRow, before: InputRow | None) -> None:
 def _doubts(row: InputRow) -> Iterable[str]:
     doubts = row.address.protocol.doubts
     return doubts(row.tags, row.tag_defaults) if doubts else ()
+
+
+def _renamed_counts(old: InputRow, new: InputRow) -> dict[str, Any]:
+    """The counts of former meters stay with a tag that has the same address under a new name."""
+    old_names, new_names = ({tag.name for tag in row.tags} for row in (old, new))
+    added = {tag.address: tag.name for tag in new.tags if tag.name not in old_names}
+    renamed = {tag.name: added[tag.address] for tag in old.tags if tag.name not in new_names and tag.address in added}
+    counts = [count._replace(field=renamed.get(count.field, count.field)) for count in old.counts]
+    return {} if tuple(counts) == old.counts else key_of_counts(counts)
 
 
 def _for_file(given: dict[str, Any], row: InputRow) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from gateway.common.base.topics import overlap
 from gateway.common.base.wording import first_few
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
+from gateway.common.settings.groups.counts import Count
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.settings.groups.source_parts import FORMER, Part, distance, node_filter
 from gateway.common.settings.groups.source_tags import SourceTag, checked_source_tags
@@ -188,6 +189,7 @@ def replace(
     else:
         machine.find_new_login()
     if fields:
+        machine.counts = _counts_with_fields(machine.counts, machine.tags, fields)
         machine.tags = _with_fields(machine.name, machine.tags, fields)
     names = counters or []
     if not machine.moved and (names or not fields):
@@ -593,14 +595,15 @@ def _replace_plc(
     gateway: Gateway, source: SourceSummary, address: str, successor: SourceSummary | None, names: list[str]
 ) -> Replaced:
     """Its series are named by its topic and its tags, which stay."""
-    from gateway.manage.machines.plc_swap import PlcSwap, added_at  # it loads the Sparkplug decoder
+    from gateway.manage.machines.plc_swap import PlcSwap, added_at, keys_of_device  # it loads the Sparkplug decoder
 
     edit, plc = Edit(gateway), INPUTS.named(gateway.settings, source["input"] or "")
     merged = INPUTS.named(gateway.settings, successor["input"] or "") if successor else None
-    address = address or str((merged or plc).address)
-    new = INPUTS.parsed(edit.merged(INPUTS, plc.name, {"address": plc.address.completed(address)}))
-    merged = merged or added_at(gateway.settings.input, new)
-    swap = PlcSwap(gateway, source["name"], plc, new, merged, names)
+    keys: dict[str, Any] = {"address": plc.address.completed(address)} if address else {}
+    merged = merged or added_at(gateway.settings.input, INPUTS.parsed(edit.merged(INPUTS, plc.name, keys)))
+    if merged is not None:
+        keys = keys_of_device(edit.stored(INPUTS, plc.name), edit.stored(INPUTS, merged.name)) | keys
+    swap = PlcSwap(gateway, source["name"], plc, INPUTS.parsed(edit.merged(INPUTS, plc.name, keys)), names)
     asked = [number for number in swap.numbers if number.is_one_of(names)]
     chosen = swap.restarts(asked)
     for name in names:
@@ -623,10 +626,23 @@ def _replace_plc(
         if machine := gateway.settings.machines.of_input(merged.name):
             edit.remove(SOURCES, machine.source.name)
         edit.remove(INPUTS, merged.name)
-    if changes := swap.changes():
+    if changes := (keys if swap.is_moved or merged else {}) | swap.key_of_counts():
         gateway.draft.plc_rows = swap.preview()
         edit.change(INPUTS, plc.name, changes).save()
     return replaced
+
+
+def _rows_of_field(tags: list[SourceTag], field: str) -> list[SourceTag]:
+    """A field is given by its address, or by the name that the table has given it."""
+    by_address, by_name = [tag for tag in tags if tag.address == field], [tag for tag in tags if tag.name == field]
+    return by_address or by_name[-1:] or [SourceTag(field, field)]
+
+
+def _counts_with_fields(counts: list[Count], tags: list[SourceTag], fields: dict[str, str]) -> list[Count]:
+    """Each new field gets the counts of the former one, in place of its own."""
+    successors = {_rows_of_field(tags, former)[0].address: new for former, new in fields.items()}
+    kept = [count for count in counts if count.field not in successors.values()]
+    return kept + [count._replace(field=successors[count.field]) for count in counts if count.field in successors]
 
 
 def _with_fields(name: str, present: list[SourceTag], fields: dict[str, str]) -> list[SourceTag]:
@@ -635,8 +651,7 @@ def _with_fields(name: str, present: list[SourceTag], fields: dict[str, str]) ->
     for former, new in fields.items():
         if not former or not new or former == new:
             raise UsageError(f"{name}: field {former}={new}: expected a field's former name and its new name")
-        rows = [tag for tag in tags if tag.address == former] or [tag for tag in tags if tag.name == former][-1:]
-        successors = [tag._replace(address=new) for tag in rows or [SourceTag(former, former)]]
+        successors = [tag._replace(address=new) for tag in _rows_of_field(present, former)]
         taken = {(tag.address, tag.topic) for tag in successors}
         tags = [*(tag for tag in tags if (tag.address, tag.topic) not in taken), *successors]
     try:

@@ -19,9 +19,8 @@ _GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}([.,' \xa0\u202f][0-9]{3})+")
 _MAY_LOSE_POINT: Final = re.compile(r"[+-]?[0-9]{1,40}[.,][0-9]{3,40}")
 _SHORTENED: Final = re.compile(r"[0-9]([.,][0-9]+)?E\+[0-9]{2}")  # as 4012345678901 is shown
 _LONG_DIGITS_MIN: Final = 5  # a spreadsheet may round a number with so many digits to the width of its column
-_GARBLED: Final = re.compile(
-    "[\xc2\xc3\xce][\x80-\xbf]|\ufffd"
-)  # such as Â°C, from UTF-8 that was read as Windows-1252
+# A text such as Â°C, from UTF-8 that was read as Windows-1252
+_GARBLED: Final = re.compile("[\xc2\xc3\xce][\x80-\xbf]|\ufffd")
 _MONTH: Final = "(jan|feb|m[aä]r|mrz|apr|ma[yi]|jun|jul|aug|sep|o[ck]t|nov|de[cz])"
 _DATE: Final = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}( [0-9:]{8})?|[0-9]{1,2}/[0-9]{1,2}/([0-9]{2}){1,2}|[0-9]{2}\.[0-9]{2}\.([0-9]{2}){1,2}"

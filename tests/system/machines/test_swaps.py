@@ -273,3 +273,15 @@ def test_new_plug_follows_the_one_of_a_machines_plugs_that_has_stopped(plant):
         [200, 201, 202],
         [300, 301, 302],
     ]
+
+
+def test_plug_that_already_sends_with_a_machines_login_can_become_its_copy(plant):
+    add(plant, "plugs")
+    for number in (1, 2):
+        count(plant, 100, login="plugs", topic=f"plant/p{number}/status")
+    plant.run("source topics plugs --topic plant/p1/# --topic plant/p2/#")
+    plant.run("source tags plugs --set kwh,scale=0.5")
+    count(plant, 10, login="plugs", topic="plant/p7/status")
+    plant.run("source copy plugs plug7 --topic plant/p7/#")
+    count(plant, 30, login="plugs", topic="plant/p7/status")
+    assert counted(plant, "plant/p7/status") == [10, 5, 15]  # the first row repeats its reading

@@ -8,7 +8,7 @@ from gateway.broker.report.traffic import Run, row_of
 from gateway.common.base.destinations import output_id
 from gateway.common.util.times import parse_time
 from gateway.manage.machines import stopped_fields
-from gateway.manage.operations import replacement, sources
+from gateway.manage.operations import inputs, replacement, sources
 from tests.unit.gateway.manage.prepared import prepared
 
 METER = '[[source]]\nname = "meter"\ntopic = "m/SN1/#"\n'
@@ -71,3 +71,36 @@ def test_new_address_of_a_plc_needs_no_protocol(tmp_path):
     gateway = prepared(tmp_path, plc)
     replacement.replace.run(gateway, {"name": "oven", "address": "127.0.0.1:5021"})
     assert "modbus://127.0.0.1:5021" in (tmp_path / "forebay.toml").read_text()
+
+
+def plc(name, port, more=""):
+    tags = 'tags = "name,address\\nEnergy,40001\\n"'
+    return f'[[input]]\nname = "{name}"\naddress = "modbus://127.0.0.1:{port}"\n{tags}\n{more}\n'
+
+
+@pytest.mark.parametrize("port", [1, 2])
+def test_a_plc_is_reached_as_its_added_successor_was(tmp_path, port):
+    old = plc("meter", 1, 'unit_id = 3\ninterval = "7s"\nword_order = "low-first"')
+    gateway = prepared(tmp_path, old + plc("spare", port, "unit_id = 7"))
+    usual_order = gateway.settings.input[1].word_order
+    replacement.replace.run(gateway, {"name": "meter", "added": "spare"})
+    [row] = gateway.settings.input
+    assert (row.name, row.address.port, row.unit_id, row.interval) == ("meter", port, 7, 7000)
+    assert row.word_order == usual_order
+
+
+def test_the_count_of_a_plcs_tag_follows_its_new_name(tmp_path):
+    counts = 'counts = [{field = "Energy", add = "5000", since = "2026-01-31T06:00:10Z"}]'
+    gateway = prepared(tmp_path, plc("meter", 1, counts))
+    inputs.set_.run(gateway, {"name": "meter", "changes": {"tags": "name,address\nkWh,40001\n"}})
+    assert [(count.field, count.add) for count in gateway.settings.input[0].counts] == [("kWh", "5000")]
+
+
+def test_shifted_fields_keep_their_own_tags_and_counts(tmp_path):
+    tags = 'tags = "name,address,scale\\nHeat,ch1,0.1\\nEnergy,ch2,2"\n'
+    counts = 'counts = [{field = "ch2", add = "5000", since = "2026-01-31T06:00:10Z", topic = "m/SN1/data"}]'
+    gateway = prepared(tmp_path, METER + tags + counts)
+    replacement.replace.run(gateway, {"name": "meter", "fields": {"ch1": "ch2", "ch2": "ch3"}})
+    [rule] = gateway.settings.source
+    assert {tag.address: tag.name for tag in rule.tags} == {"ch1": "Heat", "ch2": "Heat", "ch3": "Energy"}
+    assert [count.field for count in rule.counts] == ["ch3"]
