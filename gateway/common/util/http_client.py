@@ -56,8 +56,8 @@ def _proxy_for(url: urllib3.util.Url) -> tuple[str, str]:
     proxy = urllib.request.getproxies().get(url.scheme or "")
     if not proxy or urllib.request.proxy_bypass(url.netloc or ""):
         return "", ""
-    parts = urllib3.util.parse_url(proxy)
-    return f"{parts.scheme or 'http'}://{parts.netloc}", unquote(parts.auth or "")
+    parts = urllib3.util.parse_url(proxy if "://" in proxy else f"http://{proxy}")
+    return f"{parts.scheme}://{parts.netloc}", unquote(parts.auth or "")
 
 
 def first_cause(error: BaseException) -> BaseException:

@@ -31,7 +31,8 @@ def test_a_login_in_the_url_becomes_a_header(opener):
 
 
 @pytest.mark.parametrize(("no_proxy", "proxy"), [("", "http://127.0.0.2:3128"), ("127.0.0.1", None)])
-def test_the_proxy_of_the_environment_is_used_unless_it_exempts_the_host(monkeypatch, no_proxy, proxy):
+@pytest.mark.parametrize("scheme", ["http://", ""])
+def test_the_proxy_of_the_environment_is_used_unless_it_exempts_the_host(monkeypatch, no_proxy, proxy, scheme):
     used = []
 
     def urlopen(manager, *_, **__):
@@ -39,7 +40,7 @@ def test_the_proxy_of_the_environment_is_used_unless_it_exempts_the_host(monkeyp
         return answer(204)
 
     monkeypatch.setattr("urllib3.PoolManager.urlopen", urlopen)
-    monkeypatch.setenv("https_proxy", "http://a:b@127.0.0.2:3128")
+    monkeypatch.setenv("https_proxy", f"{scheme}a:b@127.0.0.2:3128")
     monkeypatch.setenv("no_proxy", no_proxy)
     assert call("https://127.0.0.1/hook", b"{}", None) == ""
     assert used == [(proxy, proxy and {"proxy-authorization": "Basic YTpi"})]
