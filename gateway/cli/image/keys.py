@@ -1,7 +1,5 @@
 """``forebay image keys``: the keys that sign images, updates and releases."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -38,12 +36,11 @@ def create(
     """Create a CA and a signer. Existing keys are never replaced."""
     from gateway.appliance.image import keys
 
-    with _refusing():
-        folder = keys.chosen_folder(signing)
-        if folder is None and keys.old_signing(out):
-            found = keys.find_signing(None, out, print_error)
-            raise RefusedError(f"you have keys already, in {found.folder}; no new keys were created")
-        _show(keys.create_signing(folder or keys.lasting_folder(), ca_key), as_json)
+    folder = keys.chosen_folder(signing)
+    if folder is None and keys.old_signing(out):
+        found = keys.find_signing(None, out, print_error)
+        raise RefusedError(f"you have keys already, in {found.folder}; no new keys were created")
+    _show(keys.create_signing(folder or keys.lasting_folder(), ca_key), as_json)
     print_error("back up these keys: your gateways will take only updates that are signed with them")
 
 
@@ -57,12 +54,11 @@ def show(
     """Show the keys that a build uses, with the CA's fingerprint."""
     from gateway.appliance.image import keys
 
-    with _refusing():
-        found = keys.find_signing(signing, out, print_error)
-        if only_folder:
-            say(as_json, str(found.folder.absolute()), folder=found.folder.absolute())
-        else:
-            _show(found, as_json)
+    found = keys.find_signing(signing, out, print_error)
+    if only_folder:
+        say(as_json, str(found.folder.absolute()), folder=found.folder.absolute())
+    else:
+        _show(found, as_json)
 
 
 @app.command()
@@ -76,9 +72,8 @@ def signer(
     """Create another signer of your CA, for a build machine that must not have the CA's key."""
     from gateway.appliance.image import keys
 
-    with _refusing():
-        own = keys.find_signing(signing, out, print_error)
-        _show(keys.create_signer(folder, own.authority, ca_key or own.authority_key), as_json)
+    own = keys.find_signing(signing, out, print_error)
+    _show(keys.create_signer(folder, own.authority, ca_key or own.authority_key), as_json)
 
 
 def _show(signing: "Signing", as_json: bool) -> None:
@@ -91,9 +86,3 @@ def _show(signing: "Signing", as_json: bool) -> None:
         f"CA key          {'in the folder' if has_ca_key else 'not in the folder'}",
     ]
     say(as_json, "\n".join(lines), folder=signing.folder, fingerprint=found, has_ca_key=has_ca_key)
-
-
-@contextmanager
-def _refusing() -> Iterator[None]:
-
-    yield

@@ -236,11 +236,11 @@ class LocalState:
         port, now = self._turn.router.port(HostPort), self._turn.now()
         others = [*self._published_by_others(topic), *self._published_by_others(legacy)]
         found = [state.decode_or_none(payload, legacy=True) for payload in others]
-        if self.published.get(host) is online and (not online or all(state and state.online for state in found)):
+        if self.published.get(host) is online and (not online or all(other and other.online for other in found)):
             return
         self.published[host] = online
         found.append(state.decode_or_none(self._turn.router.port(BridgePort).retained(topic), legacy=True))
-        timestamp = max(timestamp, *(state.timestamp or 0 if state else 0 for state in found))
+        timestamp = max([timestamp, *(other.timestamp or 0 for other in found if other)])
         port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
         port.publish_state(legacy, state.encode(state.State(online, None)), now)
         self._retained |= {name: self._turn.router.port(BridgePort).retained(name) for name in (topic, legacy)}
