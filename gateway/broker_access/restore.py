@@ -31,6 +31,7 @@ from gateway.broker_access.backup import (
     verify,
 )
 from gateway.broker_access.stored_revisions import keep_later_revisions
+from gateway.common.errors import os_errors_as
 from gateway.common.settings import earlier_toml
 from gateway.common.util.files import PRIVATE, copy_owner, make_folder, sync_folder
 
@@ -106,10 +107,8 @@ def restore(
 def require_room(file: Archive, manifest: Manifest, room: Room) -> None:
     """Raise BackupError unless the backup fits beside the files that it replaces."""
     needed = sum(member.bytes for member in manifest.members.values())
-    try:
+    with os_errors_as(BackupError, file):
         room.require(room.data_dir, needed)
-    except OSError as error:
-        raise BackupError(f"{file}: {error.strerror}") from None
 
 
 def targets(

@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Mapping
 from typing import Annotated, Any
 
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, reraised
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.kinds import Integer, ValueKind
 from gateway.common.settings.row_kinds import Key, Unset
@@ -33,10 +33,8 @@ def changed_keys(keys: Mapping[str, Key], arguments: Mapping[str, object]) -> di
         if value in ("", keys[name].default) and value is not None and not isinstance(value, bool):
             changes[name] = None
         elif value is not None:
-            try:
+            with reraised(RowError, as_=UsageError):
                 keys[name].parse(name, value)
-            except RowError as error:
-                raise UsageError(str(error)) from None
             changes[name] = value
     return changes
 

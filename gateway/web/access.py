@@ -25,6 +25,7 @@ from gateway.common.auth.passwords import AuthError, Passwords
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER
 from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.base.acl import APPLICATION, OPERATOR
+from gateway.common.errors import os_errors_as
 from gateway.common.installation.audit_log import FAILED, LOCKED_OUT, LOGIN, LOGOUT, OK, UNKNOWN_USER
 from gateway.common.util.files import FileVersion, file_version, replace
 from gateway.common.util.times import utc_ms
@@ -56,12 +57,10 @@ def read_key(path: Path, renew: bool = False) -> bytes:
 
     A new key, as with ``renew``, ends all logins.
     """
-    try:
+    with os_errors_as(KeyFileError, path):
         if renew or not path.exists() or path.stat().st_size == 0:  # an empty file has no key to lose
             replace(path, secrets.token_bytes(32))
         key = path.read_bytes()
-    except OSError as error:
-        raise KeyFileError(f"{path}: {error.strerror}") from None
     if len(key) < 32:
         raise KeyFileError(f"{path}: expected 32 random bytes; delete the file to generate a new key")
     return key

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
 
+from gateway.common.errors import reraised
+
 BLOCK_BYTES: Final = 4096
 _READ_BYTES: Final = 1 << 20
 _UNSUMMED: Final = "0" * 64  # stands in the file while its own checksum is taken
@@ -65,7 +67,7 @@ def read_bmap(path: Path) -> Bmap:
     version = root.get("version", "")
     if root.tag != "bmap" or version.partition(".")[0] not in ("1", "2"):
         raise BmapError(f'{path}: format version "{version}", expected 1.3 to 2.x of bmaptool')
-    try:
+    with reraised((ValueError, TypeError), as_=BmapError, about=f"{path}: invalid block map"):
         hash_name = (root.findtext("ChecksumType") or "sha1").strip()
         if hash_name not in _HASHES:
             raise BmapError(f'{path}: ChecksumType "{hash_name}", expected one of {", ".join(_HASHES)}')
@@ -73,8 +75,6 @@ def read_bmap(path: Path) -> Bmap:
         if own and hashlib.new(hash_name, text.replace(own.encode(), b"0" * len(own))).hexdigest() != own:
             raise BmapError(f"{path}: damaged, checksum mismatch")
         return _parsed(root, hash_name)
-    except (ValueError, TypeError) as error:
-        raise BmapError(f"{path}: invalid block map: {error}") from None
 
 
 def _parsed(root: ElementTree.Element, hash_name: str) -> Bmap:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.common.errors import os_errors_as, reraised
 from gateway.common.util.files import text_or_empty
 from gateway.common.util.units import size
 
@@ -52,19 +53,15 @@ class Disk:
 
 def disks(text: str) -> list[Disk]:
     """Parse the output of ``lsblk --json --bytes``. Raises DiskError if it is invalid."""
-    try:
+    with reraised((ValueError, KeyError, TypeError), as_=DiskError, about="lsblk returned no device list"):
         return [_disk(row) for row in json.loads(text)["blockdevices"]]
-    except (ValueError, KeyError, TypeError) as error:
-        raise DiskError(f"lsblk returned no device list: {error}") from None
 
 
 def ask_lsblk(device: Path | None = None) -> list[Disk]:
     """Run lsblk for one device, or for all. Raises DiskError."""
     words = ["lsblk", "--json", "--bytes", "--output", _COLUMNS, *([str(device)] if device is not None else [])]
-    try:
+    with os_errors_as(DiskError, "lsblk cannot be run"):
         done = subprocess.run(words, capture_output=True, text=True, check=False)
-    except OSError as error:
-        raise DiskError(f"lsblk cannot be run: {error.strerror}") from None
     if done.returncode and not done.stdout.strip():
         raise DiskError(f"lsblk: {' '.join(done.stderr.split()) or 'failed'}")
     return disks(done.stdout)

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple, final
 from gateway.appliance.flashing.block_map import Bmap, Extent
 from gateway.appliance.flashing.disks import device_bytes
 from gateway.appliance.flashing.unpack import ImageError, Unpacked
+from gateway.common.errors import os_errors_as
 from gateway.common.util.units import size
 
 CHUNK_BYTES: Final = 4 << 20
@@ -244,10 +245,8 @@ def _verify(disk: _Target, progress: Progress) -> str:
 
 def require_room(target: Path, count: int) -> None:
     """Raise FlashError if the file's folder has less than this many bytes free."""
-    try:
+    with os_errors_as(FlashError, target):
         there = os.statvfs(target.absolute().parent)
         room = there.f_bavail * there.f_frsize + (target.stat().st_blocks * 512 if target.exists() else 0)
-    except OSError as error:
-        raise FlashError(f"{target}: {error.strerror}") from None
     if room < count:
         raise FlashError(f"{target}: too small, {size(room)} left for {size(count)}")

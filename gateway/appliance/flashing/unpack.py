@@ -9,6 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, Self, cast, final
 
+from gateway.common.errors import os_errors_as
+
 if sys.version_info >= (3, 14):
     from compression import zstd
 else:
@@ -33,12 +35,10 @@ class Unpacked:
     def __init__(self, path: Path) -> None:
         """Open the image. Raises ImageError."""
         self.path = path
-        try:
+        with os_errors_as(ImageError, path):
             self._raw = path.open("rb")
             self.packed_bytes = path.stat().st_size if path.is_file() else 0
             head = self._raw.peek(_HEAD_BYTES)[:_HEAD_BYTES]
-        except OSError as error:
-            raise ImageError(f"{path}: {error.strerror}") from None
         packing = next((name for magic, name in _MAGICS if head.startswith(magic)), "")
         self.image_bytes: int | None = None
         self._source: IO[bytes] = self._raw

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
+from gateway.common.errors import reraised
+
 MIB: Final = 1 << 20
 SETTINGS_MIB: Final = 16
 FIRST_MIB: Final = 1  # where the first partition begins
@@ -105,10 +107,8 @@ def boards(images: Path) -> list[str]:
 def read_plan(images: Path, board: str) -> ImagePlan:
     """Read and validate a board's ``image.toml``. Raises BuildError."""
     path = images / board / "image.toml"
-    try:
+    with reraised((OSError, ValueError), as_=BuildError, about=f"{path}: cannot be read"):
         table = tomllib.loads(path.read_text())
-    except (OSError, ValueError) as error:
-        raise BuildError(f"{path}: cannot be read: {error}") from None
     modules = table.get("modules", {})
     known = {*_TEXTS, *_LISTS, *_SIZES, "modules"}
     for key in table.keys() - known:

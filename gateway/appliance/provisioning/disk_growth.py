@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
+from gateway.common.errors import os_errors_as
+
 SECTOR: Final = 512
 SLACK_BYTES: Final = 8 << 20  # not worth a change of the table
 _PARTITION: Final = re.compile(r"(\S+) : (.*)")
@@ -92,11 +94,9 @@ def grow(
 
 
 def _bytes(device: str) -> int:
-    try:
+    with os_errors_as(GrowthError, f"{device}: cannot be read"):
         with open(device, "rb") as file:
             return file.seek(0, os.SEEK_END)
-    except OSError as error:
-        raise GrowthError(f"{device}: cannot be read: {error.strerror}") from None
 
 
 def _run(command: Sequence[str], text: str = "") -> str:

@@ -8,6 +8,7 @@ from typing import Final
 
 from gateway.appliance.updates import authorities
 from gateway.appliance.updates.bundle import BundleError
+from gateway.common.errors import os_errors_as
 from gateway.common.installation.slots import SLOTS, Appliance
 from gateway.common.util.files import PUBLIC, locked, replace
 
@@ -57,15 +58,13 @@ def write_conf(where: Appliance) -> Path:
 
 def install(bundle: Path, conf: Path, progress: Callable[[int, str], None]) -> None:
     """Install a bundle into the inactive slot and make it boot next. Raises BundleError with RAUC's reason."""
-    try:
+    with os_errors_as(BundleError, "rauc cannot be run"):
         process = subprocess.Popen(
             ["rauc", f"--conf={conf}", "install", "--progress", bundle],
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
         )
-    except OSError as error:
-        raise BundleError(f"rauc cannot be run: {error.strerror}") from None
     last = ""
     assert process.stdout is not None
     with process.stdout as lines:

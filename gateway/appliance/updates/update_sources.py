@@ -20,6 +20,7 @@ import urllib3
 
 from gateway.appliance.flashing.disks import DiskError, ask_lsblk
 from gateway.broker.store.space import NoRoomError, Room
+from gateway.common.errors import reraised
 from gateway.common.util import http_client
 from gateway.common.util.tls_client import system_context
 from gateway.common.util.units import size
@@ -165,10 +166,8 @@ def removable() -> list[tuple[str, list[str]]]:
     Of the disk that the system runs from, only the mounted ones count. Its other partitions are the second system slot
     and a pair's replicated partition, and an attempt to mount them puts the kernel's errors on the console.
     """
-    try:
+    with reraised(DiskError, as_=SourceError):
         found = ask_lsblk()
-    except DiskError as error:
-        raise SourceError(str(error)) from None
     searched = []
     for disk in found:
         if not disk.removable:

@@ -23,6 +23,7 @@ from gateway.client import Client, Delivery, Subscription
 from gateway.common.base.carried_decisions import WANTS_DEFINITIONS, WANTS_HINTS
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.value_options import SourceOptions
+from gateway.common.errors import reraised
 from gateway.common.settings.groups.values import Given
 from gateway.connectors.collect.collector import ClientIdFile, Collector
 from gateway.connectors.collect.csv_file import CsvFile
@@ -77,12 +78,10 @@ def collect(
     identity = ClientIdFile(into)
     options = options_of(values)
     table = None if options is None else ValueTable(options, declared_options(broker, config, data_dir))
-    try:
+    with reraised(FileError, as_=UsageError):
         file = file_at(into, table)
         client_id = identity.take(wanted_id)
         file.open()
-    except FileError as error:
-        raise UsageError(str(error)) from None
     decodes = table is not None or isinstance(file, CsvFile)
 
     async def work() -> None:

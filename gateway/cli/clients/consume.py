@@ -13,6 +13,7 @@ import typer
 
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import say
+from gateway.common.errors import reraised
 
 if TYPE_CHECKING:
     from gateway.consumer.app import Consumer
@@ -48,11 +49,9 @@ def consume(
 
     if log not in _FORMS:
         raise UsageError(f'--log "{log}": expected text or json')
-    try:
+    with reraised(DeclarationError, as_=UsageError, about=program):
         app = _load(program)
         wanted = subscriptions(app.registrations, app.version)
-    except DeclarationError as error:
-        raise UsageError(f"{program}: {error}") from None
     if check:
         for subscription in wanted:
             names = [registration.name for registration in subscription.registrations]

@@ -13,6 +13,7 @@ from gateway.cli.common import completion
 from gateway.cli.common.discovery import discover, elsewhere
 from gateway.cli.common.terminal import print_note
 from gateway.common.errors import UsageError as UsageError
+from gateway.common.errors import os_errors_as
 from gateway.common.settings.table import Settings, SettingsOrigins, load
 from gateway.common.util.text import first_line
 
@@ -47,10 +48,8 @@ SetOption = Annotated[
 def read_password(file: Path | None, prompt: str, twice: bool = False) -> bytes | None:
     """Read a password from the file, FOREBAY_PASSWORD or the terminal, in that order; None if unavailable."""
     if file is not None:
-        try:
+        with os_errors_as(UsageError, f"{file}: cannot be read"):
             data = _first_line(sys.stdin) if str(file) == "-" else file.read_bytes()
-        except OSError as error:
-            raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
         return first_line(data)
     if "FOREBAY_PASSWORD" in os.environ:
         return os.fsencode(os.environ["FOREBAY_PASSWORD"])

@@ -6,17 +6,15 @@ from pathlib import Path
 from typing import BinaryIO
 
 from gateway.cli.common.terminal import bar
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, os_errors_as
 from gateway.common.util.units import size
 from gateway.manage.operation import Download
 
 
 def open_upload(file: Path) -> BinaryIO:
     """Open a file for an upload. Raises UsageError."""
-    try:
+    with os_errors_as(UsageError, f"{file}: cannot be read"):
         source = file.open("rb")
-    except OSError as error:
-        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     if not source.seekable():
         source.close()
         raise UsageError(f"{file}: expected a regular file")

@@ -22,7 +22,7 @@ from gateway.cli.config import edit
 from gateway.cli.config.fleet_file import settings_for
 from gateway.cli.config.variables import VariableTable
 from gateway.cli.fleet import PLACEHOLDER, Member
-from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.errors import NoBrokerError, RefusedError, os_errors_as
 from gateway.common.status.broker import Status
 from gateway.common.util import toml_file
 from gateway.common.util.files import replace
@@ -74,10 +74,8 @@ def _overwrite(file: Path, text: str, gateway: Target) -> None:
     settings = gateway.gateway.sources.config if isinstance(gateway, Local) else None
     if settings is not None and file.samefile(settings):
         raise RefusedError(f"{file}: is the gateway's settings file, and an export has no secrets: choose another file")
-    try:
+    with os_errors_as(RefusedError, f"{file}: cannot be written"):
         replace(file.resolve(), text.encode(), file.stat().st_mode & 0o777)
-    except OSError as error:
-        raise RefusedError(f"{file}: cannot be written: {error.strerror}") from None
 
 
 @command()

@@ -14,7 +14,7 @@ from gateway.cli.config import user_files
 from gateway.cli.config.template import Template
 from gateway.cli.config.variables import GATEWAY, VariableTable
 from gateway.cli.fleet import Member
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, reraised
 from gateway.common.settings.effects import TagTable
 from gateway.common.settings.groups.source_tags import SourceTags, source_column_of
 from gateway.common.settings.plc.tag_table import TagError, find_header, plain
@@ -28,10 +28,8 @@ from gateway.manage.operations import desired_state, login
 
 def settings_for(member: Member, file: Path, variables: VariableTable | None) -> bytes:
     """Return TOML in UTF-8 that has no variables and names no file on this computer. Raises UsageError."""
-    try:
+    with reraised(TextError, as_=UsageError, about=file):
         template = Template(user_files.read_file(file))
-    except TextError as error:
-        raise UsageError(f"{file}: {error}") from None
     tables = _Resolver(member, file, template, variables).group("", template.tables)
     data = "".join(f"{key_text(key)} = {inline(value)}\n" for key, value in tables.items()).encode()
     if len(data) > desired_state.BYTES_MAX:

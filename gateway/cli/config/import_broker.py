@@ -12,7 +12,7 @@ import typer
 from gateway.broker.imports.table import ImportFileError
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import chosen_remote
-from gateway.common.errors import RefusedError
+from gateway.common.errors import RefusedError, reraised
 from gateway.common.settings.file import create
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.util.text import TextError, decode
@@ -123,7 +123,7 @@ def _read(broker: Broker, file: Path) -> Imported:
         raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     except TextError as error:
         raise UsageError(f"{file}: {error}") from None
-    try:
+    with reraised(ImportFileError, as_=UsageError, about=file):
         if broker is Broker.TBMQ:
             return convert(tbmq.TBMQ, environment.read(text))
         if broker is Broker.MOSQUITTO:
@@ -131,5 +131,3 @@ def _read(broker: Broker, file: Path) -> Imported:
         if re.search(r"^\s*(zone|listener)\.\w+\.", text, re.MULTILINE):
             raise ImportFileError("this is a file of EMQX 4; only EMQX 5 (HOCON) can be imported")
         return convert(emqx.EMQX, hocon.read(text, emqx.MAPS))
-    except ImportFileError as error:
-        raise UsageError(f"{file}: {error}") from None

@@ -20,7 +20,7 @@ from gateway.cli.common.remote import Remote, reason
 from gateway.cli.common.terminal import print_error, shown
 from gateway.cli.system.machine import restarted
 from gateway.common.auth.certificates import read_chain
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.util.fingerprint import fingerprint
 from gateway.manage.imports import archive
 from gateway.manage.imports.convert import Imported
@@ -60,10 +60,8 @@ def upload(remote: Remote, imported: Imported, force: bool, keep_users: bool, dr
 def _database(imported: Imported, values: dict[str, Any], force: bool) -> mosquitto_db.Database:
     """Read mosquitto.db. A gateway imports only one, so it must be the one that mosquitto wrote as it stopped."""
     path, database = values.get(archive.DATABASE), mosquitto_db.Database(is_final=not imported.missing_database)
-    try:
+    with reraised(ImportFileError, as_=UsageError, about=path):
         database = database if path is None else mosquitto_db.parse(Path(path).read_bytes())
-    except ImportFileError as error:
-        raise UsageError(f"{path}: {error}") from None
     if not database.is_final and not force:
         why = f"mosquitto did not write {path} as it stopped" if path else f"there is no {imported.missing_database}"
         raise UsageError(f"{why}: stop mosquitto first, or use --force to import without its latest messages")

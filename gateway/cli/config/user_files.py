@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from gateway.cli.common.terminal import print_error
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, os_errors_as, reraised
 from gateway.common.settings.groups.source_tags import read_source_tags, write_source_tags
 from gateway.common.settings.plc.tag_table import TagError, write_table
 from gateway.common.util.text import TextError, decode
@@ -18,11 +18,9 @@ from gateway.manage.tag_import.tag_import import import_tags
 
 def read_file(file: Path) -> bytes:
     """Raises UsageError."""
-    try:
+    with os_errors_as(UsageError, f"{file}: cannot be read"):
         with file.open("rb") as source:
             data = source.read(desired_state.BYTES_MAX + 1)
-    except OSError as error:
-        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     if len(data) > desired_state.BYTES_MAX:
         raise UsageError(f"{file}: expected at most {desired_state.BYTES_MAX} bytes")
     return data
@@ -30,10 +28,8 @@ def read_file(file: Path) -> bytes:
 
 def secret_in(file: Path) -> str:
     """Return the first line of a file. Raises UsageError, which does not quote it."""
-    try:
+    with reraised(TextError, as_=UsageError, about=file):
         secret = decode(read_file(file)).partition("\n")[0]
-    except TextError as error:
-        raise UsageError(f"{file}: {error}") from None
     if not secret:
         raise UsageError(f"{file}: its first line is empty: expected the secret there")
     return secret
@@ -51,7 +47,7 @@ def plc_tags_in(file: Path, plc: Mapping[str, object]) -> str:
 
 def device_tags_in(file: Path) -> str:
     """Read the tag table of an MQTT device or a Sparkplug node. Raises UsageError."""
-    try:
+    with reraised(TagError, as_=UsageError, about=file):
         sheets = [text for text in texts_of(read_file(file)).values() if text]
         if len(sheets) != 1:
             raise TagError("expected one table of tags")
@@ -59,5 +55,3 @@ def device_tags_in(file: Path) -> str:
         for tag in tags:
             require_sound(tag._asdict(), {})
         return write_source_tags(tags)
-    except TagError as error:
-        raise UsageError(f"{file}: {error}") from None

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.cli.config.user_files import read_file
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, reraised
 from gateway.common.settings.plc.tag_table import TagError, decode, find_header, plain
 from gateway.manage.tag_import import workbook
 from gateway.manage.tag_import.damaged_cells import require_split
@@ -27,10 +27,8 @@ class VariableTable:
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        try:
+        with reraised(TagError, as_=UsageError, about=file):
             tables = [table for text in self._sheets() if (table := _table_in(text)) is not None]
-        except TagError as error:
-            raise UsageError(f"{file}: {error}") from None
         if not tables:
             raise UsageError(f"{file}: no header was found: expected a column {GATEWAY}, and one for each variable")
         if len(tables) > 1:

@@ -42,7 +42,7 @@ from gateway.cli.delivery.refused_queue import refused_queue
 from gateway.client import Client, RefusedError
 from gateway.common.base.commands import is_command
 from gateway.common.base.ingest_properties import PREFIX
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, os_errors_as
 from gateway.common.settings.groups.values import Given
 from gateway.common.system import out_of_memory
 from gateway.common.util.safe_csv import utc_text
@@ -164,11 +164,9 @@ def export(
         count = _messages_in_csv(file) if chosen is Format.CSV else count
         cli.say(f"{file}: {count} messages", file=file, messages=count)
         return
-    try:
+    with os_errors_as(QueueError, "the output: cannot be written"):
         for chunk in counted():
             typer.echo(chunk, nl=False)
-    except OSError as error:
-        raise QueueError(f"the output: cannot be written: {error.strerror}") from None
 
 
 def format_of(file: Path | None, wanted: Format | None) -> Format:

@@ -11,6 +11,7 @@ from gateway.cli.common.key_options import Keys, key_options
 from gateway.cli.common.options import UsageError, read_password
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.transfer import open_upload
+from gateway.common.errors import reraised
 from gateway.common.settings.groups.input import FIELDS
 from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, checked, decode, read_option
@@ -147,16 +148,12 @@ class TagOptions:
             print_error(f"note: {note}")
         if len(found) > TAGS_MAX:
             raise UsageError(f"these are {len(found)} tags, but an input can have {TAGS_MAX}: choose some with --match")
-        try:
+        with reraised(TagError, as_=UsageError):
             return checked([*found, *(completed(read_option(text), self.table) for text in self.tag or ())])
-        except TagError as error:
-            raise UsageError(str(error)) from None
 
     def of_file(self, file: Path, keys: Keys, read: Callable[[BinaryIO, Answers], Imported]) -> list[Tag]:
-        try:
+        with reraised(TagError, as_=UsageError, about="--udt"):
             udts = "\n".join(_text(source) for source in self.udt or ())
-        except TagError as error:
-            raise UsageError(f"--udt: {error}") from None
         columns = ",".join(filter(None, self.columns or ()))
         types = ",".join(filter(None, self.types or ()))
         answers = Answers(

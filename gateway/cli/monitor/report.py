@@ -16,6 +16,7 @@ from gateway.cli.monitor.acknowledge import Selection
 from gateway.cli.monitor.acknowledge import acknowledge as acknowledge_gaps
 from gateway.cli.monitor.health_rows import listed_sources
 from gateway.cli.monitor.report_text import missing_text, print_gaps, print_report
+from gateway.common.errors import reraised
 from gateway.common.status.report import (
     COMPLETE,
     SENT,
@@ -44,19 +45,15 @@ def period_arguments(since: str, until: str) -> tuple[str, str]:
     """Convert --since and --until. One date for both is refused: it looks like a day, but is its first moment."""
     if since == until and _DATE.fullmatch(since):
         raise UsageError(f"--until {until}: a date means 00:00: expected the next day, or a time such as {until}T23:59")
-    try:
+    with reraised((ValueError, OverflowError), as_=UsageError):
         since, until = with_dates(since, until, utc_ms())
-    except (ValueError, OverflowError) as error:
-        raise UsageError(str(error)) from None
     return time_argument(since), time_argument(until)
 
 
 def time_argument(text: str) -> str:
     """Convert a time in this computer's zone to UTC ms. A duration stays, since it counts by the gateway's clock."""
-    try:
+    with reraised(ValueError, as_=UsageError):
         return text if not text or is_relative(text) else f"{parse_time(text, 0, local=True):011d}"
-    except ValueError as error:
-        raise UsageError(str(error)) from None
 
 
 @command()

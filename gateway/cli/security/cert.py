@@ -14,7 +14,7 @@ from gateway.cli.common.transfer import create, open_upload, require_new
 from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS
 from gateway.common.auth.certificates import day
 from gateway.common.base.wording import plural
-from gateway.common.errors import UsageError
+from gateway.common.errors import UsageError, reraised
 from gateway.common.util import certificate_files, pem
 from gateway.manage.operations import certificates
 
@@ -132,10 +132,8 @@ def _decrypted(file: Path, passphrase_file: Path) -> BinaryIO:
     """Decrypt on this machine, so that the passphrase is never sent or logged."""
     with open_upload(file) as source:
         data = source.read(certificate_files.BYTES_MAX + 1)
-    try:
+    with reraised(pem.PemError, as_=UsageError, about=file):
         return io.BytesIO(certificate_files.normalized(data, read_password(passphrase_file, "")).encode())
-    except pem.PemError as error:
-        raise UsageError(f"{file}: {error}") from None
 
 
 @command(app)

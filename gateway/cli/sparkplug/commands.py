@@ -16,6 +16,7 @@ from gateway.cli.sparkplug.probe import probe
 from gateway.cli.sparkplug.republish import republish
 from gateway.cli.sparkplug.simulate import simulate
 from gateway.cli.sparkplug.watch import watch
+from gateway.common.errors import os_errors_as
 from gateway.common.util.text import without_mark
 from sparkplug._codec.anomalies import remarks
 from sparkplug._codec.json_values import plain, value_text
@@ -71,10 +72,8 @@ def decode_file(
 
 def _decoded(file: Path, hexadecimal: bool, types: dict[int | str, int]) -> Payload:
     """Decode the file's payload. Raises UsageError."""
-    try:
+    with os_errors_as(UsageError, f"{file}: cannot be read"):
         data = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
-    except OSError as error:
-        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     if hexadecimal:
         try:
             data = bytes.fromhex(without_mark(data).decode("ascii"))

@@ -11,7 +11,7 @@ import typer
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import json_text, print_note, shown
-from gateway.common.errors import RefusedError
+from gateway.common.errors import RefusedError, os_errors_as
 from gateway.common.util.json_schema import check
 from gateway.manage.commission.probe import Question
 from gateway.manage.commission.probe_plan import STEPS, ProbePlan
@@ -143,10 +143,8 @@ def _is_unedited(path: Path) -> bool:
 
 def _write(values: dict[str, Any], path: Path) -> None:
     text = as_toml(values)
-    try:
+    with os_errors_as(RefusedError, f"{path}: cannot be written"):
         path.write_text(_heading(text) + text, encoding="utf-8")
-    except OSError as error:
-        raise RefusedError(f"{path}: cannot be written: {error.strerror}") from None
     for fault in check(values, schema()):
         typer.echo(f"forebay: {path}: {fault}", err=True)  # of a name that --out gave
     print_note(f"{path}: written", prefix="")

@@ -16,6 +16,7 @@ from gateway.cli.common import completion
 from gateway.cli.common.command import with_options
 from gateway.cli.common.mqtt_options import BrokerOptions, expiry_seconds, password_of, run_client, tls_with
 from gateway.cli.common.options import ConfigOption, UsageError, settings_from
+from gateway.common.errors import reraised
 from gateway.connectors.republish.driver import BrokerEndpoint, RepublishDriver
 from gateway.connectors.republish.state_file import StateFileError, load
 from gateway.manage.editing.row_editor import UPLINKS
@@ -155,11 +156,9 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[BrokerEnd
     for remote in row.addresses:
         if remote.websocket:
             raise UsageError(f"uplink {name}: {remote}: expected mqtt:// or mqtts:// for an edge node")
-    try:
+    with reraised(DialError, as_=UsageError, about=f"uplink {name}"):
         tls = tls_context(row) if any(remote.tls for remote in row.addresses) else None
         user, password = row.user or None, uplink_password(row)
-    except DialError as error:
-        raise UsageError(f"uplink {name}: {error}") from None
     return [
         BrokerEndpoint(
             address.host,

@@ -11,6 +11,7 @@ from gateway.cli.common.mqtt_options import BrokerOptions, run_client
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.client import Delivery, LostError, Subscription
+from gateway.common.errors import reraised
 from sparkplug._codec.json_values import PlainPayload, label, plain, value_text
 from sparkplug.model import PayloadError
 from sparkplug.topic import CERTIFICATES, MessageType, TopicError, check_id
@@ -55,12 +56,10 @@ def _below(node: str) -> str:
     if not node:
         return "#"
     group, slash, edge = node.partition("/")
-    try:
+    with reraised(TopicError, as_=UsageError, about=node):
         check_id("the group", group)
         if slash:
             check_id("the edge node", edge)
-    except TopicError as error:
-        raise UsageError(f"{node}: {error}") from None
     return f"{group}/+/{edge}/#" if slash else f"{group}/#"
 
 

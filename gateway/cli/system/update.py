@@ -21,7 +21,7 @@ from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import JsonOption, YesOption, bar, shown
 from gateway.cli.common.terminal import confirm as ask
 from gateway.cli.common.transfer import open_upload
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.manage.operation import Operation
 from gateway.manage.operations import broker, machine, updates
 
@@ -158,10 +158,8 @@ def trust(
 
     with open_upload(file) as opened:
         content = opened.read(updates.CERTIFICATE_BYTES_MAX)
-    try:
+    with reraised(authorities.AuthorityError, as_=UsageError, about=file):
         offered = authorities.describe(authorities.parse(content))
-    except authorities.AuthorityError as error:
-        raise UsageError(f"{file}: {error}") from None
     if not yes:
         typer.echo(shown(f"{offered['name']} has the SHA-256 fingerprint"), err=True)
         typer.echo(f"  {offered['fingerprint']}", err=True)

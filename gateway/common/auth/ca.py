@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
 
+from gateway.common.errors import reraised
 from gateway.common.util.files import PRIVATE, locked, make_folder, replace
 
 if TYPE_CHECKING:
@@ -122,10 +123,8 @@ class Authority:
         """
         x509 = _x509()
         with self._changing():
-            try:
+            with reraised(ValueError, as_=CertificateError, about=f"{name}: its certificate cannot be used"):
                 old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
-            except ValueError as error:
-                raise CertificateError(f"{name}: its certificate cannot be used: {error}") from None
             self._issue(name, True, tuple(hosts), days, old.public_key(), covering=old if widen else None)
 
     def revoke(self, name: str) -> int:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypedDict, cast
 
+from gateway.common.errors import reraised
 from gateway.common.status import appliance
 
 SOCKET: Final = "/run/forebay-root.sock"
@@ -173,7 +174,7 @@ def _call(verb: str, source: int | str | None = None, progress: Progress | None 
     with socket.socket(socket.AF_UNIX) as sock:
         sock.settimeout(_SILENCE_S)
         _connect(sock)
-        try:
+        with reraised((OSError, ValueError), as_=PrivilegedError, about="the root service did not answer"):
             sent = socket.send_fds(sock, [request], [source] if isinstance(source, int) else [])
             if sent < len(request):
                 sock.sendall(request[sent:])
@@ -186,8 +187,6 @@ def _call(verb: str, source: int | str | None = None, progress: Progress | None 
                         raise (UnavailableError if response.get("unavailable") else PrivilegedError)(response["error"])
                     if progress is not None:
                         progress(response["percent"], response["step"])
-        except (OSError, ValueError) as error:
-            raise PrivilegedError(f"the root service did not answer: {error}") from None
     raise PrivilegedError("the root service closed the connection without an answer")
 
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
+from gateway.common.errors import reraised
 from gateway.common.installation.facts import Facts, about, read
 
 SLOTS: Final = ("a", "b")
@@ -69,10 +70,8 @@ class Appliance:
 def appliance(root: Path) -> Appliance:
     """Describe the running appliance. Raises NoApplianceError."""
     env = root / BOOT_ENV
-    try:
+    with reraised((OSError, ValueError), as_=NoApplianceError, about=f"not an appliance with A/B slots: {env}"):
         facts = read(env)
-    except (OSError, ValueError) as error:
-        raise NoApplianceError(f"not an appliance with A/B slots: {env}: {error}") from None
     if facts is None or facts.slot not in SLOTS or not (facts.root_a and facts.root_b):
         raise NoApplianceError(f"not an appliance with A/B slots: {env} does not name the running slot")
     image = about(root / ABOUT)

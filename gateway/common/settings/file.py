@@ -17,6 +17,7 @@ import tomlkit.exceptions
 from tomlkit.container import Container
 from tomlkit.items import Table
 
+from gateway.common.errors import os_errors_as
 from gateway.common.messages import Message, parts_of
 from gateway.common.settings.entry import SECRET_WORD, discreet
 from gateway.common.settings.history_folder import LAST_VALID, folder_of, keep_valid, save_version
@@ -119,14 +120,12 @@ def check(path: Path, text: str, sources: SettingsOrigins | None = None) -> Sett
 def write(path: Path, text: str, stamp: str) -> Settings:
     """Validate and write the text, saving the old version under ``stamp``, if any. On SettingsError nothing changes."""
     with _validated(path, text, SettingsOrigins()) as (part, settings):
-        try:
+        with os_errors_as(SettingsError, f"{path}: cannot be written"):
             before = path.read_bytes() if stamp and path.exists() else None
             with as_root_for(path):
                 if before is not None:
                     save_version(path, before, stamp, HISTORY_MAX)
                 rename_durably(part, path)
-        except OSError as error:
-            raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
         keep_valid(path, text)
     return settings
 

@@ -6,6 +6,7 @@ from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.common.errors import os_errors_as, reraised
 from gateway.common.settings import earlier_toml
 from gateway.common.util import toml_file
 from gateway.common.util.text import TextError, without_mark
@@ -45,10 +46,8 @@ def current_bytes(path: Path) -> bytes:
 
 def read(path: Path) -> dict[str, Any]:
     """The tables of a settings file. Raises SettingsError."""
-    try:
+    with os_errors_as(SettingsError, f"{path}: cannot be read"):
         return parse(current_bytes(path), str(path))
-    except OSError as error:
-        raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
 
 
 def read_secret(variable: str, path: str) -> str:
@@ -69,10 +68,8 @@ def read_secret(variable: str, path: str) -> str:
 
 def parse(data: bytes, where: str) -> dict[str, Any]:
     """Parse TOML; ``where`` names the source in errors. Raises SettingsError."""
-    try:
+    with reraised(TextError, as_=SettingsError, about=where):
         return toml_file.load(data)
-    except TextError as error:
-        raise SettingsError(f"{where}: {error}") from None
 
 
 def flat(table: Mapping[str, object], whole: Container[str] = (), above: str = "") -> dict[str, object]:

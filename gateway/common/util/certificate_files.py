@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from gateway.common.errors import reraised
 from gateway.common.util.pem import Bundle, PemError, block, chain_order
 from gateway.common.util.python_command import python_command
 
@@ -103,12 +104,10 @@ def _decoded(parts: tuple[Part, ...], passphrase: bytes | None) -> Bundle | PemE
 
         return bundle_or_error(parts, passphrase)
     command = python_command(f"{__package__}.x509_reader")
-    try:
+    with reraised((OSError, subprocess.TimeoutExpired), as_=PemError, about="the reader of certificates has failed"):
         reader = subprocess.run(
             command, input=pickle.dumps((parts, passphrase)), capture_output=True, timeout=READER_S_MAX, check=False
         )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise PemError(f"the reader of certificates has failed: {error}") from None
     if reader.returncode:
         last_line = reader.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise PemError(f"the reader of certificates has failed: {last_line or f'exit status {reader.returncode}'}")

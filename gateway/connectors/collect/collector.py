@@ -12,6 +12,7 @@ from typing import Any, Final, final
 
 from gateway.client import Client, Delivery
 from gateway.common.base.carried_decisions import HINTS_KEY
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import BINARY, lock_now, sync_folder
 from gateway.connectors.collect.files import File
 from gateway.connectors.collect.output import FileError, Row
@@ -52,7 +53,7 @@ class ClientIdFile:
 
         If there is none yet, store ``wanted`` or a random id first. Raises FileError.
         """
-        try:
+        with os_errors_as(FileError, f"{self._path}: cannot be written"):
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             try:
                 lock_now(self._file)
@@ -66,8 +67,6 @@ class ClientIdFile:
                 os.write(self._file, client_id.encode() + b"\n")
                 os.fsync(self._file)
                 sync_folder(self._path.parent)
-        except OSError as error:
-            raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
         if not client_id.isprintable() or "\ufffd" in client_id:
             raise FileError(f"{self._path}: expected a client id, found {client_id!r}")
         if wanted and client_id != wanted:  # the other session would go on queuing messages that nobody collects

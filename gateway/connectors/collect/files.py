@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, final
 
+from gateway.common.errors import reraised
 from gateway.common.util.files import synced
 from gateway.connectors.collect.csv_file import CsvFile
 from gateway.connectors.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
@@ -90,12 +91,10 @@ class Database:
             raise FileError(f"{self._path}: cannot be used as a database: {error}") from None
 
     def write(self, rows: Sequence[Row]) -> int:
-        try:
+        with reraised(Exception, as_=FileError, about=f"{self._path}: cannot be written"):
             with synced(self._path.parent), self._database.atomic():
                 found = [[]] * len(rows) if self._values is None else self._values.of(rows)
                 return sum(map(self._insert, rows, found))
-        except Exception as error:
-            raise FileError(f"{self._path}: cannot be written: {error}") from None
 
     def _insert(self, row: Row, values: list[Values]) -> bool:
         """Insert a message with its values, unless it is already stored."""

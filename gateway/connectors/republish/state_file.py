@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TypeVar, final
 
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import remove_durably, replace_durably
 from sparkplug._republish.sources import StoredBirth, StoredData
 from sparkplug.sequence import SEQ_COUNT
@@ -96,10 +97,8 @@ def _read(path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
 
 
 def _write(path: Path, content: dict[str, Any] | None) -> None:
-    try:
+    with os_errors_as(StateFileError, f"{path}: cannot be written"):
         if content is None:
             remove_durably(path, missing_ok=True)
         else:
             replace_durably(path, f"{json.dumps({'version': _VERSION, **content}, indent=1)}\n".encode(), 0o600)
-    except OSError as error:
-        raise StateFileError(f"{path}: cannot be written: {error.strerror}") from None

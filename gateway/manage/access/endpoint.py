@@ -6,7 +6,7 @@ import socket
 from typing import NamedTuple
 
 from gateway.common.auth.ca import Authority, CertificateError
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.installation import pair
 from gateway.common.messages import message
 from gateway.common.settings.sources import SettingsError
@@ -93,10 +93,8 @@ def _with_running_overrides(gateway: Gateway) -> Settings:
 
 def port_at(host: str, inner: int) -> int:
     """Return a listener's port at ``host``. Other containers reach this one by its own name, without a forwarder."""
-    try:
+    with reraised(ValueError, as_=UsageError):
         return inner if host == socket.gethostname() else published_port(inner)
-    except ValueError as error:
-        raise UsageError(str(error)) from None
 
 
 def _own_certificate(gateway: Gateway) -> tuple[Authority, list[str]] | None:

@@ -13,7 +13,7 @@ from gateway.common.base.acl import covers
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.base.topics import SHARE
 from gateway.common.control import commands
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.settings.groups.collector import is_sparkplug
 from gateway.common.settings.table import Settings
 from gateway.common.status.report import GapRow, Report
@@ -54,10 +54,8 @@ def query_of(
     strict: bool = False,
     hours: bool = False,
 ) -> Query:
-    try:
+    with reraised(ValueError, as_=UsageError):
         first, last = parse_time(since, stored.now), parse_time(until, stored.now) if until else NO_END
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     if first > last:
         raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
     settings = current_settings(gateway)

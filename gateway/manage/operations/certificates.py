@@ -11,7 +11,7 @@ from gateway.common.auth import trust
 from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority
 from gateway.common.auth.certificates import read_chain
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.problems.problem import argument
 from gateway.common.settings.table import SettingsError
 from gateway.common.system.clock import read_clocks
@@ -153,10 +153,8 @@ def upload(gateway: Gateway, name: str, upload: BinaryIO) -> Upload:
     data = upload.read(UPLOAD_BYTES_MAX + 1)
     if len(data) > UPLOAD_BYTES_MAX:
         raise UsageError(f"{name}: larger than {UPLOAD_BYTES_MAX} bytes")
-    try:
+    with reraised(PemError, as_=UsageError, about=name):
         text = normalized(data)
-    except PemError as error:
-        raise UsageError(f"{name}: {error}") from None
     _require_usable(gateway, path, text)
     with locked(path):
         if not path.exists() and len(list(path.parent.iterdir())) >= FILES_MAX:

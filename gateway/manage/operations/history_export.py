@@ -23,7 +23,7 @@ from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.topics import check_filter
 from gateway.common.control import commands
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.status.history import CAUSES, RETAINED_LOG
 from gateway.common.util.safe_csv import TimeText, utc_text
 from gateway.common.util.times import parse_time, utc_ms
@@ -130,10 +130,8 @@ def require_room_in_workbook(gateway: Gateway, selection: Selection) -> None:
 
 def parse_period(since: str, until: str) -> tuple[int, int]:
     now = utc_ms()
-    try:
+    with reraised(ValueError, as_=UsageError):
         first, last = parse_time(since, now), parse_time(until or "now", now)
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     if first > last:
         raise UsageError("the period ends before it begins, or begins in the future")
     return first, last

@@ -8,7 +8,7 @@ from typing import TypedDict
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.source_tags import breadth_of
 from gateway.common.control import commands
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.util.times import zone_named
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.machine_filters import machine_filters
@@ -42,10 +42,8 @@ def export(
     """
     from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
 
-    try:
+    with reraised(ValueError, as_=UsageError):
         zone_named(zone or "UTC")
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     if refusal := check.function(gateway, since, until, topic, source)["refusal"]:
         raise RefusedError(refusal)
     values = history_export.export.function(gateway, since, until, topic, source, "csv", refuse_empty=refuse_empty)

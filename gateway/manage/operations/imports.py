@@ -16,7 +16,7 @@ from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.wording import first_few
 from gateway.common.control import commands
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.installation import privileged
 from gateway.common.settings import file
 from gateway.common.settings.kinds import Addresses
@@ -55,10 +55,8 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
         mosquitto_db.require_memory(upload.seek(0, os.SEEK_END), spare)
     except ImportFileError as error:
         raise RefusedError(f"mosquitto.db: {error}; nothing was changed") from None
-    try:
+    with reraised(ImportFileError, as_=UsageError):
         values, files = archive.read(upload)
-    except ImportFileError as error:
-        raise UsageError(str(error)) from None
     path = gateway.settings_file
     with settings_lock(path):
         old, before = gateway.settings, file.read(path)

@@ -12,7 +12,7 @@ from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.control import commands
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.settings import earlier_toml
 from gateway.common.util import toml_file
 from gateway.common.util.files import locked, remove_durably, replace
@@ -96,10 +96,8 @@ def record_probe(gateway: Gateway, node: str, text: str) -> StoredProfile:
 
     An upgrade command in the earlier profile is kept. No other profile is replaced.
     """
-    try:
+    with reraised((tomllib.TOMLDecodeError, RecursionError), as_=UsageError, about="text: expected a profile in TOML"):
         values = tomllib.loads(text)
-    except (tomllib.TOMLDecodeError, RecursionError) as error:
-        raise UsageError(f"text: expected a profile in TOML: {error}") from None
     if faults := check(values, profiles.schema()):
         raise UsageError(f"text: {faults[0]}")
     found, topics = known(gateway), tuple(values.get("match", {}).get("topic", ()))

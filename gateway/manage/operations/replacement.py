@@ -15,7 +15,7 @@ from gateway.common.base.acl import covers
 from gateway.common.base.destinations import output_name
 from gateway.common.base.topics import overlap
 from gateway.common.base.wording import first_few
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.common.messages import message
 from gateway.common.settings.groups.counts import Count
 from gateway.common.settings.groups.source import SourceRule
@@ -654,10 +654,8 @@ def _with_fields(name: str, present: list[SourceTag], fields: dict[str, str]) ->
         successors = [tag._replace(address=new) for tag in _rows_of_field(present, former)]
         taken = {(tag.address, tag.topic) for tag in successors}
         tags = [*(tag for tag in tags if (tag.address, tag.topic) not in taken), *successors]
-    try:
+    with reraised(TagError, as_=UsageError, about=name):
         return checked_source_tags(tags)
-    except TagError as error:
-        raise UsageError(f"{name}: {error}") from None
 
 
 def _warn_of_obstacles(gateway: Gateway, source: SourceSummary, moved: dict[Part, Part]) -> None:

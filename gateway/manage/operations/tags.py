@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated, Any, Final, TypedDict
 
 from gateway.common.auth.tokens import ADMIN, OPERATOR
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.settings.groups.source import name_for
 from gateway.common.settings.groups.source_tags import SourceTag
 from gateway.common.settings.plc.tag_table import TagError
@@ -131,10 +131,8 @@ def export_workbook(gateway: Gateway, name: str, search: str = "") -> Download:
     rows = list(_lines_of(table, positions_found(table, search)))
     columns = _used_columns(table, rows)
     lines = [[_in_workbook(cells[column]) for column in columns] for cells in rows]
-    try:
+    with reraised(TagError, as_=RefusedError, about="the workbook cannot be written"):
         data = workbook.of_text_cells([columns, *lines])
-    except TagError as error:
-        raise RefusedError(f"the workbook cannot be written: {error}") from None
     return Download(f"{name_for(table.name, ())}-tags.xlsx", iter([data]), len(data))
 
 

@@ -13,7 +13,7 @@ from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import ALL_PARTS, SPARKPLUG, breadth_of
 from gateway.common.base.topics import matches, overlap
 from gateway.common.base.wording import first_few, natural_order
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.problems.problem import argument
 from gateway.common.settings.groups.source import name_for
 from gateway.common.settings.groups.source_parts import Part, distance, rebased, with_later_parts
@@ -385,10 +385,8 @@ class DeviceTable:
         """Return the keys that store rows without faults, or None if nothing changes. ``edit`` gets what other machines
         give up. Raises UsageError if the rows cannot be used together.
         """
-        try:
+        with reraised(TagError, as_=UsageError, about=self.name):
             tags = checked_source_tags(self._to_store(rows))
-        except TagError as error:
-            raise UsageError(f"{self.name}: {error}") from None
         if tags == list(self._stored.values()):
             return None
         new = [tag.address for tag in tags if (tag.address, tag.topic) not in self._stored]

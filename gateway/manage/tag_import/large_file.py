@@ -6,6 +6,7 @@ import zlib
 from collections.abc import Iterator
 from typing import BinaryIO, Final, final
 
+from gateway.common.errors import reraised
 from gateway.common.settings.plc.tag_table import TagError
 
 BYTES_MAX: Final = 8 << 20  # of a file that is read whole
@@ -42,7 +43,5 @@ class TagFile:
             part = self._read(_PART_BYTES)
 
     def _read(self, size: int) -> bytes:
-        try:
+        with reraised((OSError, EOFError, zlib.error), as_=TagError, about="it cannot be read"):
             return self._source.read(size)
-        except (OSError, EOFError, zlib.error) as error:
-            raise TagError(f"it cannot be read: {error}") from None

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import final
 
+from gateway.common.errors import reraised
 from gateway.common.settings.plc import s7_tags
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError
 from gateway.manage.tag_import import s7_layout, s7_syntax
@@ -17,10 +18,8 @@ class UserTypes:
     """The user types of a source and of the user's other files. Each is laid out once."""
 
     def __init__(self, blocks: Sequence[Block], answers: Answers) -> None:
-        try:
+        with reraised(TagError, as_=TagError, about="--udt"):
             others = s7_syntax.parse(answers.udts)
-        except TagError as error:
-            raise TagError(f"--udt: {error}") from None
         self._members = {block.name.lower(): block.members for block in (*others, *blocks) if block.kind == TYPE}
         self._meanings = parse_types(answers.types)
         self._shapes: dict[str, Shape] = {}

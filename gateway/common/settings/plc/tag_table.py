@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
+from gateway.common.errors import reraised
 from gateway.common.util.text import TextError
 from gateway.common.util.text import decode as decode_text
 
@@ -74,10 +75,8 @@ def parse_each(tags: Iterable[Tag], parse: Callable[[Tag], T]) -> list[T]:
     """Raises TagError, with the name of the first tag that ``parse`` refuses."""
     parsed = []
     for tag in tags:
-        try:
+        with reraised(TagError, as_=TagError, about=f"tag {tag.name!r}"):
             parsed.append(parse(tag))
-        except TagError as error:
-            raise TagError(f"tag {tag.name!r}: {error}") from None
     return parsed
 
 
@@ -85,10 +84,8 @@ def decode(data: bytes) -> str:
     """Return the text of a file. Raises TagError."""
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise TagError("this kind of workbook cannot be read: save its sheet as CSV, or as xlsx without a password")
-    try:
+    with reraised(TextError, as_=TagError):
         return decode_text(data)
-    except TextError as error:
-        raise TagError(str(error)) from None
 
 
 def read_table(text: str) -> list[Tag]:

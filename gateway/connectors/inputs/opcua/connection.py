@@ -17,6 +17,7 @@ from asyncua.crypto import security_policies as policies
 from asyncua.crypto import uacrypto
 
 from gateway.common.auth import opcua_identity as identity
+from gateway.common.errors import reraised
 from gateway.common.messages import message
 from gateway.common.settings.groups.input import ENCRYPT, NONE, SIGN, InputRow
 from gateway.common.util import certificate_files
@@ -100,10 +101,8 @@ class Connection:
             self._require_trust(certificate)
             with contextlib.suppress(ValueError, IndexError):
                 self.certificate_end = certificate_files.parse(certificate).certificates[0].not_after
-        try:
+        with reraised((OSError, ValueError), as_=InputError, about=f"{self._data_dir / identity.FILE}: cannot be used"):
             own = identity.load(self._data_dir)
-        except (OSError, ValueError) as error:
-            raise InputError(f"{self._data_dir / identity.FILE}: cannot be used: {error}") from None
         client.application_uri = own.uri
         if row.security == NONE:
             client.security_policy.peer_certificate = certificate or None

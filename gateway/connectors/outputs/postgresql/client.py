@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, final
 import psycopg
 
 from gateway.common.base.line_protocol import GOOD_QUALITY, METRIC_TAG, NUMBER, TOPIC_TAG
+from gateway.common.errors import reraised
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.facts import Complete
@@ -323,10 +324,8 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
         return refused
 
     def _rows_of(self, points: list[bytes], indexes: list[int]) -> Rows:
-        try:
+        with reraised(ValueError, as_=RefusedValuesError):
             return Rows(points if len(indexes) == len(points) else [points[index] for index in indexes], self._gateway)
-        except ValueError as error:
-            raise RefusedValuesError(str(error)) from None
 
     def _to_resend(self, rows: Rows) -> list[int]:
         """Leave out the equal rows, which even an upsert would lock or decompress."""
