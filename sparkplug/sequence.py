@@ -5,6 +5,7 @@ each seq detects duplicates, and the timestamp detects messages from before the 
 as ahead or behind, whichever is nearer modulo 256.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, Generic, TypeVar, final
 
@@ -33,14 +34,12 @@ def due(since: int, delay_ms: int, now: int) -> bool:
 
 
 @final
+@dataclass(slots=True, eq=False)
 class _Held(Generic[T]):
-    __slots__ = ("at", "digest", "item", "timestamp")
-
-    def __init__(self, at: int, timestamp: int | None, digest: int, item: T) -> None:
-        self.at = at
-        self.timestamp = timestamp
-        self.digest = digest
-        self.item = item
+    at: int
+    timestamp: int | None
+    digest: int
+    item: T
 
 
 @final

@@ -8,6 +8,7 @@ A ``device`` of None is the node itself, and ``now`` is UTC ms. ``record.late`` 
 queued, for which ``record.origin`` tells which births may apply.
 """
 
+from dataclasses import dataclass
 from typing import final
 
 from sparkplug._cache import interpreter
@@ -27,24 +28,16 @@ from sparkplug.topic import MessageType
 
 
 @final
+@dataclass(eq=False)
 class HistoryFeed:
     """Sends one node's backlog."""
 
-    def __init__(
-        self,
-        cache: NodeCache,
-        session: HostSession,
-        progress: Progress,
-        downtime: Downtime,
-        sender: Sender,
-        notices: Notices,
-    ) -> None:
-        self._cache = cache
-        self._session = session
-        self._progress = progress
-        self._downtime = downtime
-        self._sender = sender
-        self._notices = notices
+    _cache: NodeCache
+    _session: HostSession
+    _progress: Progress
+    _downtime: Downtime
+    _sender: Sender
+    _notices: Notices
 
     def recall(self, record: Record, type: MessageType, device: str | None, now: int) -> bool:
         """Send a message of the backlog; return False if there was nothing to send."""

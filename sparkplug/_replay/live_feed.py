@@ -5,6 +5,7 @@ in ``progress``, which keeps it stored: ``add_message`` returns whether it may b
 leaves it to the history cursor. Historical values always take the second way, which has a rate limit.
 """
 
+from dataclasses import dataclass
 from typing import Final, final
 
 from sparkplug._cache import interpreter
@@ -29,6 +30,7 @@ LARGE_NODE_SOURCES: Final = 10  # a smaller node repeats them at once
 
 
 @final
+@dataclass(eq=False)
 class LiveFeed:
     """Takes a node's messages as they arrive.
 
@@ -36,23 +38,14 @@ class LiveFeed:
     collects what the caller must do or report. A ``device`` of None is the node itself, and ``now`` is UTC ms.
     """
 
-    def __init__(
-        self,
-        cache: NodeCache,
-        session: HostSession,
-        progress: Progress,
-        downtime: Downtime,
-        sender: Sender,
-        notices: Notices,
-    ) -> None:
-        self._cache = cache
-        self._session = session
-        self._progress = progress
-        self._downtime = downtime
-        self._sender = sender
-        self._notices = notices
-        self.lagging = False  # the last message was too old to be live
-        self.all_births_sent_at = 0  # when a device last caused all births of a large node
+    _cache: NodeCache
+    _session: HostSession
+    _progress: Progress
+    _downtime: Downtime
+    _sender: Sender
+    _notices: Notices
+    lagging: bool = False  # the last message was too old to be live
+    all_births_sent_at: int = 0  # when a device last caused all births of a large node
 
     def take(self, record: Record, type: MessageType, device: str | None, now: int) -> None:
         """Handle the node's next stored message."""

@@ -8,6 +8,7 @@ again, so ``advance`` limits how often it happens.
 A ``device`` of None is the node itself, and ``now`` is UTC ms.
 """
 
+from dataclasses import dataclass
 from typing import Final, final
 
 from sparkplug._cache.last_values import NodeCache
@@ -33,33 +34,22 @@ NEXT_SERVER: Final = "Node Control/Next Server"
 
 
 @final
+@dataclass(eq=False)
 class SessionControl:
     """With ``live_first``, live values overtake the backlog, unless the backlog needs different births."""
 
-    def __init__(
-        self,
-        id: NodeId,
-        live_first: bool,
-        cache: NodeCache,
-        session: HostSession,
-        progress: Progress,
-        holds: HoldQueues,
-        feed: LiveFeed,
-        sender: Sender,
-        notices: Notices,
-    ) -> None:
-        self._id = id
-        self.live_first = live_first
-        self._cache = cache
-        self._session = session
-        self._progress = progress
-        self._holds = holds
-        self._feed = feed
-        self._sender = sender
-        self._notices = notices
-        self._resumed_at = 0  # when the session last went live while its source was lagging
-        self._rewinds = 0  # for rebirth requests, since the last progress
-        self._sent_before = 0  # data messages up to the last rewind or rebirth request
+    _id: NodeId
+    live_first: bool
+    _cache: NodeCache
+    _session: HostSession
+    _progress: Progress
+    _holds: HoldQueues
+    _feed: LiveFeed
+    _sender: Sender
+    _notices: Notices
+    _resumed_at: int = 0  # when the session last went live while its source was lagging
+    _rewinds: int = 0  # for rebirth requests, since the last progress
+    _sent_before: int = 0  # data messages up to the last rewind or rebirth request
 
     def start(self, bd_seq: int, now: int, max_bytes: int) -> None:
         """Begin a session. If an NBIRTH was held for it and there is no backlog, it is live from that birth on."""

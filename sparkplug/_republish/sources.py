@@ -103,21 +103,17 @@ class Target:
 
 
 @final
+@dataclass(slots=True, eq=False)
 class QueuedPart:
     """The part of a source message that is to be published for one device. Data with ``birth`` has the values of
     that birth, which are history once a later value has replaced them.
     """
 
-    __slots__ = ("birth", "key", "kind", "metrics", "target")
-
-    def __init__(
-        self, kind: Kind, target: Target, key: Hashable | None, metrics: list[Metric], birth: DeviceValues | None = None
-    ) -> None:
-        self.kind = kind
-        self.target = target
-        self.key = key
-        self.metrics = metrics
-        self.birth = birth
+    kind: Kind
+    target: Target
+    key: Hashable | None
+    metrics: list[Metric]
+    birth: DeviceValues | None = None
 
     def untold(self) -> list[Metric]:
         """Return the values that the device's own birth does not have."""

@@ -1,6 +1,7 @@
 """What an output needs of a database."""
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
 from gateway.common.settings.groups.output import OutputRow
@@ -34,27 +35,20 @@ class NoDatabaseError(UnavailableError):
     """The server says that the database does not exist."""
 
 
+@dataclass(eq=False)
 class RefusedValuesError(Exception):
     """The server refuses at least one of the points. It may have stored others."""
 
-    def __init__(
-        self,
-        reason: str,
-        cause: str = failures.REFUSES_VALUES,
-        *,
-        count: int = 0,
-        is_too_old: bool = False,
-        named: Mapping[int, str] | None = None,
-        locked: Collection[int] = (),
-        has_stored_others: bool = False,
-    ) -> None:
-        super().__init__(reason)
-        self.cause = cause
-        self.count = count  # of the refused points, if the server tells
-        self.is_too_old = is_too_old  # for the database's retention, so that waiting cannot help
-        self.named = named or {}  # the reasons for those that the server names, by their index
-        self.locked = locked  # the indexes of the named points that only wait for a lock
-        self.has_stored_others = has_stored_others  # than the named ones, for certain
+    reason: str
+    cause: str = failures.REFUSES_VALUES
+    count: int = 0  # of the refused points, if the server tells
+    is_too_old: bool = False  # for the database's retention, so that waiting cannot help
+    named: Mapping[int, str] = field(default_factory=dict)  # the reasons for those that the server names, by index
+    locked: Collection[int] = ()  # the indexes of the named points that only wait for a lock
+    has_stored_others: bool = False  # than the named ones, for certain
+
+    def __str__(self) -> str:
+        return self.reason
 
 
 class Mark(NamedTuple):

@@ -90,19 +90,13 @@ class _Channel:
 
 
 @final
+@dataclass(eq=False)
 class Channels:
-    def __init__(
-        self,
-        log: Log,
-        active: Callable[[], list[Found]],
-        on_change: Callable[[], None],
-        machines: Callable[[], list[Machine]] = list,
-    ) -> None:
-        self._log = log
-        self._active = active  # the oldest first
-        self._on_change = on_change
-        self._machines = machines
-        self._channels: dict[str, _Channel] = {}
+    _log: Log
+    _active: Callable[[], list[Found]]  # the oldest first
+    _on_change: Callable[[], None]
+    _machines: Callable[[], list[Machine]] = list
+    _channels: dict[str, _Channel] = field(default_factory=dict)
 
     def restore(self, saved: Any) -> None:
         try:
