@@ -6,7 +6,7 @@ A service uses the core through a port of ``broker.features``. ``Turn`` gives it
 ms; after changing the core, it calls ``turn.touch()`` so that the output is sent and committed. A stream is a service's
 own queue on disk.
 
-A row is a key with its data in the store's state table, where services keep their state: ``StatePort.keep``
+A row is a key with its data in the store's state table, where services keep their state: ``Context.keep``
 writes one with the next commit. A row of the settings is one table of a list, such as an ``[[uplink]]``. While
 ``context.held`` is set (safe mode, or a read-only disk), no service sends messages. ``log.noise(kind, text)`` logs with
 a rate limit for each kind, and ``log.defect`` logs a bug.

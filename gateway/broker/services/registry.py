@@ -25,14 +25,13 @@ class Registration(NamedTuple):
     rows.
     """
 
-    name: str  # its key in the status
+    name: str  # its key in the status, if ``ServicesStatus`` has such a field
     source: str  # MODULE:CLASS
-    wanted: Callable[[Settings], object]
+    wanted: Callable[[Settings], object] = lambda settings: False  # by default, its first command loads it
     absent: Any = None  # its status while it is not loaded
     sessions: tuple[str, ...] = ()  # prefixes of the client ids that it looks after
     rows: tuple[str, ...] = ()  # prefixes of its keys in the store's state table
     commands: tuple[str, ...] = ()  # the control commands that it handles
-    in_status: bool = True
 
 
 _SOURCE_COMMANDS: Final = (
@@ -108,14 +107,11 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     Registration(
         "facts",
         "gateway.broker.services.facts.service:Facts",
-        lambda settings: False,
         commands=(commands.output_facts, commands.line_machines),
-        in_status=False,
     ),
     Registration(
         "resend",
         "gateway.broker.services.resend.service:Resends",
-        lambda settings: False,
         rows=("resend ",),
         commands=(
             commands.resend,
@@ -127,14 +123,12 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
             commands.rescue,
             commands.rescue_expect,
         ),
-        in_status=False,
     ),
     Registration(
         "new destinations",
         "gateway.broker.services.resend.new_destinations:NewDestinations",
         lambda settings: settings.output or settings.uplink or settings.collector,
         rows=("intakes",),
-        in_status=False,
     ),
     Registration(
         "series ends",
@@ -142,33 +136,24 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: True,
         rows=("series ", "dead "),
         commands=(commands.current_messages,),
-        in_status=False,
     ),
     Registration(
         "ties",
         "gateway.broker.services.tie_snapshots:TieSnapshots",
         lambda settings: settings.output or settings.uplink or any(rule.exact_times for rule in settings.collector),
-        in_status=False,
     ),
     Registration(
         "hints",
         "gateway.broker.services.hint_memory:HintMemory",
         lambda settings: settings.output or settings.uplink or settings.collector or settings.mapping,
-        in_status=False,
     ),
-    Registration(
-        "backlog",
-        "gateway.broker.services.backlog.service:BacklogRecorder",
-        lambda settings: True,
-        in_status=False,
-    ),
+    Registration("backlog", "gateway.broker.services.backlog.service:BacklogRecorder", lambda settings: True),
     Registration(
         "alarms",
         "gateway.broker.services.alarms.service:Alarms",
         lambda settings: True,
         rows=("source ", "client certificates", "expects destinations"),
         commands=(commands.alarms, commands.alarm_test, commands.health, commands.surveyed, *_SOURCE_COMMANDS),
-        in_status=False,
     ),
 )
 
@@ -235,10 +220,8 @@ class Services:
         await asyncio.gather(*(service.finish() for service in self._loaded.values()))
 
     def status(self) -> ServicesStatus:
-        return cast(
-            ServicesStatus,
-            {name: self.status_of(name) for name, registration in self._table.items() if registration.in_status},
-        )
+        names = [name for name in self._table if name in ServicesStatus.__annotations__]
+        return cast(ServicesStatus, {name: self.status_of(name) for name in names})
 
     def status_of(self, name: str) -> Any:
         service = self._loaded.get(name)

@@ -66,7 +66,7 @@ class CoreStatus(TrafficStatus):
 
 
 class ServicesStatus(TypedDict):
-    """The status of the services, one key each. A service needs a field here only if other code reads it."""
+    """The status of the services, one key each. A service without a field here has no part in the status."""
 
     uplinks: list[UplinkStatus]
     replays: list[ReplayRow]

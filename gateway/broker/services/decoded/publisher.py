@@ -18,7 +18,6 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.dead_letter_port import DeadLetterPort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.decoder import Decoder, Result, Shape
 from gateway.broker.services.decoded.postponed import Position, Postponed, stored_position
@@ -282,9 +281,9 @@ class Decoding(Worker):
     def _write_row(self, position: Position) -> None:
         turn = self.context.turn
         if position.spans or self._in_row.spans:
-            turn.router.port(StatePort).keep(POSTPONED_KEY, position.packed(), turn.now())
+            self.context.keep(POSTPONED_KEY, position.packed())
         self._in_row = position
-        turn.router.port(StatePort).keep(POSITION_KEY, b"%d" % position.complete_to, turn.now())
+        self.context.keep(POSITION_KEY, b"%d" % position.complete_to)
         turn.touch()
 
     def _describe(self, record: Record) -> Unnamed:

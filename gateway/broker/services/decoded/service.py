@@ -2,7 +2,6 @@
 
 from typing import final
 
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.decoded.publisher import (
@@ -34,8 +33,8 @@ class DecodedTopics(Service):
                 self._decoding = None
             router, now = self.context.turn.router, self.context.turn.now()
             if router.port(StreamPort).retire(STREAM, now):
-                router.port(StatePort).keep(POSITION_KEY, None, now)
-                router.port(StatePort).keep(POSTPONED_KEY, None, now)
+                self.context.keep(POSITION_KEY, None)
+                self.context.keep(POSTPONED_KEY, None)
             return
         if self._decoding is None:
             self._decoding = Decoding(self.context, settings, self._position)
@@ -60,8 +59,7 @@ class DecodedTopics(Service):
         """
         if prefix == self._retained_below or (self.context.held and not prefix):
             return
-        router, now = self.context.turn.router, self.context.turn.now()
         if self._retained_below:
-            router.port(StreamPort).clear_retained(self._retained_below + "/#")
+            self.context.turn.router.port(StreamPort).clear_retained(self._retained_below + "/#")
         self._retained_below = prefix
-        router.port(StatePort).keep(PREFIX_KEY, prefix.encode() or None, now)
+        self.context.keep(PREFIX_KEY, prefix.encode() or None)

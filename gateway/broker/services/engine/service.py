@@ -3,7 +3,6 @@
 from typing import Final, final
 
 from gateway.broker.features.engine_port import EnginePort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.engine.base.protocol import EngineRefused
 from gateway.broker.services.engine.driver import Driver
@@ -26,7 +25,7 @@ class EngineService(Service):
         self._losses = 0
         self._created = context.take_rows(CREATED_KEY).get(CREATED_KEY, b"").decode(errors="replace")
         if self._created and self._name == LOCAL:
-            context.turn.router.port(StatePort).keep(CREATED_KEY, None, context.turn.now())
+            context.keep(CREATED_KEY, None)
         context.turn.router.port(EnginePort).configure(
             self._name != LOCAL, settings.application_log_capture, context.turn.now()
         )
@@ -57,7 +56,7 @@ class EngineService(Service):
             self.context.recorder.may_have_missed(ENGINE_ID, "", ENGINE, 0)
         if created and created != self._created:
             self._created = created
-            self.context.turn.router.port(StatePort).keep(CREATED_KEY, created.encode(), self.context.turn.now())
+            self.context.keep(CREATED_KEY, created.encode())
         self._losses = losses
 
     async def finish(self) -> None:

@@ -4,7 +4,6 @@ import secrets
 from collections.abc import Container
 from typing import Any, final
 
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context
 from gateway.broker.services.outputs.reach import (
     FORMERS_MAX,
@@ -101,10 +100,9 @@ class Databases:
             return
         rows = {REACH_PREFIX + name: reach.pack() for name, reach in self._reaches.items()}
         rows |= {former.key: former.pack() for former in self._formers.values()}
-        turn = self._context.turn
         for key in rows.keys() | self._saved.keys():
             if rows.get(key) != self._saved.get(key):
-                turn.router.port(StatePort).keep(key, rows.get(key), turn.now())
+                self._context.keep(key, rows.get(key))
         self._saved = rows
 
 

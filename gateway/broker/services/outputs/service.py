@@ -104,7 +104,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         """Store an output's record if it has changed, or delete that of a removed output."""
         data = self._repairs[name].record.pack() if name in self._repairs else None
         if data != self._saved.pop(name, None) and not self.context.held:
-            self.context.turn.router.port(StatePort).keep(ROW_PREFIX + name, data, self.context.turn.now())
+            self.context.keep(ROW_PREFIX + name, data)
         if data is not None:
             self._saved[name] = data
         self._databases.save()

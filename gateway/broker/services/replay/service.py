@@ -11,7 +11,6 @@ from typing import Final, final
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.host_port import HostPort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
@@ -133,11 +132,11 @@ class Replays(Service):
         self._delete_unused_rows()
 
     def _delete_unused_rows(self) -> None:
-        router, now = self.context.turn.router, self.context.turn.now()
+        router = self.context.turn.router
         for key in list(self._rows):
             if not router.port(StreamPort).exists(replay_name_in(key)):
                 del self._rows[key]
-                router.port(StatePort).keep(key, None, now)
+                self.context.keep(key, None)
 
     def wake(self) -> None:
         for pump in self._pumps.values():

@@ -13,7 +13,6 @@ from typing import Final, final
 
 from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.resend.intake import Intake
 from gateway.common.base.destinations import is_replay
@@ -106,7 +105,7 @@ class NewDestinations(Service):
         data = json.dumps(self._served).encode() if self._served else None
         if data != self._saved:
             self._saved = data
-            self.context.turn.router.port(StatePort).keep(KEY, data, self.context.turn.now())
+            self.context.keep(KEY, data)
             self.context.turn.touch()
 
     def stop(self) -> None:

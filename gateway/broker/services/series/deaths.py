@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final, final
 from gateway.broker.core.model.node_lives import WAITING_MAX, Life
 from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.series_port import SeriesPort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.machines.sources import node_of
 from gateway.broker.services.base import Context
 from gateway.common.base.value_options import SourceOptions
@@ -124,6 +123,6 @@ class Deaths:
             self._ended_at[topic] = ended_at
         elif self._ended_at.pop(topic, None) is None:
             return
-        turn, data = self._context.turn, str(ended_at).encode() if ended_at else None
-        turn.router.port(StatePort).keep(ROW_PREFIX + topic, data, turn.now(), counts_as_pending=True)
-        turn.touch()
+        data = str(ended_at).encode() if ended_at else None
+        self._context.keep(ROW_PREFIX + topic, data, counts_as_pending=True)
+        self._context.turn.touch()

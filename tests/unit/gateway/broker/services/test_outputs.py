@@ -218,7 +218,7 @@ async def test_the_earlier_points_are_not_expected_under_other_tags(outputs, cha
 def saved_records(outputs):
     return [
         saved.args[1] and unpack_record(saved.args[1])
-        for saved in outputs.context.turn.router.port(StatePort).keep.mock_calls
+        for saved in outputs.context.keep.mock_calls
         if saved.args[0] == "output db"
     ]
 

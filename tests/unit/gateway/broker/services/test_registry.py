@@ -100,14 +100,14 @@ def test_service_is_loaded_on_reload_or_if_its_stored_session_exists(copier):
     broker = MemoryBroker()
     services = services_of(broker, [copier])
     services.configure(Settings())
-    assert services.status() == {"copier": "off"}
+    assert services.status_of("copier") == "off"
     services.configure(Settings(decoded_enabled=True))
-    assert services.status() == {"copier": "running"}
+    assert services.status_of("copier") == "running"
     broker.advance(2000)
     broker.crash()
     services = services_of(broker, [copier])
     services.configure(Settings())
-    assert services.status() == {"copier": "running"}
+    assert services.status_of("copier") == "running"
 
 
 async def test_disabled_services_remove_their_state_and_are_not_loaded_again():

@@ -6,7 +6,6 @@ from unittest.mock import AsyncMock, Mock, call
 import pytest
 
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded.decoder import Decoder, Output, Result
 from gateway.broker.services.decoded.postponed import Position
@@ -62,7 +61,7 @@ async def test_messages_are_released_after_their_output_and_then_their_position_
     for durable, is_stored, saves, released in ((False, True, 0, 1), (True, False, 1, 1), (True, True, 1, 3)):
         confirmation.durable, router.port(StreamPort).is_stored.return_value = durable, is_stored
         await steps(decoding)
-        assert (router.port(StatePort).keep.call_count, stream.release.call_args) == (saves, call(released))
+        assert (decoding.context.keep.call_count, stream.release.call_args) == (saves, call(released))
 
 
 @pytest.mark.parametrize(("has_room", "position"), [(True, 3), (False, 1)])
@@ -137,7 +136,7 @@ async def test_only_plain_data_is_spared_its_write_once_its_output_is_durable(
 async def test_position_is_not_written_while_no_message_is(decoding):
     decoding.stream.live.has_written.return_value = False
     await steps(decoding)
-    decoding.context.turn.router.port(StatePort).keep.assert_not_called()
+    decoding.context.keep.assert_not_called()
 
 
 async def test_backlog_is_read_without_a_pause(decoding):

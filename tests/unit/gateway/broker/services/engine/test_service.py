@@ -96,7 +96,7 @@ def test_each_new_loss_and_each_replaced_log_is_one_gap(monkeypatch):
         engine.configure(settings)
         engine.run()
         assert context.recorder.may_have_missed.call_count == gaps
-    context.turn.router.port(StatePort).keep.assert_called_once_with(CREATED_KEY, b"new", ANY)
+    context.turn.router.port(StatePort).keep.assert_called_once_with(CREATED_KEY, b"new", ANY, False)
     running.start.assert_called_once()
 
 
@@ -104,4 +104,4 @@ def test_return_to_the_local_log_forgets_the_engines_log():
     context = Context(Mock(), Mock(spec=Log), rows={CREATED_KEY: b"old"})
     engine = EngineService(context, Settings())
     assert engine.status() == {"name": "sqlite"}
-    context.turn.router.port(StatePort).keep.assert_called_once_with(CREATED_KEY, None, ANY)
+    context.turn.router.port(StatePort).keep.assert_called_once_with(CREATED_KEY, None, ANY, False)
