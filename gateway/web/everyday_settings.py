@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from gateway.common.messages import Message
-from gateway.manage.editing.toml_text import from_toml
+from gateway.manage.toml_text import from_toml
 
 
 class Everyday(NamedTuple):

@@ -29,3 +29,9 @@ def dated(
 ) -> StoredMessage:
     arrived, state = clock.time_of(message, 0)
     return StoredMessage(message, int(arrived), CLOCK_NAMES.get(state, ""), births, addressed, queued)
+
+
+def birth_as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
+    message = Message(known.topic.encode(), known.birth.payload, 1, False)
+    message.offset, message.ingested_utc = known.birth.offset, known.birth.ingested_utc
+    return StoredMessage(message, known.birth.ingested_utc, "", births, [], [])

@@ -6,16 +6,11 @@ from typing import Final
 
 from gateway.common.base.topics import overlap
 from gateway.common.base.wording import first_few
+from gateway.common.settings.groups.source_parts import node_filter
 
 ANY: Final = "#"  # also topics that begin with $
 SPARKPLUG: Final = "spBv1.0/"
 _CHARS_MAX: Final = 200
-
-
-def of_node(key: str) -> str:
-    """Return the source of the node GROUP/NODE: a filter for all its topics."""
-    group, _, node = key.partition("/")
-    return f"{SPARKPLUG}{group}/+/{node}/#"
 
 
 def node_of(source: str) -> str:
@@ -35,7 +30,7 @@ def of_topic(topic: str) -> str:
     if topic.startswith(SPARKPLUG) and len(levels) >= 4:
         _namespace, group, _message_type, node = levels[:4]
         if group != "STATE":
-            topic = of_node(f"{group}/{node}")
+            topic = node_filter(f"{group}/{node}")
     if len(topic) <= _CHARS_MAX:
         return topic
     start = topic[:_CHARS_MAX]
@@ -73,7 +68,7 @@ def concerns(source: str, filter: str) -> bool:
 def selected_by(source: str, name: str) -> bool:
     """Tell whether a source may include a topic, a filter, a prefix, a Sparkplug group or a node of this name."""
     group, _, node = name.partition("/")
-    sparkplug = of_node(f"{group}/{node.partition('/')[0] or '+'}")
+    sparkplug = node_filter(f"{group}/{node.partition('/')[0] or '+'}")
     return includes_topic(source, name) or concerns(source, sparkplug)
 
 
@@ -89,3 +84,11 @@ def collects(filter: str, name: str) -> bool:
 
 def topics_text(topics: Sequence[str], most: int) -> str:
     return first_few([node_of(topic) or topic for topic in topics], most)
+
+
+def data_topic(topic: str) -> str:
+    """Return the topic of the data that follows a Sparkplug birth. Any other topic stays as it is."""
+    levels = topic.split("/")
+    if topic.startswith(SPARKPLUG) and len(levels) > 3:
+        levels[2] = levels[2].replace("BIRTH", "DATA")
+    return "/".join(levels)

@@ -15,6 +15,7 @@ from gateway.common.base.destinations import DECODED_ID, HOST_STREAM_ID, MAPPING
 from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.collector import host_topics
 from gateway.common.settings.groups.mapping import LEVEL
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
 
@@ -135,7 +136,7 @@ def _intersection(first: str, other: str) -> str:
 def _configured(settings: Settings) -> dict[str, list[Taken]]:
     decodes = settings.decoded_enabled and settings.bridge_enabled
     nodes = [name if "/" in name else f"{name}/+" for name in settings.decoded_nodes or ["+"]]
-    return {DECODED_ID: [Taken(sources.of_node(node)) for node in nodes if decodes]}
+    return {DECODED_ID: [Taken(node_filter(node)) for node in nodes if decodes]}
 
 
 def _common(some: Iterable[CoveredSpan], others: Sequence[CoveredSpan]) -> Iterator[CoveredSpan]:

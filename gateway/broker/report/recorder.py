@@ -41,6 +41,7 @@ from gateway.common.base.destinations import output_name
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.base.topics import matches
 from gateway.common.control.results import LiveRecords
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.status.report import (
     CONNECTION,
     CRASH,
@@ -197,7 +198,7 @@ class Recorder:
 
     def node_event(self, event: Event) -> None:
         """Open or close the interruption of a Sparkplug node."""
-        source, state = sources.of_node(event.node.key), self._ledger.state
+        source, state = node_filter(event.node.key), self._ledger.state
         if event.kind in (DIED, LEFT):
             lost = event.kind == LEFT and not event.is_clean_disconnect
             state.note_offline(source, CONNECTION if lost else OFFLINE, self._last_sign_of_life(event))
@@ -213,7 +214,7 @@ class Recorder:
 
     def node_back(self, node: str, at: int) -> None:
         """End the interruption of a Sparkplug node, if it has one."""
-        source = sources.of_node(node)
+        source = node_filter(node)
         if (interruption := self._ledger.state.end_offline(source)) is not None:
             cause, since = interruption
             self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, at)
@@ -221,11 +222,11 @@ class Recorder:
 
     def node_away(self, node: str, since: int) -> None:
         """Note a node that was connected when the previous run ended, or has left a connection without a birth."""
-        self._ledger.state.note_offline(sources.of_node(node), CONNECTION, self._clock.missed.time(since))
+        self._ledger.state.note_offline(node_filter(node), CONNECTION, self._clock.missed.time(since))
 
     def nodes_cut_off(self, nodes: Iterable[str]) -> None:
         """Note the nodes without a buffer that a planned stop is about to cut off, whatever their QoS."""
-        self._port.state.traffic.cut_off += map(sources.of_node, nodes)
+        self._port.state.traffic.cut_off += map(node_filter, nodes)
 
     def lapses(self) -> list[tuple[str, str, int]]:
         """Return the open interruptions of declared sources: filter, cause and start."""
@@ -258,7 +259,7 @@ class Recorder:
         """Record a break in a node's sequence numbers. With ``missing`` 0, the loss counts as uncertain."""
         first, last = self._clock.missed.time(first), self._clock.missed.time(last)
         self._ledger.pending.add(
-            (ALL, sources.of_node(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing
+            (ALL, node_filter(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing
         )
         self._ledger.store_soon()
 
@@ -353,7 +354,7 @@ class Recorder:
         """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""
         for destination in self._destinations.by_sid.values():
             if destination.name == client_id:
-                source = sources.of_node(node) if node else sources.common(destination.topics)
+                source = node_filter(node) if node else sources.common(destination.topics)
                 self._ledger.pending.add(
                     (destination.id, source, cause, UNCERTAIN), max(since, 0) or destination.start, self._ledger.utc()
                 )

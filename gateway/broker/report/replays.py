@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Final, Protocol, final
 
 from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS
-from gateway.broker.machines import sources
 from gateway.broker.report.records import RecordedStep, Records
+from gateway.common.settings.groups.source_parts import node_filter
 
 MARGIN_MS: Final = 1000  # added to the replay window
 
@@ -56,7 +56,7 @@ class Sent:
 
     def cancel_gap(self, records: Records) -> None:
         """Add a CONFIRMED interval, which a report subtracts from the UNCONFIRMED gap that contains it."""
-        records.add((self.id, sources.of_node(self.node), self.cause, CONFIRMED), self.first, self.last, self.messages)
+        records.add((self.id, node_filter(self.node), self.cause, CONFIRMED), self.first, self.last, self.messages)
         # They count as sent instead of dropped, in the totals of one hour: acknowledged, sent, dropped, dead-lettered.
         records.add_totals((self.id, self.last // HOUR_MS, 1), [0, self.messages, -self.messages, 0])
 

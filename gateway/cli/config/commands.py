@@ -17,8 +17,8 @@ from gateway.cli.config import as_code, edit
 from gateway.cli.config.import_broker import import_settings, write_generated
 from gateway.common.auth.certificates import day
 from gateway.common.settings.table import TABLE, as_toml
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import config as operations
+from gateway.manage.toml_text import from_toml
 
 app = typer.Typer(help="Validate, show, edit, export, apply and import settings.")
 app.command("import")(import_settings)

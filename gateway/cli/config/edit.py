@@ -15,11 +15,11 @@ from gateway.cli.common.terminal import JsonOption, say
 from gateway.common.errors import RefusedError
 from gateway.common.settings.table import as_toml
 from gateway.manage.editing.settings_edit import Saved
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.editing.typed_values import typed_value
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login
 from gateway.manage.operations.config import entry_of
+from gateway.manage.toml_text import from_toml
 
 DiscardOption = Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")]
 

@@ -22,8 +22,8 @@ from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
 from gateway.common.settings.uplink_kinds import Text
 from gateway.common.util.text import TextError
-from gateway.manage.editing.toml_text import inline, key_text
 from gateway.manage.operations import desired_state, login
+from gateway.manage.toml_text import inline, key_text
 
 
 def settings_for(member: Member, file: Path, variables: VariableTable | None) -> bytes:

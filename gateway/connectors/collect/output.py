@@ -1,11 +1,11 @@
 """The parts that a collector's output formats share."""
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import BINARY, sync_folder, synced
 
 TAIL_BYTES: Final = 8 * 1024 * 1024  # the end of a text file that is searched for duplicates
@@ -77,9 +77,5 @@ class AppendFile:
             os.close(self._file)
             self._file = -1
 
-    @contextmanager
-    def _errors(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
+    def _errors(self) -> AbstractContextManager[None]:
+        return os_errors_as(FileError, f"{self._path}: cannot be written")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, final
+from typing import Any, Final, final
 
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential_jitter
 
@@ -42,6 +42,12 @@ class BrokerEndpoint:
     tls: ssl.SSLContext | None = None
     keepalive_s: int = 30
     version: int = 5
+
+    def client(self, id_suffix: str = "", **options: Any) -> Client:
+        """Return a client for this broker. ``options`` are those of ``Client``."""
+        login: dict[str, Any] = {"username": self.username, "password": self.password, "tls": self.tls}
+        client_id = self.client_id + id_suffix
+        return Client(self.host, self.port, client_id=client_id, keepalive_s=self.keepalive_s, **login, **options)
 
 
 @final
@@ -93,28 +99,8 @@ class RepublishDriver:
         # The unacknowledged deliveries, by the key that the machine settles. A certificate, which is the gateway's
         # copy of a birth, can arrive twice: from the queue, and as a retained message.
         self._waiting: dict[Hashable, list[Delivery]] = {}
-        self._source = Client(
-            source.host,
-            source.port,
-            client_id=source.client_id,
-            clean=False,
-            expiry_s=expiry_s,
-            username=source.username,
-            password=source.password,
-            tls=source.tls,
-            deliver=self._from_source,
-            keepalive_s=source.keepalive_s,
-        )
-        self._arrivals = Client(
-            source.host,
-            source.port,
-            client_id=f"{source.client_id}-rate",
-            username=source.username,
-            password=source.password,
-            tls=source.tls,
-            deliver=self._on_arrival,
-            keepalive_s=source.keepalive_s,
-        )
+        self._source = source.client(clean=False, expiry_s=expiry_s, deliver=self._from_source)
+        self._arrivals = source.client("-rate", deliver=self._on_arrival)
 
     async def run(self) -> None:
         """Run until stopped. Raises LostError, RefusedError or StateFileError."""
@@ -299,18 +285,8 @@ class RepublishDriver:
         """Store the next bdSeq, then connect with its will. Raises LostError or RefusedError."""
         place, will = self._destinations[0], self._machine.connect(utc_ms()).will
         self._remember()
-        link = Client(
-            place.host,
-            place.port,
-            client_id=place.client_id,
-            username=place.username,
-            password=place.password,
-            tls=place.tls,
-            deliver=self._from_destination,
-            keepalive_s=place.keepalive_s,
-            version=place.version,
-            will=Will(will.topic, will.payload, will.qos, will.retain),
-        )
+        last_will = Will(will.topic, will.payload, will.qos, will.retain)
+        link = place.client(deliver=self._from_destination, version=place.version, will=last_will)
         try:
             await link.open()
         except BaseException as error:

@@ -21,6 +21,7 @@ from gateway.common.settings.kinds import quoted
 from gateway.common.util import toml_file
 from gateway.common.util.json_schema import check
 from gateway.common.util.text import TextError
+from gateway.manage.toml_text import inline
 
 DEVICES: Final = Path(__file__).resolve().parents[3] / "firmware_profiles" / "devices"
 FILE_BYTES_MAX: Final = 1 << 20
@@ -327,22 +328,9 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 def as_toml(values: dict[str, Any]) -> str:
     """Format a profile as TOML, with nested tables inline."""
-    lines = [f"{name} = {_value(value)}" for name, value in values.items() if not isinstance(value, dict)]
+    lines = [f"{name} = {inline(value)}" for name, value in values.items() if not isinstance(value, dict)]
     for name, section in values.items():
         if isinstance(section, dict):
             lines += ["", f"[{name}]"]
-            lines += [f"{key} = {_value(value)}" for key, value in section.items()]
+            lines += [f"{key} = {inline(value)}" for key, value in section.items()]
     return "".join(line + "\n" for line in lines)
-
-
-def _value(value: object) -> str:
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, str):
-        return quoted(value)
-    if isinstance(value, dict):
-        inner = ", ".join(f"{key} = {_value(item)}" for key, item in value.items())
-        return f"{{ {inner} }}" if inner else "{}"
-    if isinstance(value, list | tuple):
-        return f"[{', '.join(_value(item) for item in value)}]"
-    return str(value)

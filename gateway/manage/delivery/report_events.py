@@ -11,10 +11,11 @@ from functools import cache
 from typing import Final, TypeVar
 
 from gateway.broker.machines.identity import Machines
-from gateway.broker.machines.sources import ANY, of_node
+from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
 from gateway.broker.report.stops import RETURN_MS
 from gateway.common.base.wording import first_few
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.status.report import (
     CONNECTION,
@@ -61,8 +62,8 @@ def name_machines(
     @cache
     def names_of(source: str) -> list[str]:
         """A report shows a node as GROUP/NODE, which could be a topic too."""
-        is_node = machines.has_node(of_node(source))
-        return machines.names_of(of_node(source) if is_node else source)[:MACHINES_MAX]
+        is_node = machines.has_node(node_filter(source))
+        return machines.names_of(node_filter(source) if is_node else source)[:MACHINES_MAX]
 
     for row in rows:
         row["machines"] = names_of(row["source"])

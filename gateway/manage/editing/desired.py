@@ -31,8 +31,8 @@ from gateway.common.system import container
 from gateway.manage.editing import masked
 from gateway.manage.editing.difference_lines import Difference, difference_lines
 from gateway.manage.editing.overrides import OVERRIDDEN, from_secret_files, overridden
-from gateway.manage.editing.toml_text import assignment, from_toml, inline, key_text, section
 from gateway.manage.gateway import Gateway
+from gateway.manage.toml_text import assignment, from_toml, inline, key_text, section
 
 RULES: Final = "access.rules"
 _NO_ROLE: Final = "none"

@@ -6,7 +6,7 @@ from typing import Any, NotRequired, TypedDict
 from gateway.common.settings.effects import TagTable
 from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
-from gateway.manage.editing.toml_text import from_toml, inline, is_list_of_tables, key_text
+from gateway.manage.toml_text import from_toml, inline, is_list_of_tables, key_text
 
 
 class Difference(TypedDict):

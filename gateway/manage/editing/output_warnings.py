@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from gateway.broker.machines.sources import of_node
 from gateway.common.base.acl import covers
 from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.mapping import LEVEL, MappingRow
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 
 
@@ -40,4 +40,4 @@ def _values_stored_twice(settings: Settings) -> Iterator[str]:
 def _mapped_topics(mapping: MappingRow) -> str:
     """Return a filter for the Sparkplug topics of a mapping. An id that comes from the topic can be anything."""
     group, node = ("+" if LEVEL.search(template) else template for template in (mapping.group, mapping.node))
-    return of_node(f"{group}/{node}")
+    return node_filter(f"{group}/{node}")

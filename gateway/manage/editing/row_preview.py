@@ -10,9 +10,9 @@ from typing import Final, NamedTuple, final
 from gateway.broker.core.model.message import Message
 from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.machines.sources import of_topic, topics_text
+from gateway.broker.machines.sources import data_topic, of_topic, topics_text
 from gateway.broker.services.series.end_messages import is_continued
-from gateway.broker.services.series.last_rows import Series, data_topic
+from gateway.broker.services.series.last_rows import Series
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.source_tags import SPARKPLUG, breadth_of, is_of_source
 from gateway.common.base.topics import matches, without_share

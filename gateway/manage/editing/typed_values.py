@@ -4,7 +4,7 @@ import contextlib
 import json
 
 from gateway.common.settings.kinds import ValueKind
-from gateway.manage.editing.toml_text import from_toml
+from gateway.manage.toml_text import from_toml
 
 
 def typed_value(kind: ValueKind, text: str) -> object:

@@ -2,7 +2,6 @@
 
 import dataclasses
 import re
-import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
@@ -11,6 +10,7 @@ from gateway.common.base.acl import ANONYMOUS
 from gateway.common.settings.kinds import EntryError, quoted
 from gateway.common.settings.table import TABLE
 from gateway.manage.imports.readings import Property
+from gateway.manage.toml_text import from_toml
 
 _LONGEST = 120
 _OFF: Final = ("false", "[]", "verify_none", "")
@@ -48,7 +48,7 @@ class Imported:
     def values(self) -> dict[str, Any]:
         """Return every imported setting as a TOML value, including passwords."""
         texts = {name: setting.secret or TABLE[name].kind.show(setting.value) for name, setting in self.taken.items()}
-        return {name: tomllib.loads(f"value = {text}")["value"] for name, text in texts.items()}
+        return {name: from_toml(text) for name, text in texts.items()}
 
     def toml(self) -> Iterator[str]:
         """Yield the non-default settings as TOML, each under a comment that names its origin."""

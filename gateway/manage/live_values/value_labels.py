@@ -5,8 +5,8 @@ from functools import cached_property
 from typing import final
 
 from gateway.broker.machines.identity import Machines
-from gateway.broker.machines.sources import of_node
 from gateway.common.base.topics import matches
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import read_machines
 
@@ -43,6 +43,6 @@ class SourceLabels:
         for series, label in self._by_series.items():  # a replaced device has the source of its predecessor
             if matches(f"{series}/#", source):
                 return label
-        node = of_node("/".join(source.split("/")[:2]))
+        node = node_filter("/".join(source.split("/")[:2]))
         names = self._machines.names_of(node if self._machines.has_node(node) else source)
         return self._by_machine.get(names[0], "") if len(names) == 1 else ""

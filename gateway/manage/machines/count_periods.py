@@ -12,7 +12,7 @@ from typing import Final
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.revisions.timeline import BEGINNING
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.services.series.last_rows import data_topic
+from gateway.broker.machines.sources import data_topic
 from gateway.broker_access import history_flush
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.counts import Count, number_text

@@ -10,7 +10,8 @@ from typing import Final, NamedTuple
 from gateway.broker.features.conversion.rules_in_force import place_of
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.services.series.last_rows import REACH_MS, data_topic
+from gateway.broker.machines.sources import data_topic
+from gateway.broker.services.series.last_rows import REACH_MS
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.broker_access import history_flush
 from gateway.broker_access.stored_revisions import stored_revisions

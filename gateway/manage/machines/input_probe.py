@@ -3,9 +3,7 @@
 import contextlib
 import dataclasses
 import importlib
-import json
 import pickle
-import subprocess
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -19,6 +17,7 @@ from gateway.common.settings.plc.protocols import PROTOCOLS
 from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag
 from gateway.common.status.inputs import STARTING, InputStatus, Probe
 from gateway.manage.gateway import Gateway
+from gateway.manage.trial_process import result_of
 
 START_S: Final = 30.0  # for the process of a new or changed input
 PROBE_S: Final = 300.0  # browsing a large server takes long
@@ -41,14 +40,7 @@ def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool, matc
                 request = commands.probe_plc.call(node=node, recursive=recursive, match=list(match))
                 return control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
     job = pickle.dumps(InputJob(row, gateway.data_dir, None, node, recursive, match=tuple(match)))
-    try:
-        done = subprocess.run(COMMAND, input=job, capture_output=True, timeout=PROBE_S, check=False)
-    except subprocess.TimeoutExpired:
-        return {"error": f"no result within {PROBE_S:.0f} s"}
-    if done.returncode:
-        last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        return {"error": f"the test ended with status {done.returncode}: {last or 'probably for lack of memory'}"}
-    found: Probe = json.loads(done.stdout)
+    found: Probe = result_of(COMMAND, job, PROBE_S)
     return found
 
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place, Rules
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.broker.services.series.last_rows import data_topic
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.base.carried_decisions import ends_in

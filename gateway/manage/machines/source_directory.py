@@ -12,7 +12,7 @@ from gateway.broker.machines.identity import Machine, machines_in
 from gateway.broker.machines.known_sources import KnownClient, KnownSource, is_not_added, machine_in, stored_sources
 from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.records import Records, group_of
-from gateway.broker.machines.sources import node_of, of_node
+from gateway.broker.machines.sources import node_of
 from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.auth.policy import Access
@@ -25,6 +25,7 @@ from gateway.common.problems.problem import Found
 from gateway.common.problems.remedies import remedy_for_client
 from gateway.common.problems.states import OFFLINE, PAUSED, REFUSED
 from gateway.common.settings.groups.source import SourceRule
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.machines import Pause
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import OK, VERDICTS
@@ -353,7 +354,7 @@ class _Directory:
             if known.retired:
                 for topic in known.topics:
                     retired.add(topic, known.retired)
-        nodes = {of_node(key): Seen() for key in self._facts["nodes"]}
+        nodes = {node_filter(key): Seen() for key in self._facts["nodes"]}
         for topic, traffic in (nodes | dict(seen)).items():
             owners = self._owners(topic)
             is_recent = now - traffic.last < LISTED_MS and traffic.last > max(retired.overlapping(topic), default=0)

@@ -12,10 +12,11 @@ from typing import Final, NamedTuple
 from gateway.broker.features.conversion.rules_in_force import Rules, RulesOf, place_of
 from gateway.broker.history.index import ANY_BEGINNING
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.history.stored_message import StoredMessage, birth_as_stored
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.machines.sources import of_topic as source_of
 from gateway.broker.services.series.end_messages import is_continued, is_given
-from gateway.broker.services.series.last_rows import Series, birth_as_stored, data_topic
+from gateway.broker.services.series.last_rows import Series
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.broker_access import history_flush
 from gateway.broker_access.stored_revisions import stored_revisions

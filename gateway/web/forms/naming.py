@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import config
+from gateway.manage.toml_text import from_toml
 from gateway.web.forms.fields import Field
 from gateway.web.forms.form import Content, Form, Job
 

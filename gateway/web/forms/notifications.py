@@ -5,8 +5,8 @@ from typing import Final
 
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.manage.editing.settings_edit import Saved
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import broker, config
+from gateway.manage.toml_text import from_toml
 from gateway.manage.wording.notification_text import channels_of, is_working, state_line
 from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, FieldKind, folded
 from gateway.web.forms.form import Content, Form, Job, Link, Note, uploads

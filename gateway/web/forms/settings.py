@@ -10,9 +10,9 @@ from gateway.common.settings.kinds import Boolean, Choice, Duration, Size, Value
 from gateway.common.settings.table import TABLE, Settings, SettingsError
 from gateway.common.util.masking import MASK
 from gateway.manage.editing.settings_edit import ADMIN_SETTINGS, Saved
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.editing.typed_values import typed_value
 from gateway.manage.operations import config
+from gateway.manage.toml_text import from_toml
 from gateway.web.everyday_settings import EVERYDAY, label_of, plain
 from gateway.web.forms import fields, storage
 from gateway.web.forms.fields import Field, FieldError

@@ -7,8 +7,8 @@ from typing import Final, cast
 from gateway.common.settings.table import TABLE
 from gateway.common.util.units import size
 from gateway.manage.editing.settings_edit import Saved
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.operations import broker, config
+from gateway.manage.toml_text import from_toml
 from gateway.web.forms.fields import CHOICE, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job
 from gateway.web.forms.saved_notes import notes_of

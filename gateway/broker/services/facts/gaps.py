@@ -8,9 +8,10 @@ from typing import Final
 
 from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
 from gateway.broker.machines.records import Records
-from gateway.broker.machines.sources import ANY, of_node
+from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
 from gateway.broker.services.facts.stored_sources import pattern_for
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep
 from gateway.common.status.report import FilledRow, GapRow, InterruptionRow, Report
 
@@ -34,9 +35,9 @@ def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: 
 
     @cache
     def machines_of(source: str) -> list[str]:
-        is_node = records.names.has_node(of_node(source))
+        is_node = records.names.has_node(node_filter(source))
         names = {
-            common_names.get(name, name) for name in records.names.names_of(of_node(source) if is_node else source)
+            common_names.get(name, name) for name in records.names.names_of(node_filter(source) if is_node else source)
         }
         return sorted(names) if 0 < len(names) <= MACHINES_MAX else [""]
 
@@ -45,7 +46,7 @@ def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: 
         if source.startswith(UNKNOWN_TOPIC):
             return pattern_for([ANY], (), decoded_prefix)
         may_be_node = source.count("/") == 1 and "#" not in source and "+" not in source  # shown as GROUP/NODE
-        return pattern_for([source, of_node(source)] if may_be_node else [source], moved_parts, decoded_prefix)
+        return pattern_for([source, node_filter(source)] if may_be_node else [source], moved_parts, decoded_prefix)
 
     def for_each_machine(row: GapRow | FilledRow | InterruptionRow, kind: str, has_ended: bool) -> Iterator[Gap]:
         is_of_service = row.get("destination") not in (None, writer)  # which publishes other topics than it reads

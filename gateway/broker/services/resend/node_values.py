@@ -17,7 +17,8 @@ from gateway.broker.core.model.sparkplug_nodes import DBIRTH, NBIRTH, KnownBirth
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.history.stored_message import StoredMessage, birth_as_stored
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.base import Context
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.broker.services.nodes.rebirths import can_rebirth
@@ -149,13 +150,13 @@ class NodeValues:
     def _copy_of(self, stored: StoredMessage) -> Message | None:
         """A destination that takes only data gets the values of a birth as data, if its ACL lets it read the birth."""
         name = stored.message.topic.decode()
-        data_topic = _data_topic(name)
-        is_birth = name != data_topic
+        of_data = data_topic(name)
+        is_birth = name != of_data
         if (target := self._port.target(self._queue, name)) is not None:
             gets_values = self._port.names_metrics(target)
             gets_repeated_births = not gets_values and not uplink_name(self._queue)  # before its first data
             return None if is_birth and gets_repeated_births else self._copier.copy(stored, name, gets_values).message
-        target = self._port.target(self._queue, data_topic)
+        target = self._port.target(self._queue, of_data)
         if target is None or not self._port.may_read(target, name):
             return None
         return self._copier.copy(stored, name, names_metrics=False).message
@@ -213,15 +214,9 @@ def _new_sources(nodes: list[Node], topics: NewTopics) -> dict[Node, set[str]]:
         if not node.born or node.connection is None:
             continue
         for device, source in node.birth_sources.items():
-            if source.births and topics.first_filter_for(source.topic, _data_topic(source.topic)):
+            if source.births and topics.first_filter_for(source.topic, data_topic(source.topic)):
                 found.setdefault(node, set()).add(device)
     return found
-
-
-def _data_topic(topic: str) -> str:
-    """Return the topic of the data that follows a birth. Any other topic stays as it is."""
-    namespace, group, kind, source = topic.split("/", 3)
-    return "/".join([namespace, group, kind.replace("BIRTH", "DATA"), source])
 
 
 def _births_in_force(node: Node) -> list[KnownBirth]:
@@ -242,7 +237,4 @@ def _has_data_since(node: Node, births: list[KnownBirth]) -> bool:
 
 def _as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
     """Describe a birth as the history would. ``births`` begins with the NBIRTH, which defines its templates."""
-    birth = known.birth
-    message = Message(known.topic.encode(), birth.payload, 1, False)
-    message.offset, message.ingested_utc = birth.offset, birth.ingested_utc
-    return StoredMessage(message, birth.ingested_utc, "", [births[0]] if known.of_node else [births[0], known], [], [])
+    return birth_as_stored(known, [births[0]] if known.of_node else [births[0], known])

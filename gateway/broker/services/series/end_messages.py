@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place
-from gateway.broker.services.series.last_rows import LastRow, LastRows, Series, data_topic
+from gateway.broker.machines.sources import data_topic
+from gateway.broker.services.series.last_rows import LastRow, LastRows, Series
 from gateway.broker.services.series.silences import Silence
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
 from gateway.common.base.series_ends import metric_for, pack_ends

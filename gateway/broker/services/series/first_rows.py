@@ -8,8 +8,9 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.series.end_messages import EndMessage, time_after
-from gateway.broker.services.series.last_rows import LastRows, LastValue, Series, data_topic
+from gateway.broker.services.series.last_rows import LastRows, LastValue, Series
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
 from gateway.common.base.series_ends import FIRST_ROWS, metric_for
 from gateway.common.base.source_tags import SPARKPLUG

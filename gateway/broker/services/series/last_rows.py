@@ -6,11 +6,10 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.reader import Reading, Selection
-from gateway.broker.history.stored_message import StoredMessage
+from gateway.broker.history.stored_message import StoredMessage, birth_as_stored
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.source_tags import SPARKPLUG
@@ -172,17 +171,3 @@ def _recency(topic: str, last: LastValue) -> tuple[int, int, int]:
     """A plain device's buffer may arrive after newer values. Sparkplug marks its buffers, and a birth has old times."""
     time = 0 if topic.startswith(SPARKPLUG) else last.read.time or last.arrived
     return time, last.arrived, last.offset
-
-
-def data_topic(topic: str) -> str:
-    """Return the topic of the data that follows a Sparkplug birth. Any other topic stays as it is."""
-    levels = topic.split("/")
-    if topic.startswith(SPARKPLUG) and len(levels) > 3:
-        levels[2] = levels[2].replace("BIRTH", "DATA")
-    return "/".join(levels)
-
-
-def birth_as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
-    message = Message(known.topic.encode(), known.birth.payload, 1, False)
-    message.offset, message.ingested_utc = known.birth.offset, known.birth.ingested_utc
-    return StoredMessage(message, known.birth.ingested_utc, "", births, [], [])

@@ -10,9 +10,11 @@ from gateway.broker.core.model.node_lives import Life
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
 from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.conversion.rules_in_force import Rules
+from gateway.broker.history.stored_message import birth_as_stored
+from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.series.end_messages import End
 from gateway.broker.services.series.first_rows import FirstRow
-from gateway.broker.services.series.last_rows import LastRow, LastValue, Series, birth_as_stored, data_topic
+from gateway.broker.services.series.last_rows import LastRow, LastValue, Series
 from gateway.broker.services.series.stored_values import StoredValues
 from gateway.common.base.value_options import SourceOptions
 from gateway.values.model import Value

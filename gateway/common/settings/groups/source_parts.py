@@ -59,6 +59,7 @@ class Part(NamedTuple):
 
 
 def node_filter(node: str) -> str:
+    """Return the filter for all topics of the node GROUP/NODE."""
     group, _, name = node.partition("/")
     return f"{SPARKPLUG}{group}/+/{name}/#"
 

@@ -109,7 +109,7 @@ class OpcUa:
     def _save_notes(self) -> None:
         self._notes.frozen_times = dict(self._dater.frozen_times)
         if self._path is not None:
-            notes.save(self._notes_path, self._notes)
+            saved.save(self._notes_path, self._notes)
 
     async def connect(self) -> None:
         self._connection = connection = Connection(self._row, self._data_dir)

@@ -6,8 +6,6 @@ import json
 from pathlib import Path
 from typing import final
 
-from gateway.common.util.files import replace
-
 
 @final
 @dataclasses.dataclass
@@ -26,9 +24,3 @@ def load(path: Path, server: str) -> Notes:
         if notes.server == server and is_well_typed:
             return notes
     return Notes(server)
-
-
-def save(path: Path, notes: Notes) -> None:
-    """An input goes on without a disk."""
-    with contextlib.suppress(OSError):
-        replace(path, json.dumps(vars(notes)).encode())

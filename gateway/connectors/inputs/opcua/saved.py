@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import final
 
 from gateway.common.util.files import replace
+from gateway.connectors.inputs.opcua.notes import Notes
 
 
 @final
@@ -40,7 +41,7 @@ def load(path: Path) -> Saved | None:
     return saved if all(type(value) is type(getattr(Saved(), name)) for name, value in vars(saved).items()) else None
 
 
-def save(path: Path, saved: Saved) -> None:
+def save(path: Path, saved: Saved | Notes) -> None:
     """An input goes on without a disk. An older file only widens a gap."""
     with contextlib.suppress(OSError):
         replace(path, json.dumps(vars(saved)).encode())

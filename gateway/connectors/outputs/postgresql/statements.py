@@ -4,23 +4,14 @@ from collections.abc import Iterable
 from typing import Final, final
 
 from gateway.connectors.outputs.postgresql.names import Names
+from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS
 from gateway.connectors.outputs.postgresql.schema import KEY, note_of, text_of
 
 LOCK_NOT_AVAILABLE: Final = "55P03"  # this SQLSTATE stands in place of the reason of a row that has met a lock
 TYPES: Final = {
     "ns": "bigint",
     "tag_id": "bigint",
-    "gateway": "text",
-    "source": "text",
-    "name": "text",
-    "part": "integer",
-    "value": "double precision",
-    "value_integer": "numeric",
-    "value_bool": "boolean",
-    "value_text": "text",
-    "quality": "integer",
-    "unit": "text",
-    "error": "text",
+    **{name: kind for name, kind in VALUE_COLUMNS.items() if name not in ("time", "tie")},
 }
 # Classes of SQLSTATE: data exceptions, constraints, a view's check option, limits of a row, and errors from triggers
 ABOUT_VALUES: Final = ("22", "23", "44", "54", "P0")

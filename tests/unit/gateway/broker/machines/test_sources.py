@@ -2,7 +2,8 @@
 
 import pytest
 
-from gateway.broker.machines.sources import common, node_of, of_node, of_topic, selected_by
+from gateway.broker.machines.sources import common, node_of, of_topic, selected_by
+from gateway.common.settings.groups.source_parts import node_filter
 
 
 @pytest.mark.parametrize(
@@ -21,7 +22,7 @@ def test_only_all_topics_of_one_node_are_that_node(source):
 
 
 def test_a_node_is_selected_by_its_group_its_name_or_one_of_its_devices():
-    assert [name for name in ("g", "g/n", "g/n/d", "g/m", "n") if selected_by(of_node("g/n"), name)] == [
+    assert [name for name in ("g", "g/n", "g/n/d", "g/m", "n") if selected_by(node_filter("g/n"), name)] == [
         "g",
         "g/n",
         "g/n/d",

@@ -2,16 +2,16 @@
 
 import pytest
 
-from gateway.broker.machines.sources import of_node
 from gateway.broker.report.coverage import Coverage, as_declared
 from gateway.broker.report.state import Taken
 from gateway.common.base.destinations import DECODED_ID, HOST_STREAM_ID, MAPPING_ID
 from gateway.common.settings.groups.collector import Collectors
 from gateway.common.settings.groups.mapping import mapping_of
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import index_of
 
-NODE, DECODED = of_node("g/e"), Settings().decoded_prefix
+NODE, DECODED = node_filter("g/e"), Settings().decoded_prefix
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ import pytest
 
 from gateway.broker.core.model import traffic as tallies
 from gateway.broker.core.model.outcomes import HOUR_MS
-from gateway.broker.machines.sources import of_node
 from gateway.broker.report import traffic
 from gateway.broker.report.coverage import Coverage, as_declared
 from gateway.broker.report.destinations import FORMER_MAX
@@ -22,6 +21,7 @@ from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.mapping import mapping_of
 from gateway.common.settings.groups.source import SourceRules
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
 from tests.support.core.core_rig import connect
@@ -241,15 +241,15 @@ def test_a_declared_topic_is_no_prefix():
 def test_a_node_is_complete_only_if_all_its_data_is_collected(filters, denied, whole):
     settings = Settings(decoded_enabled=True, decoded_prefix="decoded")
     coverage = Coverage([Taken(one, denied, 10, 20) for one in filters], settings)
-    assert coverage.takes(of_node("g/n"))
-    assert list(coverage.untaken(of_node("g/n"), 0, 30)) == ([(0, 9), (21, 30)] if whole else [(0, 30)])
+    assert coverage.takes(node_filter("g/n"))
+    assert list(coverage.untaken(node_filter("g/n"), 0, 30)) == ([(0, 9), (21, 30)] if whole else [(0, 30)])
 
 
 def test_decoded_topics_collect_a_node_only_while_it_is_decoded():
     settings, taken = Settings(decoded_enabled=True, decoded_nodes=("g/n", "h")), [Taken("uns/#")]
-    assert [Coverage(taken, settings).takes(of_node(node)) for node in ("g/n", "h/n", "g/m")] == [True, True, False]
+    assert [Coverage(taken, settings).takes(node_filter(node)) for node in ("g/n", "h/n", "g/m")] == [True, True, False]
     formerly = Coverage(taken, Settings(), {DECODED_ID: [Taken("spBv1.0/g/#", (), 10, 20)]})
-    assert list(formerly.untaken(of_node("g/n"), 0, 30)) == [(0, 9), (21, 30)]
+    assert list(formerly.untaken(node_filter("g/n"), 0, 30)) == [(0, 9), (21, 30)]
 
 
 @pytest.mark.parametrize(("device", "kind"), [("", "NDATA"), ("{2}", "DDATA")])
@@ -266,7 +266,7 @@ def test_a_mapped_topic_is_collected_only_with_the_data_that_it_becomes(device, 
 def test_a_direct_host_collects_only_the_nodes_that_are_declared_for_it(topics, nodes):
     settings = Settings(primary_host_id="scada", collector=[CollectorRule("scada", "*", "other", topics)])
     coverage = Coverage(as_declared(HOST_STREAM_ID, map(Taken, node_filters(())), settings), settings)
-    assert [node for node in "nm" if not list(coverage.untaken(of_node(f"g/{node}"), 0, 30))] == list(nodes)
+    assert [node for node in "nm" if not list(coverage.untaken(node_filter(f"g/{node}"), 0, 30))] == list(nodes)
 
 
 def test_many_sources_are_saved_in_steps_and_no_count_is_lost():

@@ -10,10 +10,10 @@ import pytest
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import ForbiddenError, NoAnswerError
 from gateway.common.settings.table import TABLE, SettingsOrigins, as_toml, load
-from gateway.manage.editing.toml_text import from_toml
 from gateway.manage.editing.typed_values import typed_value
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import config
+from gateway.manage.toml_text import from_toml
 from tests.support.process.command import Forebay
 from tests.unit.gateway.cli.scripted import Scripted, healthy
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.common.errors import UsageError
+from gateway.manage import trial_process
 from gateway.manage.machines import input_probe
 from gateway.manage.operations import inputs
 from tests.unit.gateway.manage.prepared import prepared
@@ -35,7 +36,7 @@ def test_running_input_answers_only_for_its_own_connection_and_tags(tmp_path, mo
     gateway = prepared(tmp_path, table("a"), status={})
     done = SimpleNamespace(returncode=0, stdout='"own"')
     monkeypatch.setattr(input_probe, "control", SimpleNamespace(ask=lambda *_: "running"))
-    monkeypatch.setattr(input_probe, "subprocess", SimpleNamespace(run=lambda *_, **options: done))
+    monkeypatch.setattr(trial_process, "subprocess", SimpleNamespace(run=lambda *_, **options: done))
     assert operation.function(gateway, "a", change) == reader
 
 

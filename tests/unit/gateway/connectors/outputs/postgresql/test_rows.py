@@ -34,7 +34,7 @@ def test_names_survive_and_all_fields_are_known(topic, name, reading, unit):
 
 def test_a_long_or_unreadable_payload_has_a_row_for_each_part():
     points = points_of(forms.unread_lines("t", b"x" * (forms.PART_CHARS + 1), 'no "JSON"', T, 7))
-    times, _, _, sources, names, parts, *_, errors = arrays_of(points)
+    times, _, _, sources, names, *_, errors, parts = arrays_of(points)
     assert (times, sources, names, parts) == (f"{{{T}000007,{T}000007}}", '{"t","t"}', '{"",""}', "{1,2}")
     assert errors == r'{"no \"JSON\"","no \"JSON\""}'
 

@@ -32,7 +32,7 @@ def inline(value: object) -> str:
     if isinstance(value, dict):
         pairs = ", ".join(f"{key_text(key)} = {inline(item)}" for key, item in value.items())
         return f"{{ {pairs} }}" if pairs else "{}"
-    if isinstance(value, list):
+    if isinstance(value, list | tuple):
         return f"[{', '.join(map(inline, value))}]"
     if isinstance(value, str):
         return _PLACEHOLDER_BRACE.sub(r"\\u007b", quoted(value))
