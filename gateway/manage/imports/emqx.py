@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from gateway.broker.imports.table import Mapped, Row, SourceBroker, Unmapped
+from gateway.broker.imports.table import Mapped, Row, SourceBroker, Unmapped, ValueParser
 from gateway.manage.imports.readings import Bytes, Duration, Factor, Flag, Integer, Priorities, Word
 
 MAPS: Final = frozenset({"mqtt.mqueue_priorities"})
@@ -12,31 +12,34 @@ _STANDARD: Final = "Forebay follows the MQTT standard; this is not configurable"
 _SHED: Final = "memory is bounded by limits on each queue, connections are not shed"
 _QUEUES: Final = "use a persistent session or a shared subscription instead of a declared queue or stream"
 
+
+def _same(key: str, reading: ValueParser, differs: str = "") -> Row:
+    """Map a setting that has the same name in EMQX and Forebay."""
+    return Mapped(key, key, reading, differs)
+
+
 _MAPPED: Final[tuple[Row, ...]] = (
-    Mapped("mqtt.max_inflight", "mqtt.max_inflight", Integer(1, 65535)),
-    Mapped(
-        "mqtt.max_mqueue_len",
+    _same("mqtt.max_inflight", Integer(1, 65535)),
+    _same(
         "mqtt.max_mqueue_len",
         Integer(0, 2**31 - 1, off="unlimited", words={"infinity": "unlimited"}),
         "applies only to non-persistent sessions; persistent ones queue on disk, bounded by store.max_bytes "
         "(mqtt.persistent-session.device.persisted-messages.limit drops by count)",
     ),
-    Mapped("mqtt.mqueue_store_qos0", "mqtt.mqueue_store_qos0", Flag()),
+    _same("mqtt.mqueue_store_qos0", Flag()),
     Mapped(
         "mqtt.mqueue_store_qos0",
         "mqtt.mqueue_store_qos0_persistent",
         Flag(),
         "Forebay has a separate setting for persistent sessions, which writes their QoS 0 messages to disk",
     ),
-    Mapped(
-        "mqtt.mqueue_priorities",
+    _same(
         "mqtt.mqueue_priorities",
         Priorities(),
         "Forebay treats a name with + or # as a filter; in EMQX it is a literal topic that never matches",
     ),
-    Mapped("mqtt.mqueue_default_priority", "mqtt.mqueue_default_priority", Word("lowest", "highest")),
-    Mapped(
-        "mqtt.retry_interval",
+    _same("mqtt.mqueue_default_priority", Word("lowest", "highest")),
+    _same(
         "mqtt.retry_interval",
         Duration({"infinity": "never"}),
         "only 3.1.1 clients get retransmissions on the same connection; MQTT 5.0 forbids them",
@@ -47,38 +50,36 @@ _MAPPED: Final[tuple[Row, ...]] = (
         Integer(0, 2**31 - 1, off=65535, words={"infinity": 65535}),
         "it counts incoming QoS 1 as well as QoS 2, and applies backpressure instead of disconnecting",
     ),
-    Mapped(
-        "mqtt.await_rel_timeout",
+    _same(
         "mqtt.await_rel_timeout",
         Duration({"infinity": "never"}),
         "if unset, an incoming QoS 2 packet id is kept until its PUBREL, as exactly-once delivery requires",
     ),
-    Mapped("mqtt.max_subscriptions", "mqtt.max_subscriptions", Integer(1, 2**31 - 1, words={"infinity": 2**31 - 1})),
+    _same("mqtt.max_subscriptions", Integer(1, 2**31 - 1, words={"infinity": 2**31 - 1})),
     Mapped(
         "delayed.max_delayed_messages",
         "delayed.max_messages",
         Integer(0, 2**31 - 1, off="unlimited"),
         "Forebay rejects excess messages, EMQX acknowledges and drops them; delayed.max_bytes also applies",
     ),
-    Mapped("flapping_detect.enable", "flapping_detect.enable", Flag()),
-    Mapped(
-        "flapping_detect.max_count",
+    _same("flapping_detect.enable", Flag()),
+    _same(
         "flapping_detect.max_count",
         Integer(1, 10_000),
         "Forebay counts accepted connections, EMQX counts disconnections",
     ),
-    Mapped("flapping_detect.window_time", "flapping_detect.window_time", Duration({"disabled": "1m"})),
-    Mapped("flapping_detect.ban_time", "flapping_detect.ban_time", Duration()),
-    Mapped("mqtt.upgrade_qos", "mqtt.upgrade_qos", Flag()),
-    Mapped("mqtt.session_expiry_interval", "mqtt.session_expiry_interval", Duration()),
-    Mapped("mqtt.max_session_expiry_interval", "mqtt.max_session_expiry_interval", Duration({"infinity": "never"})),
-    Mapped("mqtt.message_expiry_interval", "mqtt.message_expiry_interval", Duration({"infinity": "never"})),
-    Mapped("mqtt.max_packet_size", "mqtt.max_packet_size", Bytes()),
-    Mapped("mqtt.max_topic_levels", "mqtt.max_topic_levels", Integer(1, 65535)),
-    Mapped("mqtt.max_topic_alias", "mqtt.max_topic_alias", Integer(0, 65535)),
-    Mapped("mqtt.max_clientid_len", "mqtt.max_clientid_len", Integer(23, 65535)),
-    Mapped("mqtt.keepalive_multiplier", "mqtt.keepalive_multiplier", Factor()),
-    Mapped("mqtt.server_keepalive", "mqtt.server_keepalive", Integer(1, 65535, words={"disabled": 0})),
+    _same("flapping_detect.window_time", Duration({"disabled": "1m"})),
+    _same("flapping_detect.ban_time", Duration()),
+    _same("mqtt.upgrade_qos", Flag()),
+    _same("mqtt.session_expiry_interval", Duration()),
+    _same("mqtt.max_session_expiry_interval", Duration({"infinity": "never"})),
+    _same("mqtt.message_expiry_interval", Duration({"infinity": "never"})),
+    _same("mqtt.max_packet_size", Bytes()),
+    _same("mqtt.max_topic_levels", Integer(1, 65535)),
+    _same("mqtt.max_topic_alias", Integer(0, 65535)),
+    _same("mqtt.max_clientid_len", Integer(23, 65535)),
+    _same("mqtt.keepalive_multiplier", Factor()),
+    _same("mqtt.server_keepalive", Integer(1, 65535, words={"disabled": 0})),
     Mapped("mqtt.idle_timeout", "mqtt.connect_timeout", Duration({"infinity": "never"})),
     Mapped(
         "mqtt.shared_subscription_strategy",

@@ -1,8 +1,9 @@
 """Map TBMQ's settings, by key and environment variable, to Forebay's."""
 
+import dataclasses
 from typing import Final
 
-from gateway.broker.imports.table import Mapped, Row, SourceBroker, Unmapped
+from gateway.broker.imports.table import Mapped, Row, SourceBroker, Unmapped, ValueParser
 from gateway.manage.imports.readings import Flag, Hosts, Integer, Literal, Property, RateList, Rates, Word
 
 _COUNT: Final = 2**31 - 1  # the largest Java int
@@ -20,9 +21,18 @@ _SHARED: Final = "shared subscriptions are queued in the store, so their filters
 _NAMES: Final = "a client id that is not a valid Kafka topic name is always hashed"
 
 
-def _same(key: str, env: str, reading: Flag | Integer, differs: str = "") -> Row:
+def _same(key: str, env: str, reading: ValueParser, differs: str = "") -> Row:
     """Map a setting that has the same name in TBMQ and Forebay."""
     return Mapped(key, key, reading, differs, env)
+
+
+def _with_variable(row: Row) -> Row:
+    """Unless a row names another, its environment variable is its key in capitals."""
+    return dataclasses.replace(row, env=row.env or row.key.upper().replace(".", "_").replace("-", "_"))
+
+
+def _of_topic(target: str, reading: Property, differs: str) -> Row:
+    return Mapped(_TOPIC, target, reading, differs, "TB_KAFKA_APP_PERSISTED_MSG_TOPIC_PROPERTIES")
 
 
 def _payload(transport: str) -> Row:
@@ -66,7 +76,6 @@ _MQTT: Final[tuple[Row, ...]] = (
         "mqtt.receive_maximum",
         Integer(1, _COUNT),
         "TBMQ disconnects above it; Forebay announces it to 5.0 clients and pauses reads from 3.1.1 clients",
-        "MQTT_MAX_IN_FLIGHT_MSGS",
     ),
     Mapped(
         "mqtt.flow-control.mqtt3x-receive-max",
@@ -80,40 +89,26 @@ _MQTT: Final[tuple[Row, ...]] = (
         "mqtt.max_mqueue_len",
         Integer(0, _COUNT),
         'a full queue drops the oldest, QoS 0 first, TBMQ the newest (mqtt.mqueue_policy = "drop_newest" does that)',
-        "MQTT_FLOW_CONTROL_DELAYED_QUEUE_MAX_SIZE",
     ),
-    Mapped(
-        "mqtt.client-session-expiry.max-expiry-interval",
-        "mqtt.max_session_expiry_interval",
-        Integer(0, 2**32 - 1),
-        env="MQTT_CLIENT_SESSION_EXPIRY_MAX_EXPIRY_INTERVAL",
-    ),
+    Mapped("mqtt.client-session-expiry.max-expiry-interval", "mqtt.max_session_expiry_interval", Integer(0, 2**32 - 1)),
     Mapped(
         "mqtt.client-session-expiry.ttl",
         "mqtt.session_expiry_interval",
         Integer(None, off="never"),
         "only for 3.1 and 3.1.1 clients: the session of a 5.0 client without an expiry ends with its connection",
-        "MQTT_CLIENT_SESSION_EXPIRY_TTL",
     ),
-    Mapped(
-        "mqtt.topic.max-segments-count",
-        "mqtt.max_topic_levels",
-        Integer(0, 65535, off=65535),
-        env="MQTT_TOPIC_MAX_SEGMENTS_COUNT",
-    ),
-    Mapped("mqtt.topic.alias-max", "mqtt.max_topic_alias", Integer(0, 65535), env="MQTT_TOPIC_ALIAS_MAX"),
+    Mapped("mqtt.topic.max-segments-count", "mqtt.max_topic_levels", Integer(0, 65535, off=65535)),
+    Mapped("mqtt.topic.alias-max", "mqtt.max_topic_alias", Integer(0, 65535)),
     Mapped(
         "mqtt.shared-subscriptions.processing-type",
         "mqtt.shared_subscription_strategy",
         Word("ROUND_ROBIN", small=True),
-        env="MQTT_SHARED_SUBSCRIPTIONS_PROCESSING_TYPE",
     ),
     Mapped(
         "mqtt.sessions-limit",
         "mqtt.max_connections",
         Integer(0, _COUNT, off="unlimited"),
         "Forebay counts connections; TBMQ counts the cluster's sessions, including offline ones",
-        "MQTT_SESSIONS_LIMIT",
     ),
     _payload("tcp"),
     _payload("ssl"),
@@ -123,45 +118,30 @@ _MQTT: Final[tuple[Row, ...]] = (
 
 _INCOMING: Final[tuple[Row, ...]] = (
     _same("mqtt.rate-limits.total.enabled", "MQTT_TOTAL_RATE_LIMITS_ENABLED", Flag()),
-    Mapped(
+    _same(
         "mqtt.rate-limits.total.config",
-        "mqtt.rate-limits.total.config",
+        "MQTT_TOTAL_RATE_LIMITS_CONFIG",
         RateList(),
         "Forebay counts incoming messages; TBMQ also counts outgoing ones",
-        "MQTT_TOTAL_RATE_LIMITS_CONFIG",
     ),
     _same("mqtt.rate-limits.incoming-publish.enabled", "MQTT_INCOMING_RATE_LIMITS_ENABLED", Flag()),
-    Mapped(
-        "mqtt.rate-limits.incoming-publish.client-config",
-        "mqtt.rate-limits.incoming-publish.client-config",
-        RateList(),
-        _RATES,
-        "MQTT_INCOMING_RATE_LIMITS_CLIENT_CONFIG",
+    _same(
+        "mqtt.rate-limits.incoming-publish.client-config", "MQTT_INCOMING_RATE_LIMITS_CLIENT_CONFIG", RateList(), _RATES
     ),
 )
 
 _LOG: Final[tuple[Row, ...]] = (
-    Mapped(
-        _TOPIC,
+    _of_topic(
         "application_log.max_bytes",
         Property("retention.bytes", "", "unlimited"),
         "it limits unread messages; read ones are deleted unless application_log.keep_bytes retains them",
-        "TB_KAFKA_APP_PERSISTED_MSG_TOPIC_PROPERTIES",
     ),
-    Mapped(
-        _TOPIC,
+    _of_topic(
         "application_log.max_age",
         Property("retention.ms", "ms", "never"),
-        differs="it limits unread messages only, except in Kafka",
-        env="TB_KAFKA_APP_PERSISTED_MSG_TOPIC_PROPERTIES",
+        "it limits unread messages only, except in Kafka",
     ),
-    Mapped(
-        _TOPIC,
-        "application_log.kafka.replication",
-        Property("replication.factor", "", "cluster"),
-        _ENGINE,
-        "TB_KAFKA_APP_PERSISTED_MSG_TOPIC_PROPERTIES",
-    ),
+    _of_topic("application_log.kafka.replication", Property("replication.factor", "", "cluster"), _ENGINE),
     Mapped(
         _CONSUMER,
         "application_log.kafka.pack",
@@ -192,25 +172,15 @@ _LOG: Final[tuple[Row, ...]] = (
 )
 
 _WITHOUT: Final[tuple[Row, ...]] = (
-    Unmapped(
-        "mqtt.flow-control.enabled",
-        "the inflight window always applies (mqtt.max_inflight)",
-        "MQTT_FLOW_CONTROL_ENABLED",
-    ),
+    Unmapped("mqtt.flow-control.enabled", "the inflight window always applies (mqtt.max_inflight)"),
     Unmapped(
         "mqtt.flow-control.timeout",
         "no thread sleeps between deliveries: an acknowledgement releases the next message at once",
-        "MQTT_FLOW_CONTROL_TIMEOUT",
     ),
-    Unmapped(
-        "mqtt.flow-control.ttl",
-        "messages behind a full window are bounded by number and bytes, not by age",
-        "MQTT_FLOW_CONTROL_TTL",
-    ),
+    Unmapped("mqtt.flow-control.ttl", "messages behind a full window are bounded by number and bytes, not by age"),
     Unmapped(
         "mqtt.pre-connect-queue.max-size",
         "nothing is queued before CONNACK: reads from the connection are paused until then",
-        "MQTT_PRE_CONNECT_QUEUE_MAX_SIZE",
     ),
     Unmapped(
         "mqtt.keep-alive.max-keep-alive",
@@ -220,34 +190,19 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped(
         "mqtt.keep-alive.monitoring-delay-ms",
         "each connection has its own keep alive deadline; there is no periodic check",
-        "MQTT_KEEP_ALIVE_MONITORING_DELAY_MS",
     ),
+    Unmapped("mqtt.client-session-expiry.cron", "each session expires at its own deadline; there is no periodic sweep"),
     Unmapped(
-        "mqtt.client-session-expiry.cron",
-        "each session expires at its own deadline; there is no periodic sweep",
-        "MQTT_CLIENT_SESSION_EXPIRY_CRON",
+        "mqtt.topic.min-length-for-alias-replacement", "topics of any length get an alias if the client accepts aliases"
     ),
-    Unmapped(
-        "mqtt.topic.min-length-for-alias-replacement",
-        "topics of any length get an alias if the client accepts aliases",
-        "MQTT_TOPIC_MIN_LENGTH_FOR_ALIAS_REPLACEMENT",
-    ),
-    Unmapped(
-        "mqtt.application-clients-limit",
-        "the number of APPLICATION clients has no limit of its own",
-        "MQTT_APPLICATION_CLIENTS_LIMIT",
-    ),
-    Unmapped(
-        "mqtt.retransmission.*",
-        "messages are redelivered on reconnect, not on the same connection",
-        "MQTT_RETRANSMISSION_*",
-    ),
+    Unmapped("mqtt.application-clients-limit", "the number of APPLICATION clients has no limit of its own"),
+    Unmapped("mqtt.retransmission.*", "messages are redelivered on reconnect, not on the same connection"),
     Unmapped(
         "mqtt.version-3-1.max-client-id-length",
         "mqtt.max_clientid_len applies to every MQTT version",
         "MQTT_3_1_MAX_CLIENT_ID_LENGTH",
     ),
-    Unmapped("mqtt.*", "Forebay has no such feature", "MQTT_*"),
+    Unmapped("mqtt.*", "Forebay has no such feature"),
     Unmapped("mqtt.rate-limits.total.*", "the limit has no schedule of its own", "MQTT_TOTAL_RATE_LIMITS_*"),
     Unmapped("mqtt.rate-limits.*", "Forebay has no such rate limit"),
     Unmapped(
@@ -270,7 +225,7 @@ _WITHOUT: Final[tuple[Row, ...]] = (
         "the congestion thresholds are not configurable",
         "NETTY_WRITE_BUFFER_LOW_WATER_MARK",
     ),
-    Unmapped("listener.*", "listeners are not imported: see listen, listeners.tls and tls.cert", "LISTENER_*"),
+    Unmapped("listener.*", "listeners are not imported: see listen, listeners.tls and tls.cert"),
     Unmapped("queue.application-persisted-msg.*", _PACKS, "TB_APP_PERSISTED_MSG_*"),
     Unmapped(
         "queue.application-persisted-msg.client-id-validation", _NAMES, "TB_APP_PERSISTED_MSG_CLIENT_ID_VALIDATION"
@@ -285,14 +240,14 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("queue.kafka.*", _KAFKA, "TB_KAFKA_*"),
     Unmapped("queue.*", _KAFKA),
     Unmapped("lettuce.*", "Forebay needs no Redis: messages are in its own store", "REDIS_*"),
-    Unmapped("actors.*", "Forebay has no actors: one event loop and one writer", "ACTORS_*"),
-    Unmapped("security.*", "users are not imported: see forebay user, password_file and allow_anonymous", "SECURITY_*"),
-    Unmapped("sql.*", "Forebay needs no PostgreSQL", "SQL_*"),
-    Unmapped("spring.*", "Forebay needs no PostgreSQL", "SPRING_*"),
-    Unmapped("blocked-client.*", "bans are not imported: see forebay user ban", "BLOCKED_CLIENT_*"),
-    Unmapped("stats.*", "statistics are in forebay status and under $SYS (sys_interval)", "STATS_*"),
+    Unmapped("actors.*", "Forebay has no actors: one event loop and one writer"),
+    Unmapped("security.*", "users are not imported: see forebay user, password_file and allow_anonymous"),
+    Unmapped("sql.*", "Forebay needs no PostgreSQL"),
+    Unmapped("spring.*", "Forebay needs no PostgreSQL"),
+    Unmapped("blocked-client.*", "bans are not imported: see forebay user ban"),
+    Unmapped("stats.*", "statistics are in forebay status and under $SYS (sys_interval)"),
     Unmapped("management.*", "statistics are in forebay status and under $SYS (sys_interval)", "METRICS_*"),
     Unmapped("historical-data-report.*", "Forebay stores no historical statistics", "HISTORICAL_DATA_*"),
 )
 
-TBMQ: Final = SourceBroker("TBMQ", _DELIVERY + _MQTT + _INCOMING + _LOG + _WITHOUT)
+TBMQ: Final = SourceBroker("TBMQ", [_with_variable(row) for row in _DELIVERY + _MQTT + _INCOMING + _LOG + _WITHOUT])
