@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import syslog_rotation, syslog_tls
+from gateway.common.errors import os_errors_as, reraised
 from gateway.common.installation import audit_log, syslog_sender
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
 from gateway.common.util import certificate_files, pem
@@ -147,12 +148,11 @@ def _server(settings: Settings, runtime: Path) -> syslog_tls.Server:
 
 
 def _read(setting: str, path: Path, is_key: bool = False) -> pem.Bundle:
-    try:
+    with (
+        reraised(pem.PemError, as_=SettingsError, about=f"{setting}: {path}"),
+        os_errors_as(SettingsError, f"{setting}: {path}"),
+    ):
         bundle = certificate_files.read(path)
-    except OSError as error:
-        raise SettingsError(f"{setting}: {path}: {error.strerror}") from None
-    except pem.PemError as error:
-        raise SettingsError(f"{setting}: {path}: {error}") from None
     if not (bundle.keys if is_key else bundle.certificates):
         raise SettingsError(f"{setting}: {path}: expected {'a private key' if is_key else 'a certificate'}")
     return bundle

@@ -25,6 +25,7 @@ from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.broker.store.space import NoRoomError, Room
 from gateway.broker_access.online_copy import Progress, copy_database
 from gateway.common.base.store_batch import FROM_BACKUP
+from gateway.common.errors import os_errors_as
 from gateway.common.status.appliance import HostTables
 from gateway.common.util.files import lock_now, rename_durably
 
@@ -291,10 +292,8 @@ def _entry(name: str, size: int, mode: int = 0o600) -> tarfile.TarInfo:
 @contextmanager
 def opened(file: Archive) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
     """Open a backup and read its manifest. Raises BackupError."""
-    try:
+    with os_errors_as(BackupError, file):
         source = file.open("rb")
-    except OSError as error:
-        raise BackupError(f"{file}: {error.strerror}") from error
     try:
         with source, tarfile.open(fileobj=source, mode="r:") as tar:
             yield tar, _manifest(file, tar)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.image.plan import BuildError
+from gateway.common.errors import os_errors_as
 
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES: Final = {  # program -> Debian package
@@ -52,10 +53,8 @@ def require(programs: Sequence[str] = tuple(PACKAGES)) -> None:
 
 def run(command: Sequence[str | Path], env: Mapping[str, str], stdin: bytes = b"", cwd: Path | None = None) -> bytes:
     """Run a tool and return its output. Raises BuildError with the last line of its stderr."""
-    try:
+    with os_errors_as(BuildError, f"{command[0]}: cannot be started"):
         done = subprocess.run([str(word) for word in command], env=dict(env), input=stdin, capture_output=True, cwd=cwd)
-    except OSError as error:
-        raise BuildError(f"{command[0]}: cannot be started: {error.strerror}") from None
     if done.returncode != 0:
         output = (done.stderr.strip() or done.stdout.strip()).decode(errors="replace").splitlines()
         raise BuildError(f"{command[0]} failed ({done.returncode}): {' / '.join(output[-4:]) or 'no output'}")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
-from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.errors import NoBrokerError, RefusedError, reraised
 
 if TYPE_CHECKING:
     from gateway.common.settings.table import Settings
@@ -128,7 +128,5 @@ def _settings_in(config: Path) -> "Settings":
 
 @contextmanager
 def _as_rescue_error() -> Iterator[None]:
-    try:
+    with reraised((OSError, NoBrokerError, RefusedError), as_=RescueError):
         yield
-    except (OSError, NoBrokerError, RefusedError) as error:
-        raise RescueError(str(error)) from error

@@ -100,10 +100,8 @@ def _bytes(device: str) -> int:
 
 
 def _run(command: Sequence[str], text: str = "") -> str:
-    try:
+    with os_errors_as(GrowthError, f"{command[0]}: cannot be started"):
         done = subprocess.run(command, input=text, capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"})
-    except OSError as error:
-        raise GrowthError(f"{command[0]}: cannot be started: {error.strerror}") from None
     if done.returncode != 0:
         output = (done.stderr.strip() or done.stdout.strip()).splitlines()
         raise GrowthError(f"{' '.join(command)}: {' / '.join(output[-3:]) or done.returncode}")

@@ -13,6 +13,7 @@ from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import Message
 from gateway.broker.history.frames import DamageError
+from gateway.common.errors import reraised
 
 T = TypeVar("T")
 TimeSpan = tuple[int, int]  # the first and the last UTC ms
@@ -147,19 +148,15 @@ def to_json(record: object) -> bytes:
 
 def from_json(data: bytes, build: Callable[[Any], T]) -> T:
     """Raises DamageError."""
-    try:
+    with reraised((ValueError, TypeError, LookupError, RecursionError), as_=DamageError, about="an index is invalid"):
         return build(json.loads(data))
-    except (ValueError, TypeError, LookupError, RecursionError) as error:
-        raise DamageError(f"an index is invalid: {error}") from None
 
 
 def extent_in(index_content: bytes) -> Extent:
     """Return the extent with which a block's index begins, without parsing its topics. Raises DamageError."""
-    try:
+    with reraised((ValueError, TypeError, LookupError, RecursionError), as_=DamageError, about="an index is invalid"):
         row, _end = json.JSONDecoder().raw_decode(index_content.decode(), 1)
         return extent_from(row)
-    except (ValueError, TypeError, LookupError, RecursionError) as error:
-        raise DamageError(f"an index is invalid: {error}") from None
 
 
 def may_list(index_content: bytes, beginnings: tuple[str, ...]) -> bool:

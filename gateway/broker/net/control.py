@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final, cast, final
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX, ShortPath, elsewhere
+from gateway.common.errors import reraised
 from gateway.common.messages import parts_of
 
 _UNUSABLE: Final = (errno.EROFS, errno.EIO, errno.ENOENT, errno.ENOTDIR, errno.EACCES)
@@ -204,10 +205,8 @@ def _rows(rows: Iterator[Any]) -> Iterator[str]:
 
 
 def _command(line: bytes) -> dict[str, Any]:
-    try:
+    with reraised((ValueError, RecursionError), as_=CommandError, about="not JSON"):
         command = json.loads(line)
-    except (ValueError, RecursionError) as e:
-        raise CommandError(f"not JSON: {e}") from e
     if not isinstance(command, dict):
         raise CommandError("a command must be a JSON object")
     return command

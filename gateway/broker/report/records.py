@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, Self, final
 
 from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS, REQUEUED
 from gateway.broker.machines import sources
+from gateway.common.errors import reraised
 from gateway.common.status.report import GATEWAY_DOWN, POSSIBLE_DOUBLES
 
 # These two stand in place of a destination's id.
@@ -177,13 +178,11 @@ class Records:
     def decode(cls, data: bytes) -> Self:
         """Restore what ``encode`` returned. Raises ValueError."""
         made = cls()
-        try:
+        with reraised((zlib.error, TypeError, LookupError), as_=ValueError):
             totals, intervals, made.drops = json.loads(zlib.decompress(data))
             made.totals = {(id, hour, hours): counts for id, hour, hours, *counts in totals}
             for id, source, cause, kind, found in intervals:
                 made.intervals[id, source, cause, kind] = list(map(Interval._make, found))
-        except (zlib.error, TypeError, LookupError) as error:
-            raise ValueError(str(error)) from error
         return made
 
 

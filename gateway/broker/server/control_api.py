@@ -28,6 +28,7 @@ from gateway.common.base.identity import VOUCHED
 from gateway.common.control import commands
 from gateway.common.control.declaration import Command, Result
 from gateway.common.control.results import DoctorFacts
+from gateway.common.errors import reraised
 from gateway.common.settings.table import Settings, as_toml
 from gateway.common.status.broker import Report
 from gateway.common.status.sparkplug import NodeIdentity, NodeRow
@@ -152,7 +153,7 @@ class Commands:
             return self._bridge.online()
         if not isinstance(node, str):
             raise CommandError(f"{name} needs a node")
-        try:
+        with reraised(BridgeError, as_=CommandError):
             if name == commands.sparkplug_values:
                 after = request.get("after", 0)
                 return self._bridge.values(node, after if type(after) is int else 0, now)
@@ -162,8 +163,6 @@ class Commands:
                 self._bridge.note(node, request, now)
             else:
                 self._bridge.write(node, request.get("metric"), request.get("datatype"), request.get("value"), now)
-        except BridgeError as e:
-            raise CommandError(str(e)) from e
         self._turn.touch()
         if name == commands.sparkplug_rebirth:
             return True

@@ -12,7 +12,7 @@ import typer
 from gateway.broker.imports.table import ImportFileError
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import chosen_remote
-from gateway.common.errors import RefusedError, reraised
+from gateway.common.errors import RefusedError, os_errors_as, reraised
 from gateway.common.settings.file import create
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.util.text import TextError, decode
@@ -117,12 +117,8 @@ def _validate(text: str, out: Path) -> None:
 
 def _read(broker: Broker, file: Path) -> Imported:
     """Read and convert the file. Raises UsageError."""
-    try:
+    with reraised(TextError, as_=UsageError, about=file), os_errors_as(UsageError, f"{file}: cannot be read"):
         text = decode(file.read_bytes())
-    except OSError as error:
-        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-    except TextError as error:
-        raise UsageError(f"{file}: {error}") from None
     with reraised(ImportFileError, as_=UsageError, about=file):
         if broker is Broker.TBMQ:
             return convert(tbmq.TBMQ, environment.read(text))

@@ -12,6 +12,7 @@ from gateway.cli.demo.clients import COLLECTOR, TOPICS, Collector, PlainDevice, 
 from gateway.cli.demo.process import HOST, DemoError, DemoGateway, free_port
 from gateway.cli.demo.tally import PLAIN, SPARKPLUG, Counts, Tally
 from gateway.client import LostError, RefusedError
+from gateway.common.errors import reraised
 
 _PRESSES: Final = ("press-1", "press-2", "press-3")
 _OVENS: Final = ("oven-1", "oven-2")
@@ -32,10 +33,8 @@ async def temporary_demo(say: Callable[[str], None]) -> AsyncIterator["Demo"]:
             added = await gateway.command("collector", "add", "other", COLLECTOR, *topics, "--timestamp")
             demo = Demo(gateway, added["password"], say)
             stack.push_async_callback(demo.close)
-            try:
+            with reraised((LostError, RefusedError), as_=DemoError):
                 yield demo
-            except (LostError, RefusedError) as error:
-                raise DemoError(str(error)) from None
 
 
 @final

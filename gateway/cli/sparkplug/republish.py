@@ -126,7 +126,10 @@ def republish(
         ]
     else:
         destinations = _of_uplink(str(uplink), config, f"forebay-edge-{name}")
-    try:
+    with (
+        reraised((TopicError, PayloadError), as_=UsageError, about=f"{state}: a birth in it cannot be read"),
+        reraised(StateFileError, as_=UsageError),
+    ):
         known = load(state)
         machine = Republisher(
             id,
@@ -141,10 +144,6 @@ def republish(
         )
         machine.restore(known.births, time.time_ns() // 1_000_000, known.early)
         run_client(_run(machine, local, destinations, filters, state, expiry_s, retry, duration, as_json))
-    except StateFileError as error:
-        raise UsageError(str(error)) from None
-    except (TopicError, PayloadError) as error:
-        raise UsageError(f"{state}: a birth in it cannot be read: {error}") from None
 
 
 def _of_uplink(name: str, config: Path | None, client_id: str) -> list[BrokerEndpoint]:

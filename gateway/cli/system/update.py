@@ -256,10 +256,8 @@ def _local(root: Path, config: Path | None = None, data_dir: str | None = None) 
     from gateway.appliance.updates.choice import updater_for
     from gateway.appliance.updates.updater import UpdateError
 
-    try:
+    with reraised(UpdateError, as_=RefusedError):
         yield updater_for(root, config, data_dir)
-    except UpdateError as error:
-        raise RefusedError(str(error)) from None
 
 
 def _send(

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
 
-from gateway.common.errors import reraised
+from gateway.common.errors import os_errors_as, reraised
 from gateway.common.util.files import PRIVATE, locked, make_folder, replace
 
 if TYPE_CHECKING:
@@ -238,11 +238,8 @@ class Authority:
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        try:
-            with locked(self._index):
-                yield
-        except OSError as error:
-            raise CertificateError(f"{self.folder}: cannot be written: {error.strerror}") from None
+        with os_errors_as(CertificateError, f"{self.folder}: cannot be written"), locked(self._index):
+            yield
 
 
 def read_index(folder: Path) -> list[Issued]:

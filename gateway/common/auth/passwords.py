@@ -16,6 +16,7 @@ from argon2.exceptions import InvalidHashError
 
 from gateway.common.auth.hash_worker import MOSQUITTO_HASH, matches
 from gateway.common.base.acl import ANONYMOUS
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import locked, replace
 from gateway.common.util.text import TextError, decode, without_mark
 
@@ -201,11 +202,8 @@ def _lines(path: Path) -> list[str]:
 @contextlib.contextmanager
 def _changing(path: Path) -> Iterator[None]:
     """Lock the file for a change. Raises AuthError if it cannot be written."""
-    try:
-        with locked(path):
-            yield
-    except OSError as error:
-        raise AuthError(f"{path}: cannot be written: {error.strerror}") from None
+    with os_errors_as(AuthError, f"{path}: cannot be written"), locked(path):
+        yield
 
 
 def _replace(path: Path, lines: list[str]) -> None:

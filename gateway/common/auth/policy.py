@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
 from gateway.common.base.name_patterns import matches
+from gateway.common.errors import os_errors_as
 from gateway.common.settings import earlier_toml
 from gateway.common.settings.kinds import quoted
 from gateway.common.settings.rule_kinds import AclRules
@@ -143,15 +144,12 @@ class Access:
         """Save the changes that the ``with`` block makes to ``roles``, ``rules``, ``bans`` and ``removed``. Raises
         AccessError.
         """
-        try:
-            with locked(self.path):
-                self.reload()
-                if self.damage:
-                    raise AccessError(f"{self.damage[0]}: fix this first, because the command rewrites the file")
-                yield
-                replace(self.path, self._text().encode())
-        except OSError as error:
-            raise AccessError(f"{self.path}: cannot be written: {error.strerror}") from None
+        with os_errors_as(AccessError, f"{self.path}: cannot be written"), locked(self.path):
+            self.reload()
+            if self.damage:
+                raise AccessError(f"{self.damage[0]}: fix this first, because the command rewrites the file")
+            yield
+            replace(self.path, self._text().encode())
 
     def _read(self) -> dict[str, Any]:
         try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.common.auth.policy import ADMIN as ADMIN
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import FileVersion, file_version, locked, replace
 
 FILE: Final = "tokens"  # in the data folder
@@ -139,15 +140,12 @@ class Tokens:
 
     @contextmanager
     def _changing(self) -> Iterator[list[str]]:
-        try:
-            with locked(self.path):
-                self.reload()
-                lines = self._lines()
-                yield lines
-                replace(self.path, "".join(line + "\n" for line in lines).encode(errors="surrogateescape"))
-                self.reload()
-        except OSError as error:
-            raise TokenError(f"{self.path}: cannot be written: {error.strerror}") from None
+        with os_errors_as(TokenError, f"{self.path}: cannot be written"), locked(self.path):
+            self.reload()
+            lines = self._lines()
+            yield lines
+            replace(self.path, "".join(line + "\n" for line in lines).encode(errors="surrogateescape"))
+            self.reload()
 
     def _lines(self) -> list[str]:
         try:

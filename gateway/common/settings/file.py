@@ -17,7 +17,7 @@ import tomlkit.exceptions
 from tomlkit.container import Container
 from tomlkit.items import Table
 
-from gateway.common.errors import os_errors_as
+from gateway.common.errors import os_errors_as, reraised
 from gateway.common.messages import Message, parts_of
 from gateway.common.settings.entry import SECRET_WORD, discreet
 from gateway.common.settings.history_folder import LAST_VALID, folder_of, keep_valid, save_version
@@ -101,13 +101,9 @@ def diffable(text: str) -> list[str]:
 
 def read(path: Path) -> str:
     """Return the file's text; empty if there is none. Raises SettingsError."""
-    try:
+    with reraised(TextError, as_=SettingsError, about=path), os_errors_as(SettingsError, f"{path}: cannot be read"):
         refuse_planted_links(path)
         return toml_file.text_of(current_bytes(path)) if path.exists() else ""
-    except OSError as error:
-        raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
-    except TextError as error:
-        raise SettingsError(f"{path}: {error}") from None
 
 
 def check(path: Path, text: str, sources: SettingsOrigins | None = None) -> Settings:

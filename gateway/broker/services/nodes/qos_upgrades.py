@@ -15,6 +15,7 @@ from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.compressed_payloads import inflated
 from gateway.broker.services.nodes.facts import ATTEMPTS_MAX, NodeFacts
 from gateway.broker.services.nodes.observer import Observer
+from gateway.common.errors import reraised
 from gateway.common.status.sparkplug import NodeCommand, QosStatus
 from sparkplug.commands import encode_command
 from sparkplug.datatypes import DataType
@@ -210,7 +211,7 @@ def write_command(node: Node, name: object, datatype: object, value: object, utc
     if not isinstance(datatype, str) or datatype not in DataType.__members__:
         raise BridgeError(f"{datatype} is not a datatype: expected a name such as Int32")
     metric = Metric(name, None, utc_ms, DataType[datatype], value)
-    try:
+    with reraised(PayloadError, as_=BridgeError, about=node.key):
         if _last_birth(node) is None:
             return encode_command([metric], utc_ms)
         born = _born_metric(node, name)
@@ -219,5 +220,3 @@ def write_command(node: Node, name: object, datatype: object, value: object, utc
         if born.alias is not None:
             metric.name, metric.alias = None, born.alias
         return encode_command([metric], utc_ms, [born])
-    except PayloadError as e:
-        raise BridgeError(f"{node.key}: {e}") from e

@@ -42,6 +42,7 @@ from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import ENGINE, UPLINK, describe, kind_of, output_name
 from gateway.common.base.stamp import LINE_VALUES
+from gateway.common.errors import reraised
 from gateway.common.settings.gateway_name import drawn_name, taken_names
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
@@ -118,7 +119,7 @@ class Rescue(ResendJob):
         await require_other_folder(folder, history.data_dir)
         self._records.begin(self.state["from"], self.state["to"])
         await self._commit_records()
-        try:
+        with reraised((StoreError, OSError), as_=StoppedError):
             self._twin = await in_thread(partial(_examine, folder, history.data_dir, self.state["from"]))
             await self._check_progress(history, folder)
             own_tied = await in_thread(partial(read_tied, history.data_dir, is_own=True))  # copies add to them
@@ -127,8 +128,6 @@ class Rescue(ResendJob):
                 self._note_replaced_rows()
             if (await in_thread((folder / DATABASE).stat)).st_mtime_ns != self._twin.written_ns:
                 raise StoppedError(f"{folder} has changed meanwhile")
-        except (StoreError, OSError) as error:
-            raise StoppedError(str(error)) from error
         await self._commit()
         await self._note_hole(history)
         if self.state["error"] or reading.warnings:

@@ -28,6 +28,7 @@ from gateway.broker.services.engine.base.protocol import (
     EngineRefused,
 )
 from gateway.broker.services.engine.nats.subjects import cover
+from gateway.common.errors import reraised
 
 PENDING_MAX: Final = 10_000  # unacknowledged messages per consumer
 ACK_WAIT_S: Final = 3_600  # long, because automatic redelivery would break the order
@@ -99,10 +100,8 @@ class Consumers:
             raise EngineDown("not connected")
         inbox = connection.new_inbox()
         self._cursors[cursor] = None
-        try:
+        with reraised((OSError, nats.errors.Error), as_=EngineDown):
             self._cursors[cursor] = await connection.subscribe(inbox, cb=cursor.heard, pending_bytes_limit=0)
-        except (OSError, nats.errors.Error) as e:
-            raise EngineDown(str(e)) from e
         return inbox
 
     async def leave(self, cursor: "NatsCursor") -> None:
@@ -465,12 +464,10 @@ class NatsCursor:
             "max_bytes": max(READ_BYTES, connection.max_payload) + 65_536,
         }
         stream = self._consumers.stream
-        try:
+        with reraised((OSError, nats.errors.Error), as_=EngineDown):
             await connection.publish(
                 f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{self._name}", json.dumps(body).encode(), self._inbox
             )
-        except (OSError, nats.errors.Error) as e:
-            raise EngineDown(str(e)) from e
 
     def _entries(self) -> list[EngineEntry]:
         entries: list[EngineEntry] = []
