@@ -4,7 +4,6 @@ A process reports over the control socket every second. One that stays silent co
 """
 
 import asyncio
-import contextlib
 import signal
 from collections.abc import Sequence
 from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
@@ -12,6 +11,7 @@ from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.common.settings.table import Settings
+from gateway.common.util.events import wait_at_most
 
 CHECK_S: Final = 1.0
 SILENT_MS, HUNG_MS = 15_000, 60_000  # without a report, until a process counts as down, and is killed
@@ -146,8 +146,7 @@ class Supervisor(Service, Generic[R, C]):
                 self.context.log.defect(f"{self.noun}s", error)
             if is_last:
                 return
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), CHECK_S)
+            await wait_at_most(self._changed, CHECK_S)
 
     async def _apply(self, rows: dict[str, R]) -> None:
         """End the old processes before any new one starts, so that a row never has two connections to its server."""

@@ -12,6 +12,7 @@ from gateway.cli.common.mqtt_options import BrokerOptions, RetryOption, expiry_s
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, RefusedError, Subscription
+from gateway.common.util.events import wait_at_most
 from gateway.manage.delivery.message_rows import row_of
 
 _RESUME_S = 300  # how long the broker keeps a QoS 2 publisher that went away
@@ -150,18 +151,10 @@ def sub(
         await link.open()
         try:
             await link.subscribe([Subscription(name, qos) for name in filters])
-            await while_open(link, _until(printer.ended, timeout), retry)
+            await while_open(link, wait_at_most(printer.ended, timeout), retry)
         finally:
             await link.close()
         if printer.broken:
             raise RefusedError(f"the output cannot be written: {printer.broken}")
 
     run_client(work())
-
-
-async def _until(ended: asyncio.Event, seconds: float | None) -> None:
-    try:
-        async with asyncio.timeout(seconds):
-            await ended.wait()
-    except TimeoutError:
-        pass

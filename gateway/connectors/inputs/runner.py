@@ -30,6 +30,7 @@ from gateway.common.status.inputs import (
     TagValue,
 )
 from gateway.common.system.clock import boottime_ms
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.files import make_folder
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.broker_link import BrokerLink, payload_of
@@ -216,8 +217,7 @@ class Runner:
                 await self._device.mark_lost(self._sink)
             await self._device.disconnect(False)
             self._retry.clear()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._retry.wait(), self._retry_delay_s())
+            await wait_at_most(self._retry, self._retry_delay_s())
             self._failures += 1
 
     def _retry_delay_s(self) -> float:
@@ -240,8 +240,7 @@ class Runner:
             changed = self._changed
             if await self._link.report(self._progress()):  # a new destination needs all current values
                 self._publish_all_tags()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), REPORT_S)
+            await wait_at_most(changed, REPORT_S)
 
     def _publish_all_tags(self) -> None:
         """Let the next value of each tag pass, whatever its deadband."""

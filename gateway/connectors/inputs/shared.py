@@ -22,6 +22,7 @@ from gateway.common.base.backoff import backoff
 from gateway.common.control import commands
 from gateway.common.settings.groups.input import INPUTS_MAX
 from gateway.common.system.child_process import LASTED_S, STOP_S
+from gateway.common.util.events import wait_at_most
 from gateway.connectors.inputs.marked_tasks import MEMBER, mark_new_tasks
 from gateway.connectors.inputs.runner import Runner
 
@@ -58,8 +59,7 @@ class _Member:
         await self._report_end("")
 
     async def _stops_within(self, seconds: float) -> bool:
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._stopped.wait(), seconds)
+        await wait_at_most(self._stopped, seconds)
         return self._stopped.is_set()
 
     async def _run_once(self) -> str:

@@ -10,7 +10,6 @@ accepted, the refused entries are given up. Until then they stay, since the serv
 """
 
 import asyncio
-import contextlib
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -32,6 +31,7 @@ from gateway.common.problems.lines import Machine, is_of_machine
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.alarms import EMAIL, HEARTBEAT, SLACK, TEAMS, AlarmSettings
 from gateway.common.status.alarms import WebhookStatus
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread
 from gateway.common.util.times import utc_ms
@@ -84,9 +84,7 @@ class _Channel:
         self.has_news.set()
 
     async def pause(self, seconds: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self.is_urgent.wait()
+        await wait_at_most(self.is_urgent, seconds)
 
 
 @final

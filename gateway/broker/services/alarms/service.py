@@ -1,7 +1,6 @@
 """Report alarms and their recovery in the log, on a retained topic, through a webhook and to people."""
 
 import asyncio
-import contextlib
 import functools
 import json
 import math
@@ -45,6 +44,7 @@ from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
 from gateway.common.status.broker import Status
 from gateway.common.status.health import HealthFacts
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.files import replace
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread
@@ -447,8 +447,7 @@ class Alarms(Service):
                 if len(untried) > 1:
                     continue
             if self._error:
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._due.wait(), backoff(RETRY_S, RETRY_S_MAX, failures))
+                await wait_at_most(self._due, backoff(RETRY_S, RETRY_S_MAX, failures))
                 failures += 1
                 continue
             failures = 0

@@ -20,6 +20,7 @@ from gateway.broker.services.engine.base.protocol import (
 )
 from gateway.common.status.engine import ApplicationRow
 from gateway.common.system.clock import read_clocks
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.log import Log
 
 UNSETTLED_MAX: Final = 1000  # in memory, per application
@@ -213,9 +214,7 @@ class Application:
         room = self._port.room(self.client_id, UNSETTLED_MAX)
         if room <= 0:
             self._room.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(READ_S):
-                    await self._room.wait()
+            await wait_at_most(self._room, READ_S)
             return
         rate = self._port.drain_rate(self.client_id)
         entries = await cursor.read(min(room, max(1, rate // 50)) if rate else room, READ_S)

@@ -35,6 +35,7 @@ from gateway.common.settings.table import Settings
 from gateway.common.status import drop_reasons
 from gateway.common.status.engine import EngineLog, ExternalEngine
 from gateway.common.system.clock import read_clocks
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.log import Log
 from gateway.mqtt.packets import Publish
 
@@ -219,9 +220,7 @@ class Driver:
                 failing = self._failing_since is not None and self._drops < DROPS_MAX
                 if failing and not self._queue and not self._port.backlog():  # nothing is left that could fail
                     self._recovered()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HELD_S if self._queue or failing else None):
-                        await self._wake.wait()
+                await wait_at_most(self._wake, HELD_S if self._queue or failing else None)
                 continue
             if self._isolation.alone(self._queue[0].number):
                 await self._isolate()
@@ -485,9 +484,7 @@ class Driver:
                 *(application.measure for application in self._applications.values()),
             ):
                 await self._upkeep(step)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(UPKEEP_S):
-                    await self._upkeep_now.wait()
+            await wait_at_most(self._upkeep_now, UPKEEP_S)
 
     async def _upkeep(self, step: Callable[[], Awaitable[None]]) -> None:
         """Run one maintenance step. Its failure must not prevent the other steps."""

@@ -6,7 +6,6 @@ Times are monotonic ms.
 """
 
 import asyncio
-import contextlib
 import itertools
 import pickle
 import signal
@@ -18,6 +17,7 @@ from typing import Final, final
 from gateway.broker.services.inputs.job import COMMAND, InputJob, SharedJob, StartOrder, StopOrder
 from gateway.broker.services.inputs.step_marker import NOBODY, StepMarker, TaskStep
 from gateway.common.system.child_process import STOP_S, ChildProcess
+from gateway.common.util.events import wait_at_most
 from gateway.common.util.log import Log
 
 BLOCK_MS: Final = 900  # a step blocks the others if two of the supervisor's checks find it, this far apart
@@ -97,8 +97,7 @@ class SharedProcess:
             self._release_leaving()
         elif self.process.pid is not None:
             has_left = self._leaving[member.number] = asyncio.Event()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(has_left.wait(), STOP_S)
+            await wait_at_most(has_left, STOP_S)
             del self._leaving[member.number]
             if not has_left.is_set() and self._marker.read().member == member.number:
                 self.process.kill(f"{member.name} blocked it")

@@ -15,6 +15,7 @@ from gateway.broker.services.engine.base.protocol import EngineDown, EngineEntry
 from gateway.broker.services.engine.kafka.options import KafkaOptions
 from gateway.broker.services.engine.kafka.producer import Lane, fault
 from gateway.broker.services.engine.kafka.record import unpack
+from gateway.common.util.events import wait_at_most
 
 log: Final = logging.getLogger(__name__)
 
@@ -178,9 +179,7 @@ class KafkaCursor:
             room = self._room()
         if room <= 0:
             self._ack_arrived.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await self._ack_arrived.wait()
+            await wait_at_most(self._ack_arrived, wait_s)
             return []
         try:
             found = await consumer.getmany(self._partition, timeout_ms=int(1000 * wait_s), max_records=min(most, room))
