@@ -9,7 +9,7 @@ import typer
 
 from gateway.cli.common.command import with_options
 from gateway.cli.common.mqtt_options import BrokerOptions, RetryOption, expiry_seconds, run_client, while_open
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import TimeoutOption, UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, RefusedError, Subscription
 from gateway.common.util.events import wait_at_most
@@ -126,9 +126,7 @@ def sub(
     count: Annotated[
         int | None, typer.Option("--count", "-n", min=0, help="Exit after this many messages; 0 = once subscribed.")
     ] = None,
-    timeout: Annotated[
-        float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")
-    ] = None,
+    timeout: TimeoutOption = None,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Print the topic before each message.")] = False,
     as_json: Annotated[
         bool, typer.Option("--json", help="Print JSON lines, in the format of forebay queue replay.")

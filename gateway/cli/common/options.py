@@ -27,6 +27,10 @@ ConfigOption = Annotated[
     ),
 ]
 DataDirOption = Annotated[str | None, typer.Option("--data-dir", help="Folder of the database and the control socket.")]
+SinceOption = Annotated[
+    str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
+]
+TimeoutOption = Annotated[float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")]
 ListenOption = Annotated[
     list[str] | None,
     typer.Option("--listen", metavar="HOST:PORT", help="Override the listen address; may be repeated."),

@@ -10,6 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import SinceOption
 from gateway.cli.common.out_option import with_out
 from gateway.cli.common.target import Local
 from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown
@@ -50,9 +51,7 @@ def show(cli: Invocation) -> None:
 @command(app)
 def export(
     cli: Invocation,
-    since: Annotated[
-        str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
-    ],
+    since: SinceOption,
     file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).")] = None,
     until: Annotated[str, typer.Option(metavar="TIME", help="The time before which it ends, in the same forms.")] = "",
     topic: Annotated[str, typer.Option(metavar="FILTER", help="Only the topics that match.")] = "#",
@@ -147,9 +146,7 @@ def values(
     cli: Invocation,
     source: Annotated[str, typer.Argument(help="A source's name, GROUP/NODE or a topic.")],
     tag: Annotated[str, typer.Argument(help="The name of the value.")],
-    since: Annotated[
-        str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
-    ] = "1h",
+    since: SinceOption = "1h",
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
 ) -> None:
     """Print the values of one tag in a period, as CSV."""

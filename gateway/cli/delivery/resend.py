@@ -11,6 +11,7 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import SinceOption
 from gateway.cli.common.target import Local
 from gateway.cli.common.terminal import YesOption, bar, confirm, json_text, print_error, shown, time_of
 from gateway.cli.monitor.report import period_arguments
@@ -32,9 +33,7 @@ def resend(
     destination: Annotated[
         str, typer.Argument(help="The name of a destination, or the client id of a subscriber.")
     ] = "",
-    since: Annotated[
-        str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
-    ] = "",
+    since: SinceOption = "",
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
     force: Annotated[bool, typer.Option("--force", help="Also send to a user with the role device.")] = False,
     yes: YesOption = False,

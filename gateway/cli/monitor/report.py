@@ -8,7 +8,7 @@ import typer
 
 from gateway.cli import fleet
 from gateway.cli.common.command import Invocation, command
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import SinceOption, UsageError
 from gateway.cli.common.summary import summarize
 from gateway.cli.common.terminal import json_text
 from gateway.cli.monitor import shown_gaps
@@ -59,9 +59,7 @@ def time_argument(text: str) -> str:
 @command()
 def report(
     cli: Invocation,
-    since: Annotated[
-        str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
-    ] = "7d",
+    since: SinceOption = "7d",
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
     destination: Annotated[str, typer.Option(metavar="NAME", help="Only this destination, by its name.")] = "",
     source: Annotated[str, typer.Option(metavar="NAME", help="Only this source, GROUP/NODE, topic or prefix.")] = "",

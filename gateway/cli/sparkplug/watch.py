@@ -8,7 +8,7 @@ import typer
 from gateway.broker_access.metric_names import Names
 from gateway.cli.common.command import with_options
 from gateway.cli.common.mqtt_options import BrokerOptions, run_client
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import TimeoutOption, UsageError
 from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.client import Delivery, LostError, Subscription
 from gateway.common.errors import reraised
@@ -22,9 +22,7 @@ def watch(
     broker: BrokerOptions,
     node: Annotated[str, typer.Argument(help="Show only this GROUP or GROUP/EDGE_NODE.")] = "",
     count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
-    timeout: Annotated[
-        float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")
-    ] = None,
+    timeout: TimeoutOption = None,
     as_json: Annotated[bool, typer.Option("--json", help="One JSON object for each message.")] = False,
 ) -> None:
     """Print live Sparkplug metrics with aliases resolved, until Ctrl-C."""

@@ -347,11 +347,6 @@ def convert(text: str, folder: Path) -> Imported:
     return conversion.finish()
 
 
-def known() -> set[str]:
-    """Return the recognized keys of mosquitto.conf, whether or not they have a counterpart."""
-    return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE, *_RESTRICTIONS}
-
-
 def _stricter_defaults(listeners: Sequence[Listener], imported: Collection[str]) -> Iterator[str]:
     """Yield a remark for each default that is stricter than mosquitto's. Skip those in ``imported``."""
     has_passwords = any("password_file" in listener.given for listener in listeners)

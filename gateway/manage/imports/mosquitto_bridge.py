@@ -179,10 +179,3 @@ def _address(word: str) -> str:
     """Parse an address. The port follows the last colon, also after an IPv6 address without brackets."""
     host, _, port = word.rpartition(":")
     return f"[{host}]:{port}" if ":" in host and "[" not in host else word
-
-
-def known() -> set[str]:
-    """Return the recognized bridge keys, whether or not they have a counterpart."""
-    own = {"address", "addresses", "topic", "keepalive_interval", "bridge_alpn", "bridge_protocol_version"}
-    own |= {"bridge_insecure", "bridge_tls_version", "bridge_tls_use_os_certs", "bridge_require_ocsp"}
-    return own | {"notifications", "notifications_local_only"} | set(_PLAIN) | set(_SWITCHES) | {*_WHY, *_UNSAFE}

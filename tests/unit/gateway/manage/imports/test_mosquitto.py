@@ -10,7 +10,7 @@ import pytest
 from gateway.broker.imports.table import ImportFileError
 from gateway.common.settings.realm_kinds import RealmRow
 from gateway.common.settings.table import TABLE, Settings, SettingsOrigins, load
-from gateway.manage.imports import mosquitto, mosquitto_bridge
+from gateway.manage.imports import mosquitto
 from tests.support.certificates import MIDDLE, OLD, OTHER, ROOT, Party
 from tests.support.mqtt.mosquitto_files import hashed
 
@@ -266,14 +266,22 @@ def test_included_files_are_read_in_their_order(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("mosquitto")
-def test_every_setting_in_the_mosquitto_manual_is_recognized() -> None:
+def test_every_setting_in_the_mosquitto_manual_is_recognized(tmp_path: Path) -> None:
     if not MANUAL.exists():
         pytest.skip("mosquitto is installed without its manual, as on a system that excludes man pages")
     with gzip.open(MANUAL, "rt", encoding="utf-8") as manual:
         found = set(re.findall(r"^\\fB([a-z_0-9.]+)\\fR(?: (?:\[|\\fI|\().*)?$", manual.read(), re.MULTILINE))
     words = {"dlt", "file", "ipv4", "ipv6", "mosquitto", "stderr", "stdout", "syslog", "value", "websockets"}
     assert len(found) > 100
-    assert found - words - mosquitto.known() - mosquitto_bridge.known() == {"include_dir"}
+    assert {key for key in {*found - words, "made_up"} if is_unknown(key, tmp_path)} == {"made_up"}
+
+
+def is_unknown(key: str, folder: Path) -> bool:
+    try:
+        mosquitto.convert(f"connection central\n{key} 1\n", folder)
+    except ImportFileError as error:
+        return "unknown mosquitto setting" in str(error)
+    return False
 
 
 def test_rules_before_the_first_user_are_for_anonymous_clients_only(folder: Path) -> None:
