@@ -5,6 +5,7 @@ acknowledged only on ``Delivery.ack``. An outgoing one is retransmitted until th
 """
 
 import asyncio
+import contextlib
 import ssl
 import uuid
 from collections.abc import Callable, Iterable, Sequence
@@ -339,19 +340,15 @@ class Client:
             self._connecting.cancel()
         session = self._session
         if session.is_open:
-            try:
+            with contextlib.suppress(TimeoutError, LostError):
                 async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                     await self._flush_acks()
-            except (TimeoutError, LostError):
-                pass
         if session.is_open and not (with_will and self.version != V5):
             end = {"session_expiry_interval": 0} if end_session and self._expiry_s else {}
             code = reasons.DISCONNECT_WITH_WILL_MESSAGE if with_will else 0
-            try:
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                     await session.disconnect(reason_code=code, **end)
-            except TimeoutError:
-                pass
         session.abort()
         await self._sending.close()
 

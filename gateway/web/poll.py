@@ -1,6 +1,7 @@
 """Poll the broker once per second while a page is open, sharing the result among all viewers."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Final, final
 
@@ -47,11 +48,9 @@ class Poll:
             await self.ask()
             pause = max(BUSY_S if self._viewers else IDLE_S, SHARE * self._took)
             self._wanted.clear()
-            try:
+            with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._wanted.wait(), pause)
                 await asyncio.sleep(max(0.0, self._asked + max(BUSY_S, SHARE * self._took) - _now()))
-            except TimeoutError:
-                pass
 
     async def ask(self) -> None:
         """Poll now. Failures are stored in ``error``."""

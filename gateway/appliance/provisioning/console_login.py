@@ -46,10 +46,8 @@ class ConsoleLogin:
 
     def _choice(self) -> bool | str:
         """Read the setting. In an invalid file, any line that may have meant it requires a login."""
-        try:
+        with contextlib.suppress(SettingsError):
             return load(SettingsOrigins(self._places.settings), {}).console_login
-        except SettingsError:
-            pass
         try:
             return True if _CONSOLE_KEY.search(self._places.settings.read_bytes()) else AUTO
         except FileNotFoundError:

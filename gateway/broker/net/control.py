@@ -4,6 +4,7 @@ Iterators in a response are streamed in slices, so that long lists do not block 
 """
 
 import asyncio
+import contextlib
 import errno
 import json
 import os
@@ -238,8 +239,7 @@ class ControlServer:
 
     def close(self) -> None:
         self._server.close()
-        try:
+        # Gone already, or on a file system that has become read-only: the next start replaces it.
+        with contextlib.suppress(OSError):
             if stat.S_ISSOCK(self._path.lstat().st_mode):
                 self._path.unlink()
-        except OSError:
-            pass  # gone already, or on a file system that has become read-only: the next start replaces it

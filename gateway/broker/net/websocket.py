@@ -4,6 +4,7 @@ Packets need not align with frames [MQTT-6.0.0-2], so partial frames are forward
 """
 
 import asyncio
+import contextlib
 import ipaddress
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -74,10 +75,8 @@ class WebSocketStream(asyncio.Transport):
         if self._sent_close or self._socket.is_closing():
             return
         self._sent_close = True
-        try:
+        with contextlib.suppress(LocalProtocolError):  # both sides have closed
             self._socket.write(self._session.send(CloseConnection(code=code)))
-        except LocalProtocolError:
-            pass  # both sides have closed
 
     def is_closing(self) -> bool:
         return self._sent_close or self._socket.is_closing()
@@ -212,10 +211,8 @@ class WebSocket(asyncio.Protocol, ABC):
             socket.abort()
             return
         if isinstance(answer, RejectConnection) and not self._session.client:
-            try:
+            with contextlib.suppress(LocalProtocolError):  # the request is too malformed for a response
                 socket.write(self._session.send(answer))
-            except LocalProtocolError:
-                pass  # the request is too malformed for a response
         self._failed(why)
         socket.close()
 

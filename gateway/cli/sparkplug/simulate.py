@@ -1,6 +1,7 @@
 """``forebay sparkplug simulate``: conforming edge nodes for tests and demos."""
 
 import asyncio
+import contextlib
 import json
 import math
 import time
@@ -162,11 +163,9 @@ class _Node:
     async def _sleep(self, seconds: float) -> None:
         """Wait for a message, a due value or the timeout, then write any due values."""
         end = asyncio.get_running_loop().time() + seconds
-        try:
+        with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(min(end, self._due) if self._writes else end):
                 await self._wake.wait()
-        except TimeoutError:
-            pass
         self._wake.clear()
         self._write_due()
 

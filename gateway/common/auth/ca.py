@@ -8,7 +8,7 @@ import ipaddress
 import json
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
 
@@ -293,10 +293,8 @@ def _usage(x509: Any, **uses: bool) -> Any:
 
 
 def _alternative(x509: Any, host: str) -> Any:
-    try:
+    with suppress(ValueError):
         return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        pass
     try:
         return x509.RFC822Name(host) if "@" in host else x509.DNSName(host)
     except ValueError:

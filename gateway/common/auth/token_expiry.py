@@ -1,6 +1,7 @@
 """Tell when the gateway's tokens for other services expire: JWTs, as in NATS credentials, and Azure's SAS."""
 
 import base64
+import contextlib
 import json
 import re
 from collections.abc import Iterator
@@ -55,12 +56,10 @@ def _of_file(path: Path) -> Trust | None:
 
 def _end_of(secret: str) -> int:
     """Return UTC seconds, or 0 if it is no token or never expires."""
-    try:
+    with contextlib.suppress(ValueError, TypeError, KeyError, OverflowError, RecursionError):
         if found := _SAS.search(secret):
             return min(int(found[1]), NEVER)
         if found := _JWT.search(secret):
             claims = json.loads(base64.urlsafe_b64decode(found[1] + "=="))
             return int(min(claims["exp"], NEVER))
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
-        pass
     return 0

@@ -6,6 +6,7 @@ import os
 import signal
 from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final, final
 
 from gateway.common.base.backoff import backoff
@@ -26,6 +27,7 @@ def yield_to_broker() -> None:
 
 
 @final
+@dataclass(eq=False, repr=False)  # the greeting may hold a password
 class ChildProcess:
     """Runs ``command`` until stopped; all methods run on the event loop.
 
@@ -33,25 +35,16 @@ class ChildProcess:
     broker that was killed. It inherits ``descriptors``. ``on_exit`` is called whenever it ends without ``stop``.
     """
 
-    def __init__(
-        self,
-        name: str,
-        command: list[str],
-        log: Log,
-        greeting: bytes | Callable[[], bytes] = b"",
-        *,
-        descriptors: Sequence[int] = (),
-        on_exit: Callable[[], None] = lambda: None,
-    ) -> None:
-        self.name = name
-        self.error = ""  # why the last process ended, until the next one runs
-        self._killed_because = ""
-        self._greeting = greeting
-        self._descriptors, self._on_exit = descriptors, on_exit
-        self._command = command
-        self._log = log
-        self._process: Process | None = None
-        self._task: asyncio.Task[None] | None = None
+    name: str
+    _command: list[str]
+    _log: Log
+    _greeting: bytes | Callable[[], bytes] = b""
+    descriptors: Sequence[int] = ()
+    on_exit: Callable[[], None] = lambda: None
+    error: str = ""  # why the last process ended, until the next one runs
+    _killed_because: str = ""
+    _process: Process | None = None
+    _task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
         self.error = ""
@@ -107,7 +100,7 @@ class ChildProcess:
                 # Ctrl-C is for the broker, so the child leaves its process group before Python starts. uvloop lacks
                 # process_group, and in a session of its own Linux would give the child a full share of a core.
                 self._process = await asyncio.create_subprocess_exec(
-                    *self._command, stdin=PIPE, preexec_fn=os.setpgrp, pass_fds=self._descriptors
+                    *self._command, stdin=PIPE, preexec_fn=os.setpgrp, pass_fds=self.descriptors
                 )
                 self.error = ""
                 assert self._process.stdin is not None
@@ -125,6 +118,6 @@ class ChildProcess:
             if loop.time() - began >= LASTED_S:
                 again_s = RESTART_S
             self._log.noise(self.name, f"{self.name} {why}; restarting in {again_s:.0f} s", "warning")
-            self._on_exit()
+            self.on_exit()
             await asyncio.sleep(again_s)
             again_s = backoff(again_s, AGAIN_S_MAX)

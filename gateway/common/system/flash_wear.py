@@ -4,6 +4,7 @@ Kernel counters reset at boot or process start, so the totals are stored along w
 boxes of a pair share that store, so each also has a row of its own, from which it continues after a switch.
 """
 
+import contextlib
 import json
 import os
 import subprocess
@@ -203,7 +204,7 @@ def ask_smart(disk: str, to: Path = SMART) -> int:
 
 def smart_used_percent(path: Path) -> int:
     """Read the percentage of life used from smartctl's JSON; -1 = not reported."""
-    try:
+    with contextlib.suppress(OSError, ValueError, AttributeError, TypeError, RecursionError):
         with path.open("rb") as file:
             document = json.loads(file.read(_SMART_BYTES_MAX))
         nvme = document.get("nvme_smart_health_information_log", {}).get("percentage_used")
@@ -212,8 +213,6 @@ def smart_used_percent(path: Path) -> int:
         for row in document.get("ata_smart_attributes", {}).get("table", []):
             if row.get("name") in _ATA and isinstance(row.get("value"), int):
                 return 100 - min(int(row["value"]), 100)
-    except (OSError, ValueError, AttributeError, TypeError, RecursionError):
-        pass
     return -1
 
 

@@ -1,5 +1,6 @@
 """The broker's log: plain or JSON lines, with rate limiting for the lines that peers can trigger."""
 
+import contextlib
 import json
 import logging
 import re
@@ -129,11 +130,9 @@ class Log:
             line = f"{level.upper()} {clean}"
             if self._is_terminal:  # elsewhere, the journal or another collector adds the time
                 line = time.strftime("%H:%M:%S ", time.localtime(at_ms / 1000)) + line
-        try:
+        with contextlib.suppress(OSError, ValueError):  # a broken log stream must not stop the broker
             self._stream.write(line + "\n")
             self._stream.flush()
-        except (OSError, ValueError):
-            pass  # a broken log stream must not stop the broker
 
 
 @final

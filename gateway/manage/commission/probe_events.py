@@ -1,6 +1,7 @@
 """Decode the control socket's events for a probed node, including their Sparkplug payloads."""
 
 import base64
+import contextlib
 import hashlib
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -125,10 +126,8 @@ class ProbeEventReader:
     def _connected(self, event: ProbeEvent) -> Connected:
         bdseq = None
         if event["will"]:
-            try:
+            with contextlib.suppress(PayloadError):
                 bdseq, _ = _bdseq(decode(base64.b64decode(event["will"])))
-            except PayloadError:
-                pass
         client = event["client_id"], event["version"], event["clean"], event["keep_alive_s"]
         return Connected(event["at"], event["connection"], *client, event["will_qos"], bdseq)
 

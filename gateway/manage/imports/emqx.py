@@ -10,6 +10,7 @@ MAPS: Final = frozenset({"mqtt.mqueue_priorities"})
 
 _STANDARD: Final = "Forebay follows the MQTT standard; this is not configurable"
 _SHED: Final = "memory is bounded by limits on each queue, connections are not shed"
+_UNTIL_ACKNOWLEDGED: Final = "a durable group always keeps each message until a member acknowledges it"
 _QUEUES: Final = "use a persistent session or a shared subscription instead of a declared queue or stream"
 
 
@@ -104,14 +105,8 @@ _WITHOUT: Final[tuple[Row, ...]] = (
         "mqtt.keepalive_check_interval", "each connection has its own keep alive deadline; there is no periodic check"
     ),
     Unmapped("mqtt.shared_subscription_initial_sticky_pick", "the first member of a sticky group is not configurable"),
-    Unmapped(
-        "mqtt.shared_dispatch_ack_enabled",
-        "a durable group always keeps each message until a member acknowledges it",
-    ),
-    Unmapped(
-        "broker.shared_dispatch_ack_enabled",
-        "a durable group always keeps each message until a member acknowledges it",
-    ),
+    Unmapped("mqtt.shared_dispatch_ack_enabled", _UNTIL_ACKNOWLEDGED),
+    Unmapped("broker.shared_dispatch_ack_enabled", _UNTIL_ACKNOWLEDGED),
     Unmapped("mqtt.exclusive_subscription", "$exclusive/ is not supported"),
     Unmapped(
         "mqtt.ignore_loop_deliver",

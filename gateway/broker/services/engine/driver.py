@@ -113,14 +113,12 @@ class Driver:
         for task in self._tasks:
             task.cancel()
         self._down()
-        try:
+        with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STOP_S):
                 await asyncio.gather(
                     *(application.close() for application in self._applications.values()), return_exceptions=True
                 )
                 await self._engine.close()
-        except TimeoutError:
-            pass
 
     async def _flush_qos0(self) -> None:
         """Let a working engine take the QoS 0 messages in memory, since the local store does not have them."""

@@ -152,10 +152,8 @@ class SavedState:
         except (OSError, ValueError, KeyError, TypeError, RecursionError) as e:
             aside = self._path.with_suffix(".bad")
             self.note = f"{self._path}: cannot be read ({type(e).__name__}: {e}), set aside as {aside.name}"
-            try:
+            with contextlib.suppress(OSError):  # the next write reports the error
                 self._path.replace(aside)
-            except OSError:
-                pass  # the next write reports the error
             return
         self.gateway_id = name
         self.paused = {name for name in paused if isinstance(name, str)}

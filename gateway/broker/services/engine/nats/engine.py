@@ -162,10 +162,8 @@ class NatsEngine:
         connection, self._connection = self._connection, None
         if connection is not None:
             self._consumers.lost()
-            try:
+            with contextlib.suppress(OSError, TimeoutError, nats.errors.Error):
                 await connection.close()
-            except (OSError, TimeoutError, nats.errors.Error):
-                pass
 
     async def _closed(self) -> None:
         connection = self._connection
