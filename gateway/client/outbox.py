@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol, final
 
 from gateway.client.types import LostError
@@ -58,24 +59,21 @@ class Message:
 
 
 @final
+@dataclass(eq=False)
 class OutboxWriter:
     """Writes changes to an outbox from a thread, with group commit.
 
-    ``on_disk`` receives the messages whose changes are all persisted. ``failed`` receives the messages of a failed
+    ``_on_disk`` receives the messages whose changes are all persisted. ``_failed`` receives the messages of a failed
     batch, and the error.
     """
 
-    def __init__(
-        self,
-        outbox: Outbox,
-        on_disk: Callable[[list[Message]], None],
-        failed: Callable[[list[Message], str], None],
-    ) -> None:
-        self._outbox, self._on_disk, self._failed = outbox, on_disk, failed
-        self._changes: list[Change] = []
-        self._waiting: list[Message] = []
-        self._writing: asyncio.Task[None] | None = None
-        self._thread = ThreadPoolExecutor(1, "outbox")
+    _outbox: Outbox
+    _on_disk: Callable[[list[Message]], None]
+    _failed: Callable[[list[Message], str], None]
+    _changes: list[Change] = field(default_factory=list)
+    _waiting: list[Message] = field(default_factory=list)
+    _writing: asyncio.Task[None] | None = None
+    _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "outbox"))
 
     def load(self) -> list[Message]:
         """Load the previous run's inflight messages. Outbox errors propagate."""

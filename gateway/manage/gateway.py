@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, final
 
@@ -40,29 +41,22 @@ class Caller(NamedTuple):
 
 
 @final
+@dataclass(eq=False, repr=False)  # the settings hold passwords
 class Gateway:
     """The local gateway. Settings are read on first use, so that an operation can repair an invalid settings file.
 
-    ``running`` are the settings that the broker started with, and ``saved`` those in the file, where known.
+    ``_running`` are the settings that the broker started with, and ``_settings`` those in the file, where known.
     ``warn`` and ``progress`` reach the caller.
     """
 
-    def __init__(
-        self,
-        sources: SettingsOrigins,
-        caller: Caller,
-        warn: Callable[[str], None],
-        running: Settings | None = None,
-        saved: Settings | None = None,
-    ) -> None:
-        self.sources = sources
-        self.caller = caller
-        self.warn = warn
-        self.progress: Callable[[float, str], None] = lambda percent, step: None
-        self.ca_folder: Path | None = None  # replaces the CA in the data folder
-        self.draft = Draft()  # of the operation that runs
-        self._running = running
-        self._settings = saved
+    sources: SettingsOrigins
+    caller: Caller
+    warn: Callable[[str], None]
+    _running: Settings | None = None
+    _settings: Settings | None = None
+    progress: Callable[[float, str], None] = lambda percent, step: None
+    ca_folder: Path | None = None  # replaces the CA in the data folder
+    draft: Draft = field(default_factory=Draft)  # of the operation that runs
 
     @property
     def settings(self) -> Settings:

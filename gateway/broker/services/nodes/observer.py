@@ -6,6 +6,7 @@ node's identity, its connection settings and its loss windows. Times are UTC ms.
 
 import json
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple, cast, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS
@@ -84,22 +85,18 @@ class Observed:
 
 
 @final
+@dataclass(eq=False)
 class Observer:
-    """Tracks the observed behaviour of all nodes, by "group/edge node". ``retained`` returns the retained payload of a
-    topic, and ``rival_clients`` the clients that share a node's id.
+    """Tracks the observed behaviour of all nodes, by "group/edge node". ``_retained`` returns the retained payload of a
+    topic, and ``_rival_clients`` the clients that share a node's id.
     """
 
-    def __init__(
-        self,
-        retained: Callable[[str], bytes] = lambda topic: b"",
-        rival_clients: Callable[[Node], list[str]] = lambda node: [],
-    ) -> None:
-        self._rival_clients = rival_clients
-        self._retained = retained
-        self.nodes: dict[str, Observed] = {}
-        self.changed: set[str] = set()
-        self.on_gap: Callable[[str, int, int, int], None] = lambda node, from_ms, to_ms, missing: None
-        self._scan = Scan()
+    _retained: Callable[[str], bytes] = lambda topic: b""
+    _rival_clients: Callable[[Node], list[str]] = lambda node: []
+    nodes: dict[str, Observed] = field(default_factory=dict)
+    changed: set[str] = field(default_factory=set)
+    on_gap: Callable[[str, int, int, int], None] = lambda node, from_ms, to_ms, missing: None
+    _scan: Scan = field(default_factory=Scan)
 
     def load(self, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> list[str]:
         """Load the stored rows, and return a warning for each invalid one.

@@ -134,7 +134,9 @@ class NodeValues:
 
     async def _copy_births(self, node: Node, births: list[KnownBirth], only_untaken: bool = False) -> None:
         wanted = [birth for birth in births if not (only_untaken and self._takes(birth.topic))]
-        await self._copy(node, [_as_stored(birth, births) for birth in wanted])
+        of_node = births[:1]  # the NBIRTH, which defines the templates of a device's birth too
+        stored = [birth_as_stored(birth, of_node if birth.of_node else [*of_node, birth]) for birth in wanted]
+        await self._copy(node, stored)
 
     def _takes(self, topic: str) -> bool:
         return self._port.target(self._queue, topic) is not None
@@ -233,8 +235,3 @@ def _births_in_force(node: Node) -> list[KnownBirth]:
 def _has_data_since(node: Node, births: list[KnownBirth]) -> bool:
     last_birth_utc = max(known.birth.ingested_utc for known in births)
     return node.in_sequence or node.late_sequence.is_arriving or node.last_heard_utc > last_birth_utc
-
-
-def _as_stored(known: KnownBirth, births: list[KnownBirth]) -> StoredMessage:
-    """Describe a birth as the history would. ``births`` begins with the NBIRTH, which defines its templates."""
-    return birth_as_stored(known, [births[0]] if known.of_node else [births[0], known])

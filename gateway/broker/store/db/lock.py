@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import final
 
 from gateway.broker.store.db.connection import StoreError
+from gateway.common.errors import os_errors_as
 from gateway.common.util.files import copy_owner, lock_now
 
 
@@ -15,11 +16,9 @@ class DirectoryLock:
 
     def __init__(self, path: Path) -> None:
         """Take the lock, or raise StoreError with a one-line message that names the holder's pid."""
-        try:
+        with os_errors_as(StoreError, f"cannot write to the data directory {path.parent}"):
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             copy_owner(path, path.parent)
-        except OSError as error:
-            raise StoreError(f"cannot write to the data directory {path.parent}: {error.strerror}") from error
         try:
             lock_now(self._fd)
         except OSError as error:

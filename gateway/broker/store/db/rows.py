@@ -9,6 +9,7 @@ from typing import final, overload
 from gateway.broker.store.db.connection import StoreError
 from gateway.broker.store.db.damage.read_errors import retrying
 from gateway.common.base.store_batch import SegmentRow
+from gateway.common.errors import reraised
 
 
 @final
@@ -60,11 +61,9 @@ class BridgeRows:
 
     def __iter__(self) -> Iterator[tuple[str, bytes]]:
         """Yield the rows. Raises StoreError."""
-        try:
+        with reraised(sqlite3.Error, as_=StoreError, about="the stored Sparkplug records cannot be read"):
             for key in self._keys:
                 yield from retrying(partial(self._read, key))
-        except sqlite3.Error as error:
-            raise StoreError(f"the stored Sparkplug records cannot be read: {error}") from error
 
     def _read(self, key: str) -> list[tuple[str, bytes]]:
         return self._connection.execute("SELECT key, CAST(data AS BLOB) FROM bridge WHERE key = ?", (key,)).fetchall()

@@ -165,10 +165,8 @@ def cells_of_lines(
     """Yield the cells of each line by their fields, and skip a repeated header. Raises TagError."""
     for number, cells in lines:
         if cells != header:
-            try:
+            with reraised(TagError, as_=TagError, about=f"line {number}"):
                 yield cells_by_field(columns, cells, required)
-            except TagError as error:
-                raise TagError(f"line {number}: {error}") from None
 
 
 def cells_by_field(columns: list[str | None], cells: list[str], required: Sequence[str] = _REQUIRED) -> dict[str, str]:
