@@ -16,6 +16,7 @@ from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
 from gateway.common.auth.ca import Authority
 from gateway.common.base.limits import Limits
+from gateway.common.settings import earlier_toml
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks
 from gateway.common.util import certificate_files, pem, toml_file
@@ -113,7 +114,7 @@ def test_mutated_mosquitto_conf_and_acl_files_are_parsed_or_refused(tmp_path: Pa
 def test_mutated_emqx_tbmq_and_toml_files_are_parsed_or_refused() -> None:
     survives(EMQX, lambda data: convert(emqx.EMQX, hocon.read(decode(data), emqx.MAPS)))
     survives(TBMQ, lambda data: convert(tbmq.TBMQ, environment.read(decode(data))))
-    survives(TOML, toml_file.load)
+    survives(TOML, lambda data: toml_file.load(earlier_toml.brought_forward(data)))
 
 
 def test_mutated_certificate_files_are_parsed_or_refused(tmp_path: Path) -> None:

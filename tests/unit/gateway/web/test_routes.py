@@ -89,6 +89,7 @@ async def test_operator_cannot_perform_admin_actions_through_forms(tmp_path: Pat
     async with Rig(tmp_path, config="") as rig:
         rig.passwords.add("ann", b"right")
         await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)
+        await rig.get("/system", **FAR)  # the first look at the settings begins their record of changes
         before = snapshot(tmp_path)
         posts = [(form.path, "", form.operation) for form in FORMS]
         posts += [(path, name, form.operation) for path, forms in ACTIONS.items() for name, form in forms.items()]

@@ -3,7 +3,7 @@
 import socket
 
 from gateway.common.installation.privileged import SOCKET_VARIABLE
-from tests.unit.gateway.web.forms.test_settings import confirm, review
+from tests.unit.gateway.web.forms.settings_steps import confirm, review
 from tests.unit.gateway.web.rig import rig as rig
 
 
