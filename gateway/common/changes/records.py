@@ -16,7 +16,6 @@ from gateway.common.changes import wording
 from gateway.common.changes.differences import Difference, compare
 from gateway.common.changes.snapshot import Values, digest, snapshot, values_of
 from gateway.common.installation import audit_log
-from gateway.common.settings import file as settings_file
 from gateway.common.settings.history_folder import keep_valid
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.sources import SettingsError, current_bytes
@@ -181,6 +180,8 @@ def note_loaded(settings: Settings) -> None:
         if data == path.read_bytes():
             keep_valid(path, text)
         else:  # the upgrade step; a read-only file is brought forward each time that it is read
+            from gateway.common.settings import file as settings_file  # the broker seldom needs tomlkit
+
             with contextlib.suppress(SettingsError):
                 settings_file.write(path, text, settings_file.stamp())
         Records(settings.data_dir).catch_up(present, edited_at)

@@ -10,14 +10,13 @@ import dataclasses
 import json
 import os
 import secrets
-import tempfile
 from pathlib import Path
 from typing import Final
 
 from gateway.common.base.destinations import uplink_id
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.table import Settings
-from gateway.common.util.files import replace_durably, sync_folder
+from gateway.common.util.files import replace_durably, stage, sync_folder
 
 # In the data folder
 RANDOM_NAME_FILE: Final = "gateway-name"
@@ -50,12 +49,11 @@ def random_name(data_dir: Path) -> str:
     """
     path = data_dir / RANDOM_NAME_FILE
     if not path.exists():
-        with tempfile.NamedTemporaryFile("w", dir=data_dir, prefix=f".{RANDOM_NAME_FILE}.") as draft:
-            draft.write(f"forebay-{secrets.token_hex(4)}\n")
-            draft.flush()
-            os.fsync(draft.fileno())
-            with contextlib.suppress(FileExistsError):  # another process was faster
-                os.link(draft.name, path)
+        name = f"forebay-{secrets.token_hex(4)}"
+        draft = stage(data_dir / f".{RANDOM_NAME_FILE}.{name}", f"{name}\n".encode(), 0o600)
+        with contextlib.suppress(FileExistsError):  # another process was faster
+            os.link(draft, path)
+        draft.unlink()
         sync_folder(data_dir)
     return path.read_text(errors="replace").strip()
 

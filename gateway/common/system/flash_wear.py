@@ -204,9 +204,8 @@ def ask_smart(disk: str, to: Path = SMART) -> int:
 
 def smart_used_percent(path: Path) -> int:
     """Read the percentage of life used from smartctl's JSON; -1 = not reported."""
-    with contextlib.suppress(OSError, ValueError, AttributeError, TypeError, RecursionError):
-        with path.open("rb") as file:
-            document = json.loads(file.read(_SMART_BYTES_MAX))
+    with contextlib.suppress(OSError, ValueError, AttributeError, TypeError, RecursionError), path.open("rb") as file:
+        document = json.loads(file.read(_SMART_BYTES_MAX))
         nvme = document.get("nvme_smart_health_information_log", {}).get("percentage_used")
         if isinstance(nvme, int):
             return nvme

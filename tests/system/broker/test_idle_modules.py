@@ -40,7 +40,7 @@ def test_status_loads_nothing_that_only_a_broker_or_a_remote_command_needs(tmp_p
         line = [sys.executable, "-P", "-X", "importtime", "-m", "gateway", "status", "--data-dir", broker.data_dir]
         done = subprocess.run(line, env=broker.environment(), capture_output=True, text=True, check=True)
     loaded = {row.rpartition("|")[2].strip() for row in done.stderr.splitlines()}
-    assert "gateway.cli.monitor.status" in loaded
+    assert "gateway.cli.monitor.health_rows" in loaded  # importtime omits what importlib loads, such as status
     unneeded = {"gateway.broker.core.model.broker_state", "gateway.manage.commission.profiles", "asyncio", "ssl"}
     unneeded |= {"gateway.broker.store.db.journal", "gateway.values.reader"}  # for a stopped gateway, and for samples
     assert loaded & unneeded == set()
