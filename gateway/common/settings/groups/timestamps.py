@@ -12,11 +12,11 @@ from gateway.common.settings.kinds import Choice, Strings
 from gateway.common.settings.row_kinds import Key, parse_table
 from gateway.common.settings.uplink_kinds import Text
 
-PLACE: Final = Choice(OFF, PAYLOAD, PROPERTY)
-FIELD: Final = Text(
+PLACE: Final[Choice] = Choice(OFF, PAYLOAD, PROPERTY)
+FIELD: Final[Text] = Text(
     'a name of 1 to 64 characters other than "value"', lambda name: 0 < len(name) <= 64 and name != "value"
 )
-FORMAT: Final = Choice(UNIX_MS, ISO8601)
+FORMAT: Final[Choice] = Choice(UNIX_MS, ISO8601)
 KEYS: Final = {
     "timestamp": Key(PLACE, NO_STAMP.place, field="place"),
     "timestamp_field": Key(FIELD, NO_STAMP.field, field="field"),
