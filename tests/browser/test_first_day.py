@@ -167,7 +167,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
 
         oven = add_collector("oven", {"Topic filters": "inputs/#"})
         engineer.go("Sources", "Add a PLC")
-        (tmp_path / "tags.xlsx").write_bytes(b"PK\x03\x04")
+        (tmp_path / "tags.xlsx").write_bytes(b"PK\x03\x04\x14\0")
         page.get_by_label("Load a file").set_input_files(tmp_path / "tags.xlsx")
         page.get_by_label("Tags", exact=True).wait_for(state="hidden")
         page.get_by_role("button", name="Remove the file").click()
