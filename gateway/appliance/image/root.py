@@ -148,7 +148,8 @@ def require_drivers(plan: ImagePlan, root: Path) -> None:
     """
     folder = root / "lib/modules" / kernel_release(root)
     built_in = (folder / "modules.builtin").read_text().split()
-    present = dependencies((folder / "modules.dep").read_text()) | {path: [] for path in built_in}
+    present = dependencies((folder / "modules.dep").read_text())
+    present |= {path: [] for path in built_in}
     missing = [name for name in plan.modules_early if not named(present, [name])]
     missing += [prefix for prefix in plan.modules_keep if not modules_below(present, [prefix])]
     if missing:

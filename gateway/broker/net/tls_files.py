@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from gateway.common.system.memory_file import memory_file
 from gateway.common.util import certificate_files, pem
 
 LEAVES_MAX: Final = 16  # certificates of one file that are tried against the key
@@ -106,8 +107,8 @@ def _reason(error: Exception) -> str:
 def _as_file(bundle: pem.Bundle) -> Iterator[Path]:
     """Give OpenSSL a path for the bundle. On Linux, the key stays in memory."""
     try:
-        if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
-            with open(os.memfd_create("tls"), "w", encoding="utf-8") as file:
+        if os.path.isdir("/proc/self/fd"):
+            with open(memory_file("tls"), "w", encoding="utf-8") as file:
                 file.write(bundle.pem())
                 file.flush()
                 yield Path(f"/proc/self/fd/{file.fileno()}")

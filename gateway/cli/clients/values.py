@@ -27,7 +27,7 @@ from gateway.common.settings.groups.values import Given
 from gateway.common.util.safe_csv import utc_text
 from gateway.connectors.collect.collector import row_of
 from gateway.connectors.collect.output import Row
-from gateway.connectors.collect.value_table import ValueTable, entry_of
+from gateway.connectors.collect.value_table import Values, ValueTable, entry_of
 from gateway.manage.value_review.review import explain
 from gateway.values.forms import metric_of
 from gateway.values.model import QUALITY_NAMES, Value
@@ -120,7 +120,7 @@ class _Printer:
             if hinted != options:  # the review looks at the payloads alone
                 result = read(row.topic, row.payload, message.arrived, message.synchronised, hinted)
             shape, error, notes = result.shape, result.error, _remarks_on(result.values) + notes
-            metrics = [
+            metrics: list[Values] = [
                 metric_of(value) | {"dated_by": "device" if value.from_device else "arrival"} for value in result.values
             ]
         else:

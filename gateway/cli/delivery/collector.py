@@ -6,7 +6,7 @@ import json
 import shlex
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -188,7 +188,7 @@ def set_collector(
         stored = next((row.get("values") for row in cli.call(collectors.list_) if row["name"] == name), None)
         new_values = values.applied_to(stored)
         given |= {"values": bool(new_values), "value_options": options_table(new_values) or None}
-    changes = without_empty(given) | stamp.changes(no_timestamp)
+    changes: dict[str, Any] = without_empty(given) | stamp.changes(no_timestamp)
     changes |= {key: OPTIONS[key].cleared if value is None else value for key, value in keys.items()}
     if not (host or port or payload or file.out or tls is not None):
         saved = cli.call(collectors.set_, name, **changes)

@@ -138,7 +138,8 @@ def _plain(row: Finding | Flow, left_out: tuple[str, ...]) -> dict[str, Any]:
 def _restored(kind: type[_Row], sent: Mapping[str, Any]) -> _Row:
     """Undo ``_plain`` and JSON. A gateway of another release may send other fields."""
     known: dict[str, Any] = {name: sent[name] for name in kind.__slots__ if name in sent}
-    return kind(**known | {name: tuple(value) for name, value in known.items() if isinstance(value, list)})
+    known |= {name: tuple(value) for name, value in known.items() if isinstance(value, list)}
+    return kind(**known)
 
 
 def ranked(findings: Iterable[Finding]) -> list[Finding]:

@@ -72,7 +72,7 @@ def ladder(gateway: Gateway, node: str = "") -> list[LadderRow]:
     profiles, rows = known(gateway).values(), []
     for facts in _facts(gateway, node):
         found = protection_of(profiles, facts, gateway.settings.bridge_host_id)
-        values = dataclasses.asdict(found.level) | {
+        values: dict[str, Any] = dataclasses.asdict(found.level) | {
             "step": found.level.step.value,
             "answer": found.answer,
             "next_step": str(found.next_step),

@@ -75,7 +75,7 @@ class Listing(NamedTuple):
 
     def href(self, **changes: Any) -> str:
         """Return the address after a choice, which begins at the first row again."""
-        return f"/sources?{self._replace(**{'start': 0} | changes).query}"
+        return f"/sources?{self._replace(start=0)._replace(**changes).query}"
 
     def finds(self, machine: Machine) -> bool:
         source = machine.source

@@ -25,6 +25,7 @@ from gateway.appliance.provisioning.effects import Places, hold_listeners
 from gateway.common.installation.pair import RUNTIME
 from gateway.common.settings.file import stamp
 from gateway.common.util.files import replace
+from tests.support.process.pidfd import pidfd_open, pidfd_send_signal
 
 NOTICE_S = 3.0  # at most, until DRBD drops a silent peer: ping-int and ping-timeout
 # Like systemd, hand over a socket that listens already.
@@ -67,8 +68,8 @@ class NamespaceBox(Box):
         (self.root / "primary").write_text(str(broker.pid))
 
     def stop(self):
-        broker = os.pidfd_open(int((self.root / "primary").read_text()))
-        signal.pidfd_send_signal(broker, signal.SIGTERM)
+        broker = pidfd_open(int((self.root / "primary").read_text()))
+        pidfd_send_signal(broker, signal.SIGTERM)
         select.select([broker], [], [])
         (self.root / "primary").unlink()
         say("the gateway has stopped")

@@ -21,6 +21,7 @@ WEB = "gateway.web.main"
 # The programs that try out a PLC or a database, each with the costliest module that it imports late.
 PROBES = {"gateway.connectors.inputs": "asyncua", "gateway.connectors.outputs": "psycopg"}
 STAND_IN = os.path.join(os.path.dirname(__file__), "stand_in.py")
+PIDFD = os.path.join(os.path.dirname(__file__), "pidfd.py")  # this script may run without the tests on its path
 REQUEST_BYTES_MAX = 1 << 18
 real_execve = os.execve
 
@@ -77,7 +78,7 @@ def serve_stand_ins() -> tuple[dict, list[int]]:
 
 def supervise(pid: int, stand_in: socket.socket) -> None:
     """Give a process the signals of its stand-in, and the stand-in its exit code."""
-    ended = os.pidfd_open(pid)
+    ended = runpy.run_path(PIDFD)["pidfd_open"](pid)
     with contextlib.suppress(ConnectionError):
         stand_in.send(b"started")
         while ended not in select.select([stand_in, ended], [], [])[0]:

@@ -77,8 +77,8 @@ def stored(
             f'[[outputs.influxdb_v2]]\nurls = ["http://127.0.0.1:{port}"]\ncontent_encoding = "identity"\n'
         )
         with Wire.connect(broker.port, "plc", timeout=60) as plc:
-            for topic, payload in messages:
-                plc.publish_done(topic, payload)
+            for sent_topic, payload in messages:
+                plc.publish_done(sent_topic, payload)
         broker.kill9()
         broker.start()
         with running([program, "--config", "ours.conf", "--config", "printed.conf"], folder / "telegraf.log"):

@@ -8,6 +8,8 @@ import os
 import struct
 from typing import Final, NamedTuple, final
 
+from gateway.common.system.memory_file import memory_file
+
 NOBODY: Final = 0
 _LAYOUT: Final = struct.Struct("QQ")
 
@@ -28,7 +30,7 @@ class StepMarker:
 
     @classmethod
     def create(cls) -> "StepMarker":
-        descriptor = os.memfd_create("forebay-step")
+        descriptor = memory_file("forebay-step")
         os.ftruncate(descriptor, _LAYOUT.size)
         return cls(descriptor)
 

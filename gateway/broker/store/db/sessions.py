@@ -60,7 +60,8 @@ def load_sessions(connection: sqlite3.Connection, snapshot: Snapshot, repairs: R
     incomplete = known - sessions.keys()
     for sid in incomplete:
         if sid in names:  # the index still has its client id and kind; it does not expire
-            sessions[sid] = (*names[sid], NEVER, 0)
+            _, client_id, kind = names[sid]
+            sessions[sid] = (sid, client_id, kind, NEVER, 0)
         else:
             sessions[sid] = (sid, f"{ORPHAN_PREFIX}{sid}", _SESSION, 0, 0)
 

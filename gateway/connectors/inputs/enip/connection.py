@@ -132,7 +132,6 @@ class _Link(lgx_comm.Connection):  # type: ignore[misc]
 
     def open(self, is_connected: bool) -> bool:
         """Return False if the device refuses. Raises OSError."""
-        self.msg_socket.close()  # pylogix creates it for receiving messages
         is_open, why = self.connect(is_connected)
         if isinstance(why, OSError):
             raise why
@@ -214,8 +213,6 @@ class Connection:
         self._close()
         row = self._row
         plc = pylogix.PLC(row.address.host, row.cpu_slot, row.timeout / 1000, self.is_micro800, row.address.port)
-        plc.conn.Socket.close()
-        plc.conn.msg_socket.close()
         self._link = _Link(plc, self._unfit)
         return self._link
 

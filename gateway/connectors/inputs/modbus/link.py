@@ -10,8 +10,7 @@ import struct
 from collections import defaultdict
 from typing import Final, final
 
-from pymodbus.framer import FramerRTU, FramerSocket
-from pymodbus.pdu import DecodePDU
+from pymodbus.framer.base import FramerRTU, FramerSocket
 
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.modbus_tags import RegisterSpan
@@ -61,7 +60,7 @@ class Link:
         self._row, self._traffic = row, traffic
         self._is_rtu = row.address.scheme == MODBUS_RTU
         framer_class = FramerRTU if self._is_rtu else FramerSocket
-        self._framer = framer_class(DecodePDU(is_server=False))
+        self._framer = framer_class(is_request=False, get_mcb=None)
         self._pause_s = row.request_pause / 1000
         if row.address.is_serial:
             self._pause_s = max(self._pause_s, _FRAME_GAP_BITS / row.baud, 0.002)
@@ -203,8 +202,8 @@ class Link:
         if self._channel.is_closed:
             raise _ClosedError
         self._skip_earlier_bytes()
-        body = struct.pack(">BHH", FUNCTIONS[span.table], span.start, span.length)
-        request = self._framer.encode(body, span.unit_id, self._transactions.begin(span))
+        body = struct.pack(">BBHH", span.unit_id, FUNCTIONS[span.table], span.start, span.length)
+        request = self._framer.intern_encode(body, self._transactions.begin(span))
         if self._is_rtu:
             self._unanswered[span.unit_id].add(span, loop.time())
         self._is_new, self._last_request, self._wrong_length = False, request, b""

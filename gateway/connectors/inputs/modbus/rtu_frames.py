@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from pymodbus.framer import FramerRTU
+from pymodbus.framer.base import FramerRTU
 
 from gateway.connectors.inputs.modbus.unanswered import EXCEPTION_FLAG, FUNCTIONS
 

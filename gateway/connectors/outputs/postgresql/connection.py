@@ -85,7 +85,7 @@ class Session:
                 raise psycopg.OperationalError(OLD_LIBPQ)
             methods = (PLAIN,)
         for method in methods:
-            chosen = {"host": host, "port": port, "sslmode": sslmode, "require_auth": AT_LEAST[method]}
+            chosen: dict[str, Any] = {"host": host, "port": port, "sslmode": sslmode, "require_auth": AT_LEAST[method]}
             try:
                 connection = psycopg.connect(**options | chosen)
                 break

@@ -18,6 +18,7 @@ from types import SimpleNamespace
 from typing import Final, final
 
 from gateway.common.system.process_load import measure_loop
+from tests.support.process.pidfd import pidfd_open
 
 WAKE: Final = signal.SIGWINCH  # makes an event loop look at its timers
 SURVEY_SOCKET: Final = "survey.sock"  # beside the settings file
@@ -56,8 +57,8 @@ def follow_skips(folder: Path) -> None:
     for package in ("inputs", "outputs"):  # the drill waits for them
         _module(f"connectors.{package}.__main__").yield_to_broker = lambda: None
     asyncio.create_subprocess_exec = functools.partial(_start_child, asyncio.create_subprocess_exec)
-    _module("connectors.inputs.__main__").measure_loop = lambda: _waking(measure_loop())  # it does not use the policy
-    asyncio.set_event_loop_policy(_WakingPolicy())
+    _module("connectors.inputs.__main__").measure_loop = lambda: _waking(measure_loop())  # it makes its own loop
+    asyncio.new_event_loop = asyncio.events.new_event_loop = lambda: _waking(asyncio.SelectorEventLoop())
 
 
 async def _ask_for_survey(path: Path, _settings: object) -> str:
@@ -72,12 +73,6 @@ async def _start_child(start_program, *command, **options):
     if command[-1].startswith("gateway.connectors."):
         return _ForkedChild(command[-1], options["pass_fds"])
     return await start_program(*command, **options)
-
-
-@final
-class _WakingPolicy(asyncio.DefaultEventLoopPolicy):
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return _waking(super().new_event_loop())
 
 
 def _waking(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
@@ -97,7 +92,7 @@ class _ForkedChild:
         os.close(reading)
         self.returncode: int | None = None
         self.stdin = SimpleNamespace(write=functools.partial(os.write, self._writing), is_closing=lambda: False)
-        self._ended, self._pidfd = asyncio.Event(), os.pidfd_open(self.pid)
+        self._ended, self._pidfd = asyncio.Event(), pidfd_open(self.pid)
         asyncio.get_running_loop().add_reader(self._pidfd, self._reap)
 
     def _reap(self) -> None:

@@ -22,6 +22,7 @@ from typing import Final, final
 from tests.campaigns.drill.plant import children
 from tests.campaigns.drill.plant.clock import LAYOUT
 from tests.support.process.harness import beside_env
+from tests.support.process.pidfd import pidfd_open, pidfd_send_signal
 
 FULL_DISK_FILE: Final = "disk-is-full"  # beside the settings file; the next start then finds no free space
 _PRELOADED: Final = ("uplink.uplinks", "replay.service", "mapping.service", "alarms.service")
@@ -55,14 +56,14 @@ class GatewayProcess:
         launcher = _launcher()
         print(self._request, file=launcher.stdin, flush=True)
         self.pid = int(launcher.stdout.readline())
-        self._pidfd = os.pidfd_open(self.pid)
+        self._pidfd = pidfd_open(self.pid)
 
     def running(self) -> bool:
         return self._pidfd is not None and not select.select([self._pidfd], [], [], 0)[0]
 
     def signal(self, number: int) -> None:
         with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._pidfd, number)
+            pidfd_send_signal(self._pidfd, number)
 
     def close(self) -> None:
         if self._pidfd is not None:

@@ -234,5 +234,4 @@ class Cpppo(Plc):
         import pylogix
 
         with pylogix.PLC("127.0.0.1", timeout=60, port=self.port) as plc:
-            plc.conn.msg_socket.close()
             assert plc.Write(tag, value).Status == "Success"

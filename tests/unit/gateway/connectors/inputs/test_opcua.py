@@ -20,10 +20,41 @@ from gateway.connectors.inputs.opcua.nodes import datetime_of, sample_of
 from gateway.connectors.inputs.opcua.overflows import OverflowWatch
 from gateway.connectors.inputs.opcua.saved import Saved
 from tests.support.process.harness import free_port
+from tests.unit.gateway.connectors.inputs.opcua.variants import variant_of
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 
 HOUR = 3_600_000
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+
+
+async def add_variable(parent, node_id, name, value):
+    browse_name = ua.QualifiedName(name, node_id.NamespaceIndex) if isinstance(name, str) else name
+    return await parent.add_variable_with_id(node_id, browse_name, variant_of(value))
+
+
+class Tokens:
+    """Many PLCs count their sessions' tokens, so a token returns after a restart. The library's tokens are random."""
+
+    next = 1000
+
+
+@pytest.fixture(autouse=True)
+def _counted_tokens(monkeypatch):
+    create = InternalSession.__init__
+
+    def create_with_next_token(session, *arguments, **options):
+        create(session, *arguments, **options)
+        session.iserver.unregister_external_session(session)
+        session.auth_token = ua.NodeId(Tokens.next)
+        Tokens.next += 1
+        session.iserver.register_external_session(session)
+
+    monkeypatch.setattr(InternalSession, "__init__", create_with_next_token)
+
+
+async def delete_all(service):
+    for number, subscription in list(service.subscriptions.items()):
+        await service.delete_subscriptions([number], subscription.session_id)
 
 
 class Plc:
@@ -33,22 +64,22 @@ class Plc:
         self.server.set_endpoint(self.address)
         self.server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
         for name in "ab":
-            await self.server.nodes.objects.add_variable(f"ns=1;s={name}", name, 0)
+            await add_variable(self.server.nodes.objects, ua.NodeId(name, 1), name, 0)
         await self.server.start()
 
     async def set(self, name, value, status=ua.StatusCodes.Good, source_time=None):
         source_time = source_time or utc_ms() - 2 * HOUR
-        data = ua.DataValue(value, ua.StatusCode(status), SourceTimestamp=datetime_of(source_time))
+        data = ua.DataValue(variant_of(value), ua.StatusCode(status), SourceTimestamp=datetime_of(source_time))
         await self.server.write_attribute_value(ua.NodeId(name, 1), data)
 
     async def boot_anew(self, first_token, started=None):
         """Forget what a restart forgets. A real one takes seconds."""
         inner = self.server.iserver
         service = inner.subscription_service
-        await service.delete_subscriptions(list(service.subscriptions))
-        service._sub_id_counter, InternalSession._auth_counter = 77, first_token
+        await delete_all(service)
+        service._sub_id_counter, Tokens.next = 77, first_token
         inner._external_sessions.clear()
-        start = self.server.get_node(ua.ObjectIds.Server_ServerStatus_StartTime)
+        start = self.server.get_node(ua.NodeIds.Server_ServerStatus_StartTime)
         await start.write_value(datetime_of(started or utc_ms()))
 
     def read(self, name, timeout="5s", keys=(), **tags):
@@ -71,7 +102,7 @@ async def started():
 async def plc(started, tmp_path):
     started.folder = tmp_path
     (tmp_path / "inputs").mkdir()
-    await started.boot_anew(InternalSession._auth_counter + 100)
+    await started.boot_anew(Tokens.next + 100)
     await started.set("a", 1)
     await started.set("b", 2)
     return started
@@ -79,7 +110,7 @@ async def plc(started, tmp_path):
 
 @pytest.mark.parametrize("same_tokens", [False, True])
 async def test_after_a_restart_of_the_server_the_saved_ids_are_another_clients(plc, same_tokens):
-    token = InternalSession._auth_counter
+    token = Tokens.next
     async with plc.read("one", a="a") as one:
         await one.until(one.latest)
     await plc.boot_anew(token if same_tokens else token + 100)
@@ -97,7 +128,7 @@ async def test_after_a_restart_of_the_server_the_saved_ids_are_another_clients(p
 
 @pytest.mark.parametrize("same_tokens", [False, True])
 async def test_a_server_may_have_the_same_start_time_at_each_boot(plc, same_tokens, monkeypatch):
-    token = InternalSession._auth_counter
+    token = Tokens.next
     await plc.boot_anew(token, HOUR)
     async with plc.read("one", a="a") as one:
         await one.until(one.latest)
@@ -114,7 +145,8 @@ async def test_a_server_may_have_the_same_start_time_at_each_boot(plc, same_toke
         except InputError as error:
             errors.append(str(error))
     assert {sample.value for sample in one.samples} == {1}
-    assert any("another client" in error for error in errors), errors
+    # With another token, the server itself refuses to hand over the other client's subscription.
+    assert any("another client" in error for error in errors) == same_tokens, errors
 
 
 async def test_a_delayed_response_does_not_move_a_later_gap_but_a_step_of_a_clock_is_seen(plc, monkeypatch):
@@ -156,7 +188,7 @@ async def test_a_gap_keeps_its_times_when_the_servers_clock_is_set_back(plc):
     saved = json.loads(path.read_text())
     stopped = saved["complete_to"] - HOUR  # by the gateway's clock; the server's was a day ahead
     path.write_text(json.dumps(saved | {"complete_to": stopped + 24 * HOUR, "clock_offset": -24 * HOUR}))
-    await plc.boot_anew(InternalSession._auth_counter)
+    await plc.boot_anew(Tokens.next)
     async with plc.read("one", a="a") as one:
         await one.until(one.latest)
         assert [round((first - stopped) / HOUR, 1) for _, first, _ in one.lapses] == [0]
@@ -170,7 +202,7 @@ async def test_the_cover_is_that_of_the_queue_that_fills_first():
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
 async def test_a_text_need_not_be_in_utf_8(encoding):
     received = "Größe".encode(encoding).decode(errors="surrogateescape")  # as asyncua decodes it
-    assert sample_of(Tag("a", "i=1"), ua.DataValue(received), 0).value == "Größe"
+    assert sample_of(Tag("a", "i=1"), ua.DataValue(variant_of(received)), 0).value == "Größe"
 
 
 async def test_a_constant_value_is_published_under_its_new_name(plc):
@@ -196,7 +228,7 @@ async def test_a_tag_fails_until_it_has_a_value_again_also_across_a_restart(plc,
 
 async def lose_subscriptions(plc):
     service = plc.server.iserver.subscription_service
-    await service.delete_subscriptions(list(service.subscriptions))
+    await delete_all(service)
     plc.server.iserver._external_sessions.clear()
 
 
@@ -230,13 +262,13 @@ async def test_a_lost_server_turns_its_values_bad_until_it_is_back_also_across_a
 
 
 async def test_a_saved_tag_follows_its_namespace_or_fails(plc):
-    array = plc.server.get_node(ua.ObjectIds.Server_NamespaceArray)
+    array = plc.server.get_node(ua.NodeIds.Server_NamespaceArray)
     own = (await array.read_value())[:2]
     for index, value in ((2, 180.5), (3, 1450.0)):
-        await plc.server.nodes.objects.add_variable(ua.NodeId(6001, index), f"{index}:Level", value)
+        await add_variable(plc.server.nodes.objects, ua.NodeId(6001, index), ua.QualifiedName("Level", index), value)
     for namespaces, expected in ((["urn:press"], 180.5), (["urn:drive", "urn:press"], 1450.0), (["urn:drive"], None)):
         await array.write_value(own + namespaces)
-        await plc.boot_anew(InternalSession._auth_counter + 100)
+        await plc.boot_anew(Tokens.next + 100)
         async with plc.read("one", t="ns=2;i=6001") as one:
             await one.until(one.latest)
         assert one.latest() == {"t": expected}
@@ -246,15 +278,14 @@ async def test_a_saved_tag_follows_its_namespace_or_fails(plc):
 async def test_a_folder_gives_lasting_addresses_units_distinct_names_and_each_value_once(plc):
     index = await plc.server.register_namespace("urn:oven;1")
     folder = await plc.server.nodes.objects.add_folder(index, "Oven")
-    zones = await folder.add_variable(ua.NodeId("Zones", index), "Zones", [181, 182])
-    await zones.add_variable(ua.NodeId("Zones[0]", index), ua.QualifiedName("0", index), 181)
-    await zones.add_property(
-        ua.NodeId("Unit", index), "0:EngineeringUnits", ua.EUInformation(DisplayName=ua.LocalizedText("°C"))
-    )
+    zones = await add_variable(folder, ua.NodeId("Zones", index), "Zones", [181, 182])
+    await add_variable(zones, ua.NodeId("Zones[0]", index), ua.QualifiedName("0", index), 181)
+    unit = variant_of(ua.EUInformation(DisplayName=ua.LocalizedText("°C")))
+    await zones.add_property_with_id(ua.NodeId("Unit", index), ua.QualifiedName("EngineeringUnits", 0), unit)
     for number in (1, 2):
-        await folder.add_variable(ua.NodeId(f"State{number}", index), ua.QualifiedName("State", number), number)
+        await add_variable(folder, ua.NodeId(f"State{number}", index), ua.QualifiedName("State", number), number)
     for identifier, name in (("Padded", "State "), ("Broken", "Door\nopen\0"), ("A", "Zones/0"), ("B", "Zones/max")):
-        await folder.add_variable(ua.NodeId(identifier, index), ua.QualifiedName(name, index), 0)
+        await add_variable(folder, ua.NodeId(identifier, index), ua.QualifiedName(name, index), 0)
     async with plc.read("one", zones="nsu=urn:oven%3B1;s=Zones") as one:
         await one.until(lambda: one.latest() == {"zones": [181, 182]})
         found = await one.device.browse("Oven", True, Choice())
@@ -321,7 +352,7 @@ NOW, UNSET = 1_790_000_000_000, 1_325_376_000_000
 async def test_values_get_usable_times(time_from, offset, source_and_server_times, expected):
     dater, times = Dater(time_from, offset, {}), []
     for value, (source, server) in enumerate(source_and_server_times):
-        data = ua.DataValue(value, SourceTimestamp=datetime_of(source), ServerTimestamp=datetime_of(server))
+        data = ua.DataValue(variant_of(value), SourceTimestamp=datetime_of(source), ServerTimestamp=datetime_of(server))
         times.append(dater.take(Tag("a", "i=1"), data, NOW + 50).time)
         assert dater.take(Tag("a", "i=1"), data, 0).time == times[-1], "a value that arrives twice has one time"
     assert times == expected
@@ -338,12 +369,12 @@ async def test_values_get_usable_times(time_from, offset, source_and_server_time
 )
 async def test_a_steady_value_with_an_old_server_time_gets_the_present_time(time_from, complete_to, expected):
     changed = datetime_of(NOW - 48 * HOUR)
-    data = ua.DataValue(1, SourceTimestamp=changed, ServerTimestamp=changed)
+    data = ua.DataValue(variant_of(1), SourceTimestamp=changed, ServerTimestamp=changed)
     assert Dater(time_from, 0, {}, complete_to).take(Tag("a", "i=1"), data, NOW).time == expected
 
 
 @pytest.mark.parametrize(("count", "waited_ms", "overflows"), [(4, 12_000, True), (3, 12_000, False), (4, 2000, False)])
 async def test_a_full_queue_is_an_overflow_if_it_had_the_time_for_one(count, waited_ms, overflows):
-    watch, values = OverflowWatch(), [ua.DataValue(number) for number in range(count)]
+    watch, values = OverflowWatch(), [ua.DataValue(variant_of(number)) for number in range(count)]
     survivors = [watch.survivor(1, value, Grant(1, 1, 4, 500), waited_ms) for value in values]
     assert [survivor for survivor in survivors if survivor is not None] == values[:overflows]

@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 from asyncua import ua
 
 from gateway.connectors.inputs.opcua.nodes import datetime_of
+from tests.unit.gateway.connectors.inputs.opcua.variants import variant_of
 from tests.unit.gateway.connectors.inputs.virtual_time import elapsed_ms
 
 T = 1_790_000_000_000
@@ -19,7 +20,7 @@ def server_now():
 
 def dated(value, time, status=0):
     return ua.DataValue(
-        ua.Variant(value), ua.StatusCode(status), SourceTimestamp=datetime_of(time), ServerTimestamp=datetime_of(time)
+        variant_of(value), ua.StatusCode(status), SourceTimestamp=datetime_of(time), ServerTimestamp=datetime_of(time)
     )
 
 
@@ -49,11 +50,11 @@ class Server:
 
     def _attribute(self, name, attribute):
         if attribute == ua.AttributeIds.AccessLevel:
-            return ua.DataValue(5 if name in self.history else 3)
+            return ua.DataValue(variant_of(5 if name in self.history else 3))
         if name == ua.ObjectIds.Server_ServerStatus_CurrentTime:
-            return ua.DataValue(datetime_of(server_now()))
+            return ua.DataValue(variant_of(datetime_of(server_now())))
         if name == ua.ObjectIds.Server_ServerStatus_StartTime:
-            return ua.DataValue(datetime_of(self.started))
+            return ua.DataValue(variant_of(datetime_of(self.started)))
         return self.values.get(name, ua.DataValue())
 
     async def create_subscription(self, wanted, _callback):

@@ -6,6 +6,7 @@ from asyncua import ua
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.opcua.browsing import DEPTH_MAX, browse
 from gateway.connectors.inputs.opcua.nodes import Nodes
+from tests.unit.gateway.connectors.inputs.opcua.variants import variant_of
 
 OBJECTS = ua.ObjectIds.ObjectsFolder
 
@@ -17,7 +18,7 @@ class Session:
         self.children, self.values = children, values
 
     async def read(self, request):
-        return [ua.DataValue(self.values.get(wanted.NodeId.Identifier)) for wanted in request.NodesToRead]
+        return [ua.DataValue(variant_of(self.values.get(wanted.NodeId.Identifier))) for wanted in request.NodesToRead]
 
     async def browse(self, request):
         self.unsent = list(self.children.get(request.NodesToBrowse[0].NodeId.Identifier, []))

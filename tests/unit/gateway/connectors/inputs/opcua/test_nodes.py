@@ -10,6 +10,7 @@ from gateway.common.settings.plc.tag_table import Tag
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.opcua.nodes import ITEMS, Nodes, datetime_of, ms_of, sample_of
 from gateway.values.model import BAD, GOOD, UNCERTAIN
+from tests.unit.gateway.connectors.inputs.opcua.variants import variant_of
 
 
 @pytest.mark.parametrize(
@@ -30,7 +31,12 @@ from gateway.values.model import BAD, GOOD, UNCERTAIN
     ],
 )
 def test_a_value_keeps_its_meaning_and_its_severity(given, status, value, quality):
-    assert sample_of(Tag("a", "i=1"), ua.DataValue(given, ua.StatusCode(status)), 9)[:4] == ("a", value, 9, quality)
+    assert sample_of(Tag("a", "i=1"), ua.DataValue(variant_of(given), ua.StatusCode(status)), 9)[:4] == (
+        "a",
+        value,
+        9,
+        quality,
+    )
 
 
 def test_a_time_before_1970_is_unset():
@@ -48,7 +54,7 @@ def test_an_identifier_may_have_a_semicolon():
 
 @pytest.mark.parametrize(("limit", "sizes"), [(0, [100, 20]), (50, [50, 50, 20]), (999, [100, 20])])
 async def test_requests_keep_within_the_announced_limit(limit, sizes):
-    nodes = Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(limit)])), {})
+    nodes = Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(variant_of(limit))])), {})
     await nodes.load_limits()
     assert [len(batch) async for batch, _ in nodes.in_batches(ITEMS, range(120), AsyncMock())] == sizes
 
@@ -58,12 +64,14 @@ async def test_requests_keep_within_the_announced_limit(limit, sizes):
     [(ua.StatusCode(0x800A0000), "BadTimeout"), (uuid.UUID(int=0), "00000000-0000-0000-0000-000000000000")],
 )
 def test_codes_and_guids_are_texts_and_an_omitted_status_is_good(given, value):
-    assert sample_of(Tag("a", "i=1"), ua.DataValue(given, None), 9)[:4] == ("a", value, 9, GOOD)
+    assert sample_of(Tag("a", "i=1"), ua.DataValue(variant_of(given), None), 9)[:4] == ("a", value, 9, GOOD)
 
 
 async def test_a_short_answer_is_not_matched_to_the_wrong_tags():
     with pytest.raises(InputError, match="lacks values"):
-        await Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(1)])), {}).read([ua.NodeId(1), ua.NodeId(2)])
+        await Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(variant_of(1))])), {}).read(
+            [ua.NodeId(1), ua.NodeId(2)]
+        )
 
 
 async def test_halving_a_refused_request_ends_at_one_node():
@@ -74,6 +82,6 @@ async def test_halving_a_refused_request_ends_at_one_node():
 
 
 async def test_only_an_absent_namespace_is_lost():
-    nodes = Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(["ua", "a%3Bb", "c;d"])])), {})
+    nodes = Nodes(Mock(read=AsyncMock(return_value=[ua.DataValue(variant_of(["ua", "a%3Bb", "c;d"]))])), {})
     await nodes.load_namespaces()
     assert [nodes.lost_namespace(f"nsu={uri};i=1") for uri in ("a%3Bb", "c%3Bd", "e")] == ["", "", "e"]
