@@ -5,6 +5,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
 from itertools import islice, pairwise
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import place_of
@@ -24,7 +25,7 @@ from gateway.manage.editing.last_messages import last_messages
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.counter_names import is_named_like_counter, is_named_like_meter
 from gateway.manage.machines.device_moves import in_force
-from gateway.manage.machines.restarts import NEAR_ZERO, CountHistory, CountReading, Field, Restart
+from gateway.manage.machines.restarts import NEAR_ZERO, CountHistory, CountReading, Field, Restart, has_fallen
 
 RISES_MIN: Final = 5  # that show a value to be a counter, whatever its name is
 STEADY_MESSAGES_MAX: Final = 10_000  # of a node, in which the last change of a counter is looked for
@@ -149,6 +150,23 @@ def before_restart(settings: Settings, number: Number, restart: Restart) -> Numb
     return number._replace(values=[count if scaled is None else scaled])
 
 
+class _Look(NamedTuple):
+    """The counts that a check of the health has seen."""
+
+    machines: object  # their settings
+    counts: dict[Field, CountReading]
+
+    def continues(self, earlier: "_Look | None") -> bool:
+        """Tell whether the same machines have the same counters, of which none has fallen."""
+        if earlier is None or earlier.machines != self.machines or not self.counts.keys() <= earlier.counts.keys():
+            return False
+        return not any(has_fallen(earlier.counts[field], count) for field, count in self.counts.items())
+
+
+# By data folder, the last look that found no restart. An open page checks every few seconds, and a search is slow.
+_last_quiet_looks: Final[dict[Path, _Look]] = {}
+
+
 def fallen_counters(
     gateway: Gateway, settings: Settings, current: Sequence[StoredMessage], most: int
 ) -> dict[Field, str]:
@@ -162,9 +180,13 @@ def fallen_counters(
         name, unit = (field.address, "") if rule is None else (rule.name, rule.unit)
         if is_named_like_meter(name, field.address, unit) and (rule is None or rule.is_stored):
             latest[field], names[field] = reading, name
-    if latest:
+    look, restarts = _Look((settings.source, settings.input), latest), []
+    if latest and not look.continues(_last_quiet_looks.pop(gateway.data_dir, None)):
         history_flush.flush(gateway.ask, _FLUSH_S)
-    return {restart.field: names[restart.field] for restart in history.unusual_restarts(latest, most)}
+        restarts = history.unusual_restarts(latest, most)
+    if not restarts:
+        _last_quiet_looks[gateway.data_dir] = look
+    return {restart.field: names[restart.field] for restart in restarts}
 
 
 def restarted_counters(gateway: Gateway, former: Sequence[Part], present: Sequence[Part]) -> list[str]:

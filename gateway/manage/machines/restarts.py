@@ -65,6 +65,11 @@ class Restart(NamedTuple):
         return Count(self.field.address, number_text(self.to_add), self.first.arrived, self.field.topic)
 
 
+def has_fallen(earlier: CountReading, later: CountReading) -> bool:
+    """Tell whether a count may have begun again. A measurement that merely wavers does not halve."""
+    return 0 < earlier.total and 2 * later.total < earlier.total
+
+
 def _offset_in(tags: TopicTags | None, address: str) -> Decimal:
     """Return the offset of a value before its scale."""
     rule = None if tags is None else tags.rule_of(address)
@@ -206,7 +211,7 @@ class CountHistory:
         for field, reading in self.readings_in(messages):
             if field in known and self._continued_at(field) <= reading.arrived <= latest[field].arrived:
                 known[field].append(reading)
-        fallen = [field for field, own in known.items() if any(one.total > latest[field].total for one in own)]
+        fallen = [field for field, own in known.items() if any(has_fallen(one, latest[field]) for one in own)]
         earlier = [self.first_since(fallen, utc_ms() - ago_ms) for ago_ms in (*EARLIER_DAYS_MS, DAY_MS)]
 
         def has_only_risen(field: Field) -> bool:

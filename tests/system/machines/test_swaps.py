@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from gateway.manage.machines import restarts
+from gateway.manage.machines import counters, restarts
 from gateway.manage.operations import replacement
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
@@ -104,6 +104,7 @@ def test_counter_that_has_also_fallen_on_an_earlier_day_raises_no_question(plant
     count(plant, 700, 1, pause_s=20)
     assert not reasons(plant, "count_restarted")
     monkeypatch.setattr(restarts, "EARLIER_DAYS_MS", ())
+    counters._last_quiet_looks.clear()
     assert reasons(plant, "count_restarted")
 
 
@@ -285,3 +286,16 @@ def test_plug_that_already_sends_with_a_machines_login_can_become_its_copy(plant
     plant.run("source copy plugs plug7 --topic plant/p7/#")
     count(plant, 30, login="plugs", topic="plant/p7/status")
     assert counted(plant, "plant/p7/status") == [10, 5, 15]  # the first row repeats its reading
+
+
+def test_health_searches_the_history_again_only_after_a_count_has_fallen(plant, monkeypatch):
+    searches, search = [], restarts.CountHistory.unusual_restarts
+    monkeypatch.setattr(restarts.CountHistory, "unusual_restarts", lambda *given: searches.append(1) or search(*given))
+    add(plant, "meter")
+    count(plant, 5000)
+    assert not reasons(plant, "count_restarted")
+    before = len(searches)
+    count(plant, 5001, 4990)
+    assert not reasons(plant, "count_restarted") and len(searches) == before > 0
+    count(plant, 1)
+    assert reasons(plant, "count_restarted")
