@@ -20,7 +20,7 @@ from gateway.common.system.child_process import yield_to_broker
 from gateway.common.system.process import collect_rarely, loop_factory, reuse_memory
 from gateway.connectors.outputs.database import UnavailableError
 from gateway.connectors.outputs.database_types import open_connections
-from gateway.connectors.outputs.inbox import BATCH_BYTES
+from gateway.connectors.outputs.messages import BATCH_BYTES
 from gateway.connectors.outputs.runner import run
 
 

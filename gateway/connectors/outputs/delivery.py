@@ -20,8 +20,9 @@ from gateway.common.status.outputs import CONNECTED, FAILING, STARTING, Writing
 from gateway.connectors.outputs.batch_size import BatchSize
 from gateway.connectors.outputs.database import LOCKED, Database, RefusedValuesError
 from gateway.connectors.outputs.fact_writer import FactWriter
-from gateway.connectors.outputs.inbox import Inbox, Message
+from gateway.connectors.outputs.inbox import Inbox
 from gateway.connectors.outputs.loss_watch import LossWatch
+from gateway.connectors.outputs.messages import Message
 from gateway.connectors.outputs.points import count_unreadable, name_of
 from gateway.connectors.outputs.wide_points import count_values, first_name_of, first_value, single_values
 from gateway.connectors.outputs.writer import Refusals, UndecidedError, Writer

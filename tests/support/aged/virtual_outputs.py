@@ -62,8 +62,12 @@ class _OutputTask:
                 except* (BrokerLostError, ClientError):
                     pass
                 except* Exception as group:
-                    self._log.defect(self.name, group.exceptions[0])
+                    self._log.defect(self.name, _first_in(group))
             await asyncio.sleep(1)
+
+
+def _first_in(error):
+    return _first_in(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
 def _closed_at_end(connection):

@@ -7,7 +7,8 @@ import pytest
 
 from gateway.common.base.output_notes import BACKLOG, resent_note
 from gateway.connectors.outputs import inbox
-from gateway.connectors.outputs.inbox import Inbox, Message
+from gateway.connectors.outputs.inbox import Inbox
+from gateway.connectors.outputs.messages import Message
 from gateway.mqtt.packets import Publish
 from tests.unit.gateway.connectors.inputs.virtual_time import in_virtual_time
 
@@ -28,7 +29,7 @@ async def test_only_a_flowing_backlog_is_waited_for(note, pause_s, points_max, c
 
 @in_virtual_time
 async def test_batches_and_the_resent_messages_that_are_read_ahead_are_limited_in_bytes(monkeypatch):
-    monkeypatch.setattr(inbox, "BATCH_BYTES", 50)
+    monkeypatch.setattr("gateway.connectors.outputs.messages.BATCH_BYTES", 50)
     monkeypatch.setattr(inbox, "BYTES_MAX", 100)
     copy = Publish(b"values,topic=t value=1 1\n", b"t", 0, 0, 1, 1, False, False, resent_note(1, 1))
     messages = Inbox(Mock(receive_arrived=Mock(side_effect=[copy] * 10)))
