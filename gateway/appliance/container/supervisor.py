@@ -54,9 +54,9 @@ def _listen(path: Path, kind: int = socket.SOCK_STREAM) -> socket.socket:
 
 
 def _spawn(module: str, environment: dict[str, str], listener: socket.socket | None = None) -> int:
-    """Start a Python module in a session of its own, and return its pid. ``listener`` becomes its standard input."""
+    """Start a Python module in its own process group, and return its pid. ``listener`` becomes its standard input."""
     actions = [] if listener is None else [(os.POSIX_SPAWN_DUP2, listener.fileno(), 0)]
-    return os.posix_spawn(sys.executable, python_command(module), environment, file_actions=actions, setsid=True)
+    return os.posix_spawn(sys.executable, python_command(module), environment, file_actions=actions, setpgroup=0)
 
 
 @final
