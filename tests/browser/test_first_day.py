@@ -223,7 +223,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
             engineer.submit("Acknowledge", {"What happened": "WAN was down"}, "Gaps acknowledged")
             engineer.waits_for("WAN was down", "Report")
 
-            engineer.go("Resend a period")
+            page.get_by_role("button", name="Resend a period").click()
             engineer.submit("Resend", {"Destination": "historian"}, "messages are queued again")
             # The history also has the two messages that the device sent before it had a destination.
             assert re.search(r"\b212 messages are queued again", page.locator("main").inner_text())
