@@ -1,6 +1,7 @@
 """Find or make the builds that the paired comparison runs. A build is a folder from which ``gateway`` is imported."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -65,7 +66,7 @@ def compile_commit(commit: str, target: Path) -> None:
         subprocess.run(["git", "archive", "--prefix=source/", "-o", f"{source}.tar", commit], cwd=REPO, check=True)
         subprocess.run(["tar", "-xf", f"{source}.tar", "-C", name], check=True)
         line = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", name]
-        env = os.environ | {"HATCH_BUILD_HOOKS_ENABLE": "1"}
+        env = os.environ | {"HATCH_BUILD_HOOKS_ENABLE": "1", "PYTHONPATH": str(compiler_of(source))}
         built = subprocess.run(line, cwd=source, env=env, capture_output=True, text=True, check=False)
         if built.returncode:
             raise BuildError(f"{commit[:8]} does not compile:\n{(built.stdout + built.stderr)[-2000:]}")
@@ -74,6 +75,15 @@ def compile_commit(commit: str, target: Path) -> None:
         if commit in RELEASES.values():
             adapt_inputs(unpacked)
         shutil.move(unpacked, target)
+
+
+def compiler_of(source: Path) -> Path:
+    """Install the mypy that a revision pins, since a later version may reject its types. Return the folder."""
+    pin, folder = re.findall(r"mypy==[0-9.]+", (source / "pyproject.toml").read_text())[0], source.with_name("mypy")
+    subprocess.run(
+        [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", folder, pin], check=True
+    )
+    return folder
 
 
 def is_compiled(build: Path) -> bool:
