@@ -38,7 +38,7 @@ INSERT INTO {names.tags} (id, gateway, source, name, part, unit)
 SELECT hashtextextended(source || name, 0), 'north', source, name, 0, '°C'
 FROM unnest(ARRAY{sources}) AS source, unnest(ARRAY{TAGS}) AS name;
 INSERT INTO {names.machines} VALUES ('north', 'line4/press', 'press', 'Press 1');
-INSERT INTO {names.writers} VALUES ('north', 'output:db', 'north', now(), now())""")
+INSERT INTO {names.writers} VALUES ('north', 'output:db', now(), now())""")
     cells = "SELECT id AS tag_id, time FROM forebay_values JOIN forebay_values_tags USING (gateway, source, name)"
     steady = ", ".join(["CASE WHEN source <> 'inputs/oven' OR random() < 0.3 THEN random() END"] * (len(TAGS) - 1))
     connection.execute(f"""
