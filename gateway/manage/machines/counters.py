@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import time
 from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
 from itertools import islice, pairwise
@@ -30,6 +31,7 @@ from gateway.manage.machines.restarts import NEAR_ZERO, CountHistory, CountReadi
 RISES_MIN: Final = 5  # that show a value to be a counter, whatever its name is
 STEADY_MESSAGES_MAX: Final = 10_000  # of a node, in which the last change of a counter is looked for
 FIRST_MESSAGES_MAX: Final = 2000  # of a new device, in which its first count is looked for
+SEARCH_AGAIN_S: Final = 300.0  # a count can rise and begin again between two looks
 _FLUSH_S: Final = 5.0
 _MEASUREMENTS: Final = re.compile(r"power|volt|current|temp|pressure|humid|freq|rssi", re.IGNORECASE)
 _TIMES: Final = re.compile(r"time|seq|\bts\b", re.IGNORECASE)
@@ -155,10 +157,12 @@ class _Look(NamedTuple):
 
     machines: object  # their settings
     counts: dict[Field, CountReading]
+    searched_at: float  # monotonic seconds of the search of the history that vouches for these counts
 
-    def continues(self, earlier: "_Look | None") -> bool:
-        """Tell whether the same machines have the same counters, of which none has fallen."""
-        if earlier is None or earlier.machines != self.machines or not self.counts.keys() <= earlier.counts.keys():
+    def continues(self, earlier: "_Look") -> bool:
+        """Tell whether the same machines have the same counters, of which none has fallen since a recent search."""
+        has_same_counters = earlier.machines == self.machines and self.counts.keys() <= earlier.counts.keys()
+        if not has_same_counters or self.searched_at - earlier.searched_at > SEARCH_AGAIN_S:
             return False
         return not any(has_fallen(earlier.counts[field], count) for field, count in self.counts.items())
 
@@ -180,10 +184,15 @@ def fallen_counters(
         name, unit = (field.address, "") if rule is None else (rule.name, rule.unit)
         if is_named_like_meter(name, field.address, unit) and (rule is None or rule.is_stored):
             latest[field], names[field] = reading, name
-    look, restarts = _Look((settings.source, settings.input), latest), []
-    if latest and not look.continues(_last_quiet_looks.pop(gateway.data_dir, None)):
-        history_flush.flush(gateway.ask, _FLUSH_S)
-        restarts = history.unusual_restarts(latest, most)
+    if not latest:
+        return {}
+    look = _Look((settings.source, settings.input), latest, time.monotonic())
+    earlier = _last_quiet_looks.pop(gateway.data_dir, None)
+    if earlier is not None and look.continues(earlier):
+        _last_quiet_looks[gateway.data_dir] = look._replace(searched_at=earlier.searched_at)
+        return {}
+    history_flush.flush(gateway.ask, _FLUSH_S)
+    restarts = history.unusual_restarts(latest, most)
     if not restarts:
         _last_quiet_looks[gateway.data_dir] = look
     return {restart.field: names[restart.field] for restart in restarts}

@@ -299,3 +299,17 @@ def test_health_searches_the_history_again_only_after_a_count_has_fallen(plant, 
     assert not reasons(plant, "count_restarted") and len(searches) == before > 0
     count(plant, 1)
     assert reasons(plant, "count_restarted")
+
+
+def test_count_that_has_risen_and_begun_again_between_two_looks_raises_the_question(plant):
+    add(plant, "meter")
+    count(plant, 10)
+    assert not reasons(plant, "count_restarted")
+    count(plant, 5000, 1, 8, pause_s=counters.SEARCH_AGAIN_S / 3)
+    assert reasons(plant, "count_restarted")
+
+
+def test_flow_rate_that_falls_to_zero_raises_no_question(plant):
+    add(plant, "meter")
+    count(plant, 5000, 5001, 0, field="volume_flow_rate")
+    assert not reasons(plant, "count_restarted")
