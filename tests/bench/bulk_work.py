@@ -1,13 +1,9 @@
-"""Compare the CPU time of a flood, of exports and of a Sparkplug resend with another build. Exits with 1 on a miss.
+"""Measure the CPU time of a flood, of exports and of a Sparkplug resend."""
 
-docs/reference/benchmarks.md describes the loads. The builds take turns, and each figure is the median of the rounds.
-"""
-
-import argparse
+import functools
 import json
 import resource
 import shlex
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -20,11 +16,10 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
 from sparkplug.topic import NodeId
-from tests.bench import builds
-from tests.bench.goals import Goal, judge
+from tests.bench.comparison import OWN, RELEASE, Benchmark, Figure, in_turns
+from tests.bench.outputs import stored_values
 from tests.bench.plant.sensors import METRICS, SIGNALS, Sensors
 from tests.bench.process_tree import own_cpu_s
-from tests.compat.release import RELEASES
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.databases import PASSWORD, Postgres
 from tests.support.process.configured_gateway import ConfiguredGateway
@@ -42,13 +37,12 @@ class Site(ConfiguredGateway):
     """A pi-4 of some build, with an output to PostgreSQL. Without a database, the output cannot connect."""
 
     def __init__(self, folder, build, database=None):
-        folder.mkdir()
         super().__init__(folder)
         self.broker.root, self.broker.cli = build, True
         self.broker.settings["board"] = "pi-4"
         (folder / "password").write_text(PASSWORD)
         url = database.url() if database else f"postgresql://127.0.0.1:{free_port()}"
-        server = f"{url} --database plant {Postgres.login} --table {folder.name}"
+        server = f"{url} --database plant {Postgres.login}"
         self.command(f"output add postgresql history {server} -t 'plant/#' -t 'spBv1.0/#'")
         self.start_with_child_processes()
         time.sleep(START_S)
@@ -82,12 +76,12 @@ class Site(ConfiguredGateway):
         return own_cpu_s(self.broker.pid)
 
 
-def buffers(seed, count, interval_ms):
+def buffers(count, interval_ms):
     """Return the JSON messages that each device has buffered during the last hour."""
     first = utc_ms() - HOUR_MS
     devices = []
     for number in range(DEVICES):
-        sensors, messages = Sensors(seed + number), []
+        sensors, messages = Sensors(number), []
         for step in range(count):
             values = {SIGNALS[at][0]: round(sensors.read(at), 4) for at in range(VALUES)}
             payload = json.dumps({"timestamp": first + step * interval_ms + number, **values})
@@ -96,9 +90,9 @@ def buffers(seed, count, interval_ms):
     return devices
 
 
-def node_messages(seed, number, changed):
+def node_messages(number, changed):
     """Return a node's birth, and data of which each message has so many metrics by their aliases."""
-    sensors, node, first = Sensors(seed + number), NodeId("Plant", f"node{number}"), utc_ms() - HOUR_MS // 2
+    sensors, node, first = Sensors(number), NodeId("Plant", f"node{number}"), utc_ms() - HOUR_MS // 2
     defined = [Metric(f"Pump/Signal {at}", at + 1, first, DataType.Float, sensors.read(at)) for at in range(METRICS)]
     messages = [sparkplug.nbirth(first, metrics=defined, id=node)]
     for step in range(1, NODE_MESSAGES):
@@ -109,34 +103,30 @@ def node_messages(seed, number, changed):
     return messages
 
 
-def flood(folder, both, seed):
-    messages = buffers(seed, FLOOD_MESSAGES, 1000)
-    costs = []
-    for name, build in both.items():
-        with Site(folder / name, build) as site:
-            before = own_cpu_s(site.broker.pid)
-            site.take(messages)
-            time.sleep(FLUSH_S)
-            costs.append((own_cpu_s(site.broker.pid) - before) / DEVICES / FLOOD_MESSAGES * 1e6)
-    return {"A flood, µs a message": (costs[1], None), "A flood, over the baseline": (costs[1] / costs[0], 0.9)}
-
-
-def exports(folder, both, seed):
-    """Both builds export the same history, which the baseline has written."""
-    with Site(folder / "plant", both["baseline"]) as site:
-        site.take(buffers(seed, EXPORT_MESSAGES, 10_000))
+def flood(build):
+    messages = buffers(FLOOD_MESSAGES, 1000)
+    with tempfile.TemporaryDirectory() as folder, Site(Path(folder), build) as site:
+        before = own_cpu_s(site.broker.pid)
+        site.take(messages)
         time.sleep(FLUSH_S)
-        figures = {}
-        for ending, title, most in (("csv", "CSV", 0.5), ("xlsx", "Workbook", 0.65)):
-            costs = []
-            for name, build in both.items():
+        cpu_s = own_cpu_s(site.broker.pid) - before
+        assert site.ask("status")["queue"]["messages"] == DEVICES * FLOOD_MESSAGES
+    return {"cpu_us": cpu_s / DEVICES / FLOOD_MESSAGES * 1e6}
+
+
+def exports(builds):
+    """All builds export the same history, which the earliest build has written."""
+    found = {name: {} for name in builds}
+    with tempfile.TemporaryDirectory() as folder, Site(Path(folder), builds.get(RELEASE, builds[OWN])) as site:
+        site.take(buffers(EXPORT_MESSAGES, 10_000))
+        time.sleep(FLUSH_S)
+        for ending in ("csv", "xlsx"):
+            for name, build in builds.items():
                 site.broker.root = build
-                costs.append(site.command(f"history export {name}.{ending} --since 2h"))
-            old, new = (content_of(site.folder / f"{name}.{ending}") for name in both)
-            assert old == new, f"the {title} files differ"
-            figures[f"{title} of an hour, s"] = (costs[1], None)
-            figures[f"{title} of an hour, over the baseline"] = (costs[1] / costs[0], most)
-    return figures
+                found[name][ending] = site.command(f"history export {name}.{ending} --since 2h")
+            contents = {content_of(site.folder / f"{name}.{ending}") for name in builds}
+            assert len(contents) == 1, f"the {ending} files differ"
+    return found
 
 
 def content_of(file):
@@ -147,44 +137,28 @@ def content_of(file):
         return workbook.read("xl/worksheets/sheet1.xml")
 
 
-def resend(folder, both, seed):
-    figures = {}
-    with Postgres() as database:
-        for changed in (METRICS, CHANGED_METRICS):
-            messages = [node_messages(seed, number, changed) for number in range(NODES)]
-            with Site(folder / f"of_{changed}", both["candidate"], database) as site:
-                began = site.drain()
-                site.take(messages)
-                delivered = site.drain()
-                site.command("resend history --since 1h --yes")
-                ratio = (site.drain() - delivered) / (delivered - began)
-            figures[f"Resend of {changed} metrics a message, over intake and delivery"] = (ratio, 1)
-    return figures
+def resend(changed, build):
+    messages = [node_messages(number, changed) for number in range(NODES)]
+    with Postgres() as database, tempfile.TemporaryDirectory() as folder, Site(Path(folder), build, database) as site:
+        began = site.drain()
+        site.take(messages)
+        delivered = site.drain()
+        rows = stored_values(database)
+        site.command("resend history --since 1h --yes")
+        resend_s = site.drain() - delivered
+        assert stored_values(database) == rows
+    return {"cpu_us": resend_s / NODES / NODE_MESSAGES * 1e6, "share": resend_s / (delivered - began)}
 
 
-LOADS = {"flood": flood, "exports": exports, "resend": resend}
+def resend_benchmark(changed):
+    figures = [Figure("cpu_us", "CPU µs per message"), Figure("share", "Over the intake and the first delivery", 1)]
+    return Benchmark(f"resend-{changed}", in_turns(functools.partial(resend, changed)), figures, rounds=1)
 
 
-def main(arguments=None):
-    parser = argparse.ArgumentParser(prog="bulk_work", description=__doc__)
-    parser.add_argument("--beside", default="0.9.0", metavar="BUILD", help="a release, a git revision or a folder")
-    parser.add_argument("--only", default=",".join(LOADS), metavar="LOADS", help="some of %(default)s")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seed", type=int, default=1, help="of the sensors' values")
-    options = parser.parse_args(arguments)
-    baseline = builds.find(RELEASES.get(options.beside, options.beside))
-    both = {"baseline": baseline, "candidate": builds.find(builds.INSTALLED)}
-    print("compiled:", *(builds.is_compiled(build) for build in both.values()), flush=True)
-    status = 0
-    for name in options.only.split(","):
-        rounds = []
-        for number in range(options.rounds):
-            with tempfile.TemporaryDirectory(prefix="forebay-bench-") as folder:
-                rounds.append(LOADS[name](Path(folder), both, 1000 * (options.seed + number)))
-        medians = {text: statistics.median(one[text][0] for one in rounds) for text in rounds[0]}
-        status |= judge([Goal(text, median, most=rounds[0][text][1]) for text, median in medians.items()])
-    return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+EXPORT_FIGURES = [Figure("csv", "CPU s as CSV", 0.5, RELEASE), Figure("xlsx", "CPU s as a workbook", 0.65, RELEASE)]
+BENCHMARKS = [
+    Benchmark("flood", in_turns(flood), [Figure("cpu_us", "CPU µs per message", 0.9, RELEASE)], rounds=1),
+    Benchmark("export", exports, EXPORT_FIGURES, rounds=1),
+    resend_benchmark(METRICS),
+    resend_benchmark(CHANGED_METRICS),
+]

@@ -1,22 +1,16 @@
-"""Compare the CPU time of Forebay and mosquitto under the loads of a general broker. Exits with 1 on a miss.
+"""Compare the CPU time of Forebay and mosquitto under the loads of a general broker.
 
 Each load gets a new broker with its defaults. mosquitto has persistence and no queue limit, and acknowledges from RAM.
-The brokers take turns, and each figure is the median of the rounds.
 """
 
-import argparse
 import asyncio
 import os
-import statistics
-import sys
 import tempfile
 import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple
 
-from tests.bench.crowd import Client, allow_many_sockets, cost_of, each, reading, tag_topic
-from tests.bench.goals import Goal, judge
+from tests.bench.comparison import PEER, Benchmark, Figure, in_turns
+from tests.bench.crowd import Client, cost_of, each, reading, tag_topic
 from tests.support.process.harness import Broker, Mosquitto
 
 STALL_MS_MAX = 100
@@ -129,55 +123,34 @@ async def connecting(server):
     return await cost_of(server, each(5000, join))
 
 
-class Load(NamedTuple):
-    text: str
-    play: Callable
-    ratio_max: float | None = None
-    settings: tuple[tuple[str, str], ...] = ()
-
-
-LOADS = [
-    Load("5,000 clients connect and subscribe", connecting),
-    Load("50 messages go to 1,000 subscribers", many_subscribers),
-    Load("5,000 sessions fetch 50 broadcasts", broadcast_backlogs),
-    Load("1,000 sessions fetch 100 own messages", own_backlogs, 1.2),
-    Load("10,000 messages at QoS 0, beside 300 offline sessions", offline_sessions, 2),
-    Load("100,000 retained topics are stored", storing_retained, 1.5),
-    Load("20 filters read 20,000 of them", retained_filters, 1.2),
-    Load("10 messages of 10 MB go to 5 sessions", large_messages, 1.5, (("mqtt.max_packet_size", "16MiB"),)),
-]
-
-
-def run(load, make_server):
+def measure(load, make_server):
     with tempfile.TemporaryDirectory(prefix="forebay-bench-") as folder, make_server(Path(folder, "data")) as server:
         time.sleep(1.5)
-        return asyncio.run(load.play(server)), server.rss_bytes() / 1e6
+        return {**asyncio.run(load(server))._asdict(), "rss_mb": server.rss_bytes() / 1e6}
 
 
-def goals_of(load, rounds):
-    own, peers = [], []
-    for _ in range(rounds):
-        own.append(run(load, lambda data: Broker(data, dict(load.settings))))
-        peers.append(run(load, lambda data: Mosquitto(data, {"persistence": True, "max_queued_messages": 0})))
-    ratios = [cost.cpu_s / peer.cpu_s for (cost, _), (peer, _) in zip(own, peers, strict=True)]
-    return [
-        Goal(f"{load.text}: CPU s", statistics.median(cost.cpu_s for cost, _ in own)),
-        Goal("  over mosquitto", statistics.median(ratios), most=load.ratio_max),
-        Goal("  wait of a bystander, CPU ms", statistics.median(cost.stall_ms for cost, _ in own), most=STALL_MS_MAX),
-        Goal("  memory afterwards, MB", statistics.median(rss_mb for _, rss_mb in own)),
-        Goal("  that of mosquitto", statistics.median(rss_mb for _, rss_mb in peers)),
+def benchmark_of(name, load, cpu_over_peer=None, settings=None):
+    def gateway(build):
+        return measure(load, lambda data: Broker(data, settings, root=build, cli=True))
+
+    def peer():
+        return measure(load, lambda data: Mosquitto(data, {"persistence": True, "max_queued_messages": 0}))
+
+    figures = [
+        Figure("cpu_s", "CPU s", cpu_over_peer, PEER, noise=0.1),
+        Figure("stall_ms", "Longest wait, CPU ms", STALL_MS_MAX, noise=50),
+        Figure("rss_mb", "Memory, MB"),
     ]
+    return Benchmark(name, in_turns(gateway, peer), figures, "mosquitto", rounds=1)
 
 
-def main(arguments=None):
-    parser = argparse.ArgumentParser(prog="general_broker", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", action="append", choices=[load.play.__name__ for load in LOADS], help="repeatable")
-    options = parser.parse_args(arguments)
-    allow_many_sockets()
-    chosen = [load for load in LOADS if not options.only or load.play.__name__ in options.only]
-    return max([judge(goals_of(load, options.rounds)) for load in chosen])
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+BENCHMARKS = [
+    benchmark_of("connect", connecting),
+    benchmark_of("fan-out", many_subscribers),
+    benchmark_of("broadcasts", broadcast_backlogs),
+    benchmark_of("own-backlogs", own_backlogs, 1.2),
+    benchmark_of("offline", offline_sessions, 2),
+    benchmark_of("retain", storing_retained, 1.5),
+    benchmark_of("filters", retained_filters, 1.2),
+    benchmark_of("large", large_messages, 1.5, {"mqtt.max_packet_size": "16MiB"}),
+]

@@ -17,8 +17,8 @@ CPU_RATIO_MAX: Final = 1.15
 WRITE_RATIO_MAX: Final = 1.2
 SETTING: Final = "application_log.history"
 ROWS: Final = (
-    Row("json", Shape(100, 2000, 20, declared=True), (), (), 0),
-    Row("spb", Shape(50, 500, sparkplug=True, declared=True), (), (), 0),
+    Row("json", Shape(100, 2000, 20, declared=True)),
+    Row("spb", Shape(50, 500, sparkplug=True, declared=True)),
 )
 
 

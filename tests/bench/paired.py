@@ -22,7 +22,7 @@ from tests.bench.plant.rows import ROWS, Row, connected, server, usage
 from tests.bench.workloads import FOREBAY
 from tests.support.process.harness import Broker
 
-ROW_OF = {row.name: row for row in ROWS if {"cpu_us", "rate"} & set(row.shown)}
+ROW_OF = {row.name: row for row in ROWS}
 FIRST_LOOK_S = 5.5  # within which the alarms get to know new machines, which is no cost of each message
 CPU_ROWS = "json,tls,spb,spb-declared,spb-away"
 

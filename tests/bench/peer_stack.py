@@ -11,6 +11,8 @@ from tests.support.peers import telegraf
 from tests.support.peers.databases import PASSWORD, USER
 from tests.support.process.harness import Mosquitto
 
+STACK_NAME = "mosquitto with Telegraf"
+
 
 class PeerStack(contextlib.ExitStack):
     """mosquitto queues for Telegraf from the start. The limits of both are raised, so that nothing overflows."""

@@ -1,155 +1,53 @@
-"""Benchmark Forebay beside other brokers on one machine: the broker on one core, the load on the other."""
+"""Benchmark the installed Forebay beside the last release and beside peers, on one machine.
+
+Exits with 1 if a result is wrong, or if a figure is over 25% worse than the release's in the same run.
+docs/reference/benchmarks.md describes the loads.
+"""
 
 import argparse
-import importlib.util
-import json
+import datetime
 import os
 import platform
 import runpy
-import shutil
-import statistics
-import subprocess
 import sys
-import tempfile
+import time
+import traceback
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tests.bench.extended import applications, engines, mapping, replay, scale, sweep, uplinks
-from tests.bench.measuring import Bench, Figures, interpreted_modules
-from tests.bench.plant import report as plant_report
-from tests.bench.plant import run as plant
-from tests.bench.report import show
-from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, Row, selected
-from tests.support.process.harness import REPO, beside_env, mosquitto_version
-
-SCALES = (
-    "connections",
-    "queued",
-    "apps",
-    "drain",
-    "uplinks",
-    "replay",
-    "mapping",
-    "commits",
-    "gil",
-    "payloads",
-    "sweep",
-    "consume",
-    "engines",
+from gateway.common.system.process import raise_descriptor_limit
+from tests.bench import (
+    builds,
+    bulk_work,
+    general_broker,
+    many_plcs,
+    outputs,
+    restart_time,
+    running_line,
+    tables,
+    tag_sets,
 )
+from tests.bench.comparison import OWN, RELEASE, Benchmark, Builds, Result, compare
+from tests.bench.measuring import interpreted_modules
+from tests.bench.plant import chores, rows
+from tests.compat.release import LATEST, RELEASES
+from tests.support.peers.engines import NATS_VERSION
+from tests.support.process.harness import REPO, mosquitto_version
 
-PACED_MORE: Final = 8  # rounds: what sleeps most of the time depends on who else the machine serves
-CLOSE: Final = ("W8", "M/400", "on/20x20")  # as many: nearer to their bounds than one run is to the next
-
-
-def note(text: str) -> None:
-    print(f"  {text}", file=sys.stderr, flush=True)
-
-
-def summary(runs: Sequence[Figures]) -> Figures:
-    """Return the medians over all rounds."""
-    rates = [one["messages"] / one["seconds"] for one in runs]
-    messages = [max(one["messages"], 1) for one in runs]
-    cpus = [one["cpu_s"] / n * 1e6 for one, n in zip(runs, messages, strict=True)]
-    figures: Figures = {
-        "rate": statistics.median(rates),
-        "rates": [round(rate) for rate in rates],
-        "cpu_s_per_million": statistics.median(cpus),
-        "cpus": [round(cpu, 3) for cpu in cpus],
-        "written_each": statistics.median(one["written"] / n for one, n in zip(runs, messages, strict=True)),
-        "rss": max(one["rss"] for one in runs),
-    }
-    for what in ("delivery_us", "puback_us", "transit_us"):
-        if what in runs[0]:
-            figures[what] = [statistics.median(one[what][i] for one in runs) for i in range(3)]
-            figures[f"{what}_p99s"] = [one[what][1] for one in runs]
-    return figures
-
-
-def compare(bench: Bench, rows: Sequence[Row], kinds: Sequence[str], rounds: int, run_ms: int) -> Figures:
-    """Run all rows on all brokers, reversing the order in each round."""
-    runs: dict[str, dict[str, list[Figures]]] = {}
-    ceilings: dict[str, float] = {}
-    for turn in range(rounds + PACED_MORE if rounds > 1 else rounds):
-        for row in rows:
-            if turn >= rounds and "rate" not in row.load and row.name not in CLOSE:
-                continue
-            taking_part = [kind for kind in row.kinds if kind in kinds]
-            for kind in taking_part if turn % 2 == 0 else reversed(taking_part):
-                note(f"round {turn + 1}: {row.name} {kind}")
-                try:
-                    found = bench.measure(kind, row, run_ms)
-                except RuntimeError as error:
-                    raise RuntimeError(f"{row.name} {kind}: {error}") from error
-                runs.setdefault(row.name, {}).setdefault(kind, []).append(found)
-    found_rows: dict[str, dict[str, Figures]] = {}
-    for row in rows:
-        for kind in (kind for kind in row.kinds if kind in runs.get(row.name, {})):
-            figures = summary(runs[row.name][kind])
-            if kind != AUTOSAVE:
-                figures["syscalls_each"] = bench.syscalls(kind, row)
-            found_rows.setdefault(row.name, {})[kind] = figures
-        if row.load["qos"] == 0 and row.load["publishers"] == 1 and not row.load.get("rate"):
-            ceilings[row.name] = bench.ceiling(row, run_ms)
-    return {"rows": found_rows, "ceilings": ceilings}
-
-
-def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool) -> Figures:
-    """Run the scale benchmarks: connections, a long queue, the GIL and write batching."""
-    found: Figures = {"scale": {}, "gil": {}, "commits": {}, "payloads": {}, "sweep": {}, "consume": {}}
-    for kind in kinds:
-        if kind not in (FOREBAY, MOSQUITTO):
-            continue
-        if "connections" in names:
-            note(f"connections {kind}")
-            counts = (1000, 10_000)
-            found["scale"].setdefault("connections", {})[kind] = scale.connections(bench, kind, counts)
-        if "queued" in names:
-            note(f"queued {kind}")
-            found["scale"].setdefault("queued", {})[kind] = scale.queued(bench, kind, 100_000 if quick else 1_000_000)
-    if "apps" in names and FOREBAY in kinds:
-        note("apps")
-        found["scale"]["apps"] = {FOREBAY: applications.readers(bench, 20_000 if quick else 100_000, 2000)}
-    if "drain" in names and FOREBAY in kinds:
-        note("drain")
-        size = (200_000, 500, 1) if quick else (1_000_000, 2000, 11)
-        found["scale"]["drain"] = {FOREBAY: applications.drain(bench, *size)}
-    if "uplinks" in names and FOREBAY in kinds:
-        note("uplinks")
-        count = 200_000 if quick else 1_000_000
-        found["scale"]["uplinks"] = {FOREBAY: {**uplinks.drain(bench, count), **uplinks.disk(bench, count // 10)}}
-    if "replay" in names and FOREBAY in kinds:
-        note("replay")
-        found["scale"]["replay"] = {FOREBAY: replay.catch_up(bench, 60 if quick else 600)}
-    if "mapping" in names and FOREBAY in kinds:
-        note("mapping")
-        found["scale"]["mapping"] = {FOREBAY: mapping.steady(bench, 12 if quick else 60)}
-    if "engines" in names and FOREBAY in kinds:
-        note("engines")
-        found["scale"]["engines"] = engines.measure(bench, 20_000 if quick else 100_000)
-    if "sweep" in names and FOREBAY in kinds:
-        note("sweep")
-        found["sweep"] = sweep.measure(bench, 500 if quick else 2000)
-    small = "200000" if quick else "1000000"
-    for name, module, *arguments in (
-        ("gil", "extended.gil"),
-        ("payloads", "micro_sparkplug"),
-        ("commits", "extended.commits", small),
-        ("consume", "extended.consume", "50000" if quick else "200000"),
-    ):
-        if name in names and FOREBAY in kinds:
-            note(name)
-            found[name] = beside(bench, module, *arguments)
-    return found
-
-
-def beside(bench: Bench, module: str, *arguments: str) -> Figures:
-    """Run a benchmark module in a separate process and return its figures."""
-    env = {**beside_env(), "TMPDIR": str(bench.directory)}
-    line = [sys.executable, "-m", f"tests.bench.{module}", *arguments]
-    found: Figures = json.loads(subprocess.run(line, env=env, check=True, capture_output=True, text=True).stdout)
-    return found
+# Each group has one table on the benchmarks page.
+GROUPS: Final = {
+    "telegraf": [*running_line.BENCHMARKS, *outputs.BENCHMARKS, *tag_sets.BESIDE_TELEGRAF],
+    "tables": tag_sets.BENCHMARKS,
+    "bulk": bulk_work.BENCHMARKS,
+    "brokers": rows.BENCHMARKS,
+    "general": general_broker.BENCHMARKS,
+    "restart": restart_time.BENCHMARKS,
+    "chores": [*many_plcs.BENCHMARKS, *chores.BENCHMARKS],
+}
+USUAL: Final = [benchmark for group in GROUPS.values() for benchmark in group]
+ALL: Final = [*USUAL, *rows.LONG_BENCHMARKS]
+PAGE: Final = REPO / "docs/reference/benchmarks.md"
 
 
 def modules() -> list[str]:
@@ -159,120 +57,86 @@ def modules() -> list[str]:
     return sorted(".".join(one.relative_to(here).with_suffix("").parts) for one in paths)
 
 
-def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
+def options_of(arguments: Sequence[str] | None) -> argparse.Namespace:
+    names = [benchmark.name for benchmark in ALL]
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the figures there")
-    parser.add_argument("--quick", action="store_true", help="one short round; too short for the byte targets")
-    parser.add_argument("--rounds", type=int, help="rounds of each row; figures are medians")
-    parser.add_argument("--seconds", type=float, help="seconds measured in a run")
-    parser.add_argument("--only", default="", metavar="ROWS", help=f"some of {','.join(plant.NAMES)}")
-    parser.add_argument(
-        "--extended",
-        action="store_true",
-        help="run the pipelined, latency and scale workloads instead (half an hour); --only then takes their rows or "
-        f"groups, as in W1,paced, or {','.join(SCALES)}",
-    )
+    parser.add_argument("--only", nargs="+", choices=names, metavar="NAME", help=f"some of {', '.join(names)}")
+    parser.add_argument("--rounds", type=int, help="of each benchmark; a figure is their median")
+    parser.add_argument("--beside", default=LATEST, metavar="BUILD", help="a release, a git revision, a folder or ''")
+    parser.add_argument("--update-docs", action="store_true", help="put the results into the benchmarks page")
     parser.add_argument(
         "--module", nargs=argparse.REMAINDER, help="run this module of tests.bench instead, with the arguments after it"
     )
-    parser.add_argument("--update-docs", action="store_true", help="put the results into the benchmark page")
-    parser.add_argument("--broker", choices=[FOREBAY, MOSQUITTO], help="measure one of the two")
-    parser.add_argument(
-        "--check", action="store_true", help="exit 1 when a target is missed, or a module is not compiled"
-    )
-    parser.add_argument("--dir", type=Path, help="the disk to measure on (the one of temporary files)")
-    chosen = parser.parse_args(arguments)
-    if chosen.module is not None and not (chosen.module and chosen.module[0] in modules()):
+    options = parser.parse_args(arguments)
+    if options.module is not None and not (options.module and options.module[0] in modules()):
         parser.error(f"--module: expected one of {', '.join(modules())}")
-    if chosen.only and not chosen.extended and not set(chosen.only.split(",")) <= set(plant.NAMES):
-        parser.error(f"--only {chosen.only}: expected some of {','.join(plant.NAMES)}, or --extended")
-    if chosen.update_docs and (chosen.only or chosen.extended or chosen.broker):
-        parser.error("--update-docs needs all rows and brokers")
-    return chosen
+    if options.update_docs and (options.only or options.rounds or interpreted_modules()):
+        parser.error("--update-docs needs all benchmarks, with their own rounds, on the compiled build")
+    return options
 
 
-def title_of(kinds: Sequence[str], slow: Sequence[str], directory: Path, rounds: int, run_ms: int) -> str:
-    build = "" if FOREBAY not in kinds else " INTERPRETED" if slow else " compiled"
-    versus = f"mosquitto {mosquitto_version()}" if shutil.which("mosquitto") else "no mosquitto"
-    kind = subprocess.run(["stat", "-f", "-c", "%T", directory], capture_output=True, text=True, check=False).stdout
+def builds_of(beside: str) -> Builds:
+    found = {OWN: builds.find(builds.INSTALLED)}
+    if beside:
+        found[RELEASE] = builds.find(RELEASES.get(beside, beside))
+    return found
+
+
+def title() -> str:
+    build = "INTERPRETED" if interpreted_modules() else "compiled"
     return (
-        f"forebay{build}, {versus}, Python {platform.python_version()}, {os.cpu_count()} cores, {kind.strip()} disk, "
-        f"median of {rounds} x {run_ms / 1000:g} s, {PAYLOAD_BYTES}-byte payloads"
+        f"Measured on {datetime.date.today()} with {os.cpu_count()} {platform.machine()} cores: Forebay {build} on "
+        f"Python {platform.python_version()}, mosquitto {mosquitto_version()}, nats-server {NATS_VERSION.lstrip('v')}."
     )
 
 
-def keep(figures: Figures, target: Path | None) -> None:
-    if target is not None:
-        target.write_text(json.dumps(figures, indent=1) + "\n")
+def run_all(
+    benchmarks: Sequence[Benchmark], contestants: Builds, release: str, rounds: int | None
+) -> tuple[list[Result], list[str]]:
+    """Return the results and the faults. A wrong result ends only its own benchmark."""
+    results, faults = [], []
+    for benchmark in benchmarks:
+        try:
+            found = compare(benchmark, contestants, rounds)
+        except Exception as error:
+            traceback.print_exc()
+            faults.append(f"{benchmark.name}: {type(error).__name__}: {error}".splitlines()[0])
+            continue
+        print(f"\n{tables.for_terminal(found, release)}\n", flush=True)
+        results += found
+        worse = [result.figure.text for result in found if result.is_worse_than_release()]
+        faults += [f"{benchmark.name}: {text}: over 25% worse than {release}" for text in worse]
+    return results, faults
 
 
-def plant_rows(chosen: argparse.Namespace) -> int:
-    names = chosen.only.split(",") if chosen.only else plant.NAMES
-    with tempfile.TemporaryDirectory(prefix="forebay-bench-", dir=chosen.dir) as name:
-        brokers = plant.contestants(chosen.broker)
-        figures = plant.run(names, brokers, Path(name), chosen.quick, chosen.rounds, chosen.seconds)
-    print(plant_report.markdown(figures), plant_report.judged(figures), sep="\n")
-    keep(figures, chosen.json)
-    if chosen.update_docs:
-        plant_report.update_docs(figures, REPO)
-    return 0 if plant_report.passes(figures) or not chosen.check else 1
-
-
-def gateway_rows(chosen: argparse.Namespace) -> int:
-    """Run the workloads with PLCs and databases."""
-    # They import the gateway, unlike the others.
-    from tests.bench import (
-        bulk_work,
-        general_broker,
-        growth,
-        many_plcs,
-        outputs,
-        restart_time,
-        running_line,
-        small_board,
-        tag_sets,
-        tag_tables,
-    )
-
-    rounds = ["--rounds", str(chosen.rounds or 3)]
-    statuses = [many_plcs.main(rounds), running_line.main(rounds), outputs.main([*rounds, "--beside", ""])]
-    statuses += [tag_tables.main(rounds), small_board.main([]), general_broker.main(rounds), growth.main([])]
-    statuses += [restart_time.main(rounds), tag_sets.main(rounds), bulk_work.main(rounds)]
-    return max(statuses) if chosen.check else 0
+def page_with(results: Sequence[Result], page: str) -> str:
+    page = tables.with_block(page, "title", title() + "\n")
+    for name, benchmarks in GROUPS.items():
+        page = tables.with_block(page, name, tables.for_manual([one for one in results if one.benchmark in benchmarks]))
+    return page
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    chosen = arguments_of(arguments)
+    options = options_of(arguments)
     os.environ["PATH"] += ":/usr/sbin"
-    if chosen.module:  # `python -m` would import the working tree, which is not compiled
-        sys.argv = chosen.module
-        runpy.run_module(f"tests.bench.{chosen.module[0]}", run_name="__main__")
+    if options.module:  # `python -m` would import the working tree, which is not compiled
+        sys.argv = options.module
+        runpy.run_module(f"tests.bench.{options.module[0]}", run_name="__main__")
         return 0
-    kinds = [chosen.broker] if chosen.broker else [MOSQUITTO, FOREBAY, INTERPRETED, AUTOSAVE]
-    for need in ["cc" if chosen.extended else "openssl", *(["mosquitto"] if MOSQUITTO in kinds else [])]:
-        if not shutil.which(need):
-            print(f"bench: {need} is not installed", file=sys.stderr)
-            return 2
-    if FOREBAY in kinds and importlib.util.find_spec("gateway") is None:
-        print(f"bench: {sys.executable} has no gateway to measure: install it, or set PYTHONPATH", file=sys.stderr)
+    try:
+        contestants = builds_of(options.beside)
+    except builds.BuildError as error:
+        print(f"bench: {error}", file=sys.stderr)
         return 2
-    if not chosen.extended:
-        status = plant_rows(chosen)
-        if chosen.only or chosen.broker or chosen.quick:
-            return status
-        return max(status, gateway_rows(chosen))
-    slow = interpreted_modules() if FOREBAY in kinds else []
-    rounds = chosen.rounds or (1 if chosen.quick else 3)
-    run_ms = round((chosen.seconds or (0.7 if chosen.quick else 2)) * 1000)
-    words = chosen.only.split(",")
-    with tempfile.TemporaryDirectory(prefix="forebay-bench-", dir=chosen.dir) as name:
-        bench = Bench(Path(name))
-        figures: Figures = {"title": title_of(kinds, slow, Path(name), rounds, run_ms), "interpreted": slow}
-        figures |= compare(bench, selected(chosen.only), kinds, rounds, run_ms)
-        keep(figures, chosen.json)
-        # the sweep alone takes minutes: --quick leaves it out unless it is named
-        wanted = [one for one in SCALES if one in words or not (chosen.only or (chosen.quick and one == "sweep"))]
-        figures |= scales(bench, wanted, kinds, chosen.quick)
-    good = show(figures, sys.stdout)
-    keep(figures, chosen.json)
-    return 0 if good or not chosen.check else 1
+    raise_descriptor_limit()
+    print(title(), flush=True)
+    began = time.monotonic()
+    chosen = [benchmark for benchmark in ALL if benchmark.name in options.only] if options.only else USUAL
+    results, faults = run_all(chosen, contestants, options.beside, options.rounds)
+    missed = sum(result.meets_goal() is False for result in results)
+    print(f"{len(results)} figures in {(time.monotonic() - began) / 60:.0f} minutes; goals missed: {missed}")
+    for fault in faults:
+        print(f"FAILED {fault}")
+    if options.update_docs and not faults:
+        PAGE.write_text(page_with(results, PAGE.read_text()))
+    return 1 if faults else 0

@@ -10,9 +10,13 @@ import time
 from pathlib import Path
 
 from gateway.common.auth.passwords import Passwords, generate
+from tests.bench.comparison import Benchmark, Figure, Values, in_turns
 from tests.bench.plant.load import connect
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.process.harness import Broker
+
+LOGINS, STATUS_RUNS = 1000, 7
+IDLE_S = 7  # includes the first periodic checks
 
 
 def tree_cpu_s(pid: int) -> float:
@@ -32,43 +36,35 @@ def device_users(path: Path, count: int) -> dict[str, bytes]:
     return users
 
 
-def logins_cpu_s(directory: Path, count: int) -> float:
-    """Return the CPU seconds for 1,000 different users to log in to a broker that has just started."""
-    with tempfile.TemporaryDirectory(dir=directory) as folder:
-        data = Path(folder) / "data"
-        data.mkdir()
-        users = device_users(data / "passwd", count)
-        with Broker(data) as broker:
-            before = tree_cpu_s(broker.pid)
-            for name, secret in users.items():
-                connect(broker.port, mqtt.connect(name, 4, username=name, password=secret)).close()
-            return (tree_cpu_s(broker.pid) - before) * 1000 / count
+def logins_cpu_s(broker: Broker, users: dict[str, bytes]) -> float:
+    before = tree_cpu_s(broker.pid)
+    for name, secret in users.items():
+        connect(broker.port, mqtt.connect(name, 4, username=name, password=secret)).close()
+    return tree_cpu_s(broker.pid) - before
 
 
-def status_cpu_s(directory: Path, runs: int) -> float:
+def status_cpu_s(broker: Broker) -> float:
     """Return the median CPU seconds of ``forebay status``, after a first run that fills the caches."""
+    line = [sys.executable, "-P", "-m", "gateway", "status", "--data-dir", str(broker.data_dir)]
     times = []
-    with tempfile.TemporaryDirectory(dir=directory) as folder, Broker(Path(folder) / "data") as broker:
-        line = [sys.executable, "-P", "-m", "gateway", "status", "--data-dir", str(broker.data_dir)]
-        for _ in range(runs + 1):
-            before = resource.getrusage(resource.RUSAGE_CHILDREN)
-            subprocess.run(line, env=broker.environment(), check=True, capture_output=True)
-            after = resource.getrusage(resource.RUSAGE_CHILDREN)
-            times.append(after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
+    for _ in range(STATUS_RUNS + 1):
+        before = resource.getrusage(resource.RUSAGE_CHILDREN)
+        subprocess.run(line, env=broker.environment(), check=True, capture_output=True)
+        after = resource.getrusage(resource.RUSAGE_CHILDREN)
+        times.append(after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
     return statistics.median(times[1:])
 
 
-def idle_rss_mb(directory: Path, runs: int, idle_s: float) -> float:
-    """Return the median RSS of ``forebay run`` without clients, after a first start that caches the bytecode."""
-    sizes = []
-    with tempfile.TemporaryDirectory(dir=directory) as folder:
-        broker = Broker(Path(folder) / "data", cli=True)
-        broker.start().kill9()
-        for _ in range(runs):
-            with broker:
-                time.sleep(idle_s)
-                sizes.append(broker.rss_bytes() / 1e6)
-    return statistics.median(sizes)
+def measure(build: Path) -> Values:
+    with tempfile.TemporaryDirectory(prefix="forebay-bench-") as folder:
+        broker = Broker(Path(folder, "data"), root=build, cli=True)
+        broker.start().kill9()  # caches the bytecode
+        with broker:
+            time.sleep(IDLE_S)
+            idle = {"idle_mb": broker.rss_bytes() / 1e6, "status_s": status_cpu_s(broker)}
+        users = device_users(broker.data_dir / "passwd", LOGINS)
+        with broker:
+            return {**idle, "logins_s": logins_cpu_s(broker, users)}
 
 
 def syncs_per_s(directory: Path, seconds: float) -> float:
@@ -86,3 +82,11 @@ def syncs_per_s(directory: Path, seconds: float) -> float:
             os.fdatasync(file.fileno())
             count += 1
     return count / passed
+
+
+FIGURES = [
+    Figure("idle_mb", "Memory without clients (RSS), MB"),
+    Figure("status_s", "CPU s of `forebay status`"),
+    Figure("logins_s", f"CPU s of {LOGINS:,} logins after a restart", 5, noise=0.5),
+]
+BENCHMARKS = [Benchmark("chores", in_turns(measure), FIGURES, rounds=1)]

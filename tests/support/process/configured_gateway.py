@@ -30,7 +30,13 @@ class ConfiguredGateway(contextlib.ExitStack):
             del self.broker.settings["board"]
         else:
             self.config.write_text(f'data_dir = "{folder / "data"}"\n')
+        self._command_env = {}
         self.callback(self.broker.kill9)
+
+    def use_build(self, build):
+        """Let the broker and the commands import ``gateway`` from another folder."""
+        self.broker.root = build
+        self._command_env = {"PYTHONPATH": str(build), "PYTHONDONTWRITEBYTECODE": ""}
 
     def start_with_child_processes(self):
         """Start a broker that will have inputs or outputs. It gets SIGTERM at the end, so that it stops them."""
@@ -42,9 +48,8 @@ class ConfiguredGateway(contextlib.ExitStack):
         words = [sys.executable, "-m", "gateway", *shlex.split(line)]
         if config:
             words += ["--config", str(self.config)]
-        done = subprocess.run(
-            words, input=stdin, capture_output=True, text=True, check=False, cwd=self.folder, env=beside_env()
-        )
+        env = beside_env() | self._command_env
+        done = subprocess.run(words, input=stdin, capture_output=True, text=True, check=False, cwd=self.folder, env=env)
         assert code in (None, done.returncode), f"{line}: {done.stdout}{done.stderr}"
         return Result(done.returncode, done.stdout, done.stderr)
 

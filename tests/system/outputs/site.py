@@ -15,9 +15,10 @@ DEAD_LETTERS = "$dead/$collector/output:history"
 
 class OutputGateway(ConfiguredGateway):
     def __init__(self, folder, existing=False, build=None):
-        """``build`` is another folder from which the broker and its outputs import ``gateway``."""
+        """``build`` is another folder from which the gateway and its commands import ``gateway``."""
         super().__init__(folder, existing)
-        self.broker.root = build or self.broker.root
+        if build is not None:
+            self.use_build(build)
         (folder / "password").write_text(PASSWORD + "\n")
         self.start_with_child_processes()
 

@@ -11,10 +11,10 @@ from gateway.common.base.limits import Limits
 from tests.bench import dressed, logins, micro_core, micro_sparkplug
 from tests.bench.core_rig import Rig
 from tests.bench.extended import applications, backlog, commits, replay, scale, sweep, uplinks
+from tests.bench.extended.report import show
+from tests.bench.extended.run import compare, main, summary
+from tests.bench.extended.targets import TARGETS, paired, verdicts
 from tests.bench.measuring import Bench
-from tests.bench.report import show
-from tests.bench.run import compare, main, summary
-from tests.bench.targets import TARGETS, paired, verdicts
 from tests.bench.workloads import FOREBAY, GROUPS, INTERPRETED, MOSQUITTO, ROWS, selected
 
 pytestmark = [pytest.mark.no_fork, pytest.mark.slow]
@@ -111,13 +111,6 @@ def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys, monke
     assert int(queued) > backlog.SAMPLE
 
 
-@pytest.mark.parametrize("words", [[], ["report"], ["no_such"]])
-def test_module_that_is_not_a_benchmark_is_refused(words, capsys) -> None:
-    with pytest.raises(SystemExit, match="2"):
-        main(["--module", *words])
-    assert "--module: expected one of arrival_time, " in capsys.readouterr().err
-
-
 def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> None:
     found = replay.catch_up(bench, 3, nodes=5)
     assert found["backlog"] == 3000
@@ -176,24 +169,7 @@ def test_connection_benchmark_measures_memory_per_connection(bench: Bench) -> No
 
 def test_benchmark_command_writes_its_results(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
-    assert (
-        main(
-            [
-                "--extended",
-                "--only",
-                "W8",
-                "--broker",
-                FOREBAY,
-                "--rounds",
-                "1",
-                "--seconds",
-                "0.1",
-                "--json",
-                str(target),
-            ]
-        )
-        == 0
-    )
+    main(["--only", "W8", "--broker", FOREBAY, "--rounds", "1", "--seconds", "0.1", "--json", str(target)])
     assert "W8: QoS 1, 1 -> 1, one at a time" in capsys.readouterr().out
     assert json.loads(target.read_text())["rows"]["W8"][FOREBAY]["rate"] > 0
 

@@ -2,12 +2,15 @@
 
 import runpy
 import shutil
+import subprocess
+import sys
+import tomllib
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
 
-from tests.support.process.harness import REPO
+from tests.support.process.harness import REPO, modules_to_compile
 
 TOOL = runpy.run_path(str(REPO / "tools" / "compiled.py"))
 FILES = {
@@ -75,3 +78,14 @@ def test_merge_takes_only_the_extension_modules_and_the_tag_from_the_cache(tmp_p
             "a-2.dist-info/RECORD": b"a.so,hash1,1\na-2.dist-info/WHEEL,hash1,1\n"
             b"a.py,hash2,1\na-2.dist-info/RECORD,,\n",
         }
+
+
+@pytest.mark.slow
+def test_the_core_passes_the_compilers_type_check_without_libraries_and_stubs(tmp_path: Path) -> None:
+    """A package, an image and a wheel are built in environments that lack those of development."""
+    project = tomllib.loads((REPO / "pyproject.toml").read_text())
+    options = project["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["mypyc"]["mypy-args"]
+    files = [name.replace(".", "/") + ".py" for name in modules_to_compile()]
+    line = [sys.executable, "-m", "mypy", "--no-site-packages", "--cache-dir", tmp_path, *options, *files]
+    checked = subprocess.run(line, cwd=REPO, capture_output=True, text=True, check=False)
+    assert checked.returncode == 0, checked.stdout

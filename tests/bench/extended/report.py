@@ -3,8 +3,8 @@
 from typing import TextIO
 
 from tests.bench.extended import applications, sweep, uplinks
+from tests.bench.extended.targets import paired, verdicts
 from tests.bench.measuring import Figures
-from tests.bench.targets import paired, verdicts
 from tests.bench.workloads import DURABILITY, GROUPS, MOSQUITTO, ROWS
 
 HEAD = f"{'':22}{'messages/s':>12}{'ratio':>8}{'CPU s/M':>9}{'ratio':>7}{'sysc/msg':>10}{'bytes/msg':>11}{'RSS MB':>8}"
