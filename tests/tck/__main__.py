@@ -1,6 +1,6 @@
 """Run every profile of the Eclipse Sparkplug TCK that applies to Forebay.
 
-It needs a JDK 17, Maven, mosquitto, ip and unshare. The TCK uses port 1883, so each job runs in a network namespace
+It needs a JDK, Maven, mosquitto, ip and unshare. The TCK uses port 1883, so each job runs in a network namespace
 that has only loopback. Exits with 1 if an assertion fails or a test has no result.
 """
 

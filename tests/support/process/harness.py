@@ -333,7 +333,7 @@ def mosquitto_version() -> str:
 def build_c(source: Path, output: Path, *flags: str) -> Path:
     """Compile one C file of the tests (requires cc)."""
     made = subprocess.run(
-        ["cc", "-O2", "-Wall", "-Wextra", "-o", str(output), str(source), *flags],
+        ["cc", "-std=gnu23", "-O2", "-Wall", "-Wextra", "-o", str(output), str(source), *flags],
         capture_output=True,
         text=True,
         check=False,
