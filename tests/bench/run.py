@@ -70,8 +70,8 @@ def options_of(arguments: Sequence[str] | None) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.module is not None and not (options.module and options.module[0] in modules()):
         parser.error(f"--module: expected one of {', '.join(modules())}")
-    if options.update_docs and (options.only or options.rounds or interpreted_modules()):
-        parser.error("--update-docs needs all benchmarks, with their own rounds, on the compiled build")
+    if options.update_docs and (options.rounds or interpreted_modules()):
+        parser.error("--update-docs needs the compiled build, and the benchmarks' own rounds")
     return options
 
 
@@ -110,9 +110,12 @@ def run_all(
 
 
 def page_with(results: Sequence[Result], page: str) -> str:
+    """Replace each table of which all figures were measured."""
     page = tables.with_block(page, "title", title() + "\n")
     for name, benchmarks in GROUPS.items():
-        page = tables.with_block(page, name, tables.for_manual([one for one in results if one.benchmark in benchmarks]))
+        found = [result for result in results if result.benchmark in benchmarks]
+        if len(found) == sum(len(benchmark.figures) for benchmark in benchmarks):
+            page = tables.with_block(page, name, tables.for_manual(found))
     return page
 
 
@@ -137,6 +140,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     print(f"{len(results)} figures in {(time.monotonic() - began) / 60:.0f} minutes; goals missed: {missed}")
     for fault in faults:
         print(f"FAILED {fault}")
-    if options.update_docs and not faults:
+    if options.update_docs:
         PAGE.write_text(page_with(results, PAGE.read_text()))
     return 1 if faults else 0
