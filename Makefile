@@ -101,7 +101,7 @@ clean:  ## remove build output; keeps ./var
 keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
 	@tools/image keys
 
-image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter check test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; docs/campaigns.md lists the tasks that test it
+image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter check test journey inputs recovery import plant syslog replay pair upgrade too-old faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; docs/campaigns.md lists the tasks that test it
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
 container: $(if $(filter test,$(TASK)),.venv/.peers) $(if $(filter core test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=check runs its demo; TASK=core runs the tests of the compiled core in it; TASK=test tests it with podman
