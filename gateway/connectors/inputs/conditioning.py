@@ -16,7 +16,7 @@ class Scaler:
     def __init__(self, row: InputRow) -> None:
         self.failures: dict[str, str] = {}  # why a tag's value cannot be scaled, by its name
         counters = {count.field for count in row.counts}
-        scaled = (tag for tag in row.tags if tag.scale or tag.offset or tag.name in counters)
+        scaled = (tag for tag in row.tags if tag.scale or tag.offset or tag.clamp or tag.name in counters)
         scalings = {tag.name: row.scaling_of(tag) for tag in scaled}
         self._scalings = {name: scaling for name, scaling in scalings.items() if scaling != Scaling()}
         self._with_markers = {tag.name for tag in row.tags if tag.no_value}  # the user has listed their fault codes

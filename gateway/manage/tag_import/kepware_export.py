@@ -6,6 +6,7 @@ from typing import Final
 
 from gateway.common.settings.plc import s7_tags
 from gateway.common.settings.plc.protocols import ENIP
+from gateway.common.settings.plc.scaling import Clamp
 from gateway.common.settings.plc.tag_table import Tag, TagError, plain
 from gateway.manage.tag_import.account import NOTE, Account
 from gateway.manage.tag_import.answers import Answers, Meanings, parse_types
@@ -43,6 +44,7 @@ _S7_TYPES: Final = {
 }
 _S7_TIMES: Final = {"TIME": "Time", "DT": "Date_And_Time"}  # Kepware shows them as strings
 _ONE_REGISTER: Final = ("", "bool", "int16", "uint16", "bcd16")
+_WHOLE_REGISTER: Final = re.compile(r"[34][0-9]{4,5}")
 _MODBUS_TEXT: Final = re.compile(r"(?P<register>[0-9]{5,6})\.(?P<chars>[0-9]{1,3})(?P<first_byte>[HL])")
 _S7_ADDRESS: Final = re.compile(
     r"(?:DB(?P<block>[0-9]+)[,.]|(?P<area>[IEQAM]))(?P<kind>X|B|BYTE|C|CHAR|W|WORD|I|INT|D|DWORD|DI|DINT|REAL|LREAL|STRING|"
@@ -50,7 +52,16 @@ _S7_ADDRESS: Final = re.compile(
     r"(?P<byte>[0-9]+)(?:\.(?P<suffix>[0-9]+))?"
 )
 _ARRAY: Final = re.compile(r"(?P<first>[^\[]+)(?:\[(?P<rows>[0-9]{1,9})\])?\[(?P<columns>[0-9]{1,9})\]")
-_SCALING_COLUMNS: Final = ("scaling", "rawlow", "rawhigh", "scaledlow", "scaledhigh", "negatevalue")
+_SCALING_COLUMNS: Final = (
+    "scaling",
+    "rawlow",
+    "rawhigh",
+    "scaledlow",
+    "scaledhigh",
+    "clamplow",
+    "clamphigh",
+    "negatevalue",
+)
 _USED_COLUMNS: Final = ("tagname", "address", "datatype", "engunits", *_SCALING_COLUMNS)
 _UNSIGNED_TYPES: Final = ("byte", "word", "dword", "qword")
 _SIGN_NOTE: Final = "read with the controller's type: a SINT, INT or DINT can be negative, unlike in Kepware"
@@ -99,7 +110,7 @@ def _tag_or_array(row: dict[str, str], meanings: Meanings) -> Tag:
         return _tag(row, meanings)
     element = row.get("datatype", "").lower().removesuffix("array").strip()
     first = _tag(row | {"address": array["first"].strip(), "datatype": element}, meanings)
-    if not first.type:
+    if not first.type or element in ("", "default"):
         raise TagError("the type of the array is missing")
     count = int(array["rows"] or 1) * int(array["columns"])
     if first.address[0].isdigit():
@@ -130,6 +141,8 @@ def _tag(row: dict[str, str], meanings: Meanings) -> Tag:
             tag = tag._replace(address=f"{start}.0")
     if meaning := meanings.get(plain(kepware_type)):
         return tag._replace(type=meaning.type, word_order=meaning.word_order, scale=meaning.scale)
+    if kepware_type == "default" and _WHOLE_REGISTER.fullmatch(tag.address):
+        kepware_type = "word"
     if kepware_type not in types:
         raise TagError(f"the type {row['datatype']} cannot be read at {tag.address}")
     return tag._replace(type=types[kepware_type])
@@ -150,5 +163,8 @@ def _scaled(tag: Tag, row: dict[str, str]) -> Tag:
     scale = (high - low) / (raw_high - raw_low)
     offset = low - raw_low * scale
     if row.get("negatevalue") == "1":
-        scale, offset = -scale, -offset
-    return tag._replace(scale=f"{float(scale):.15g}", offset=f"{float(offset):.15g}" if offset else "")
+        scale, offset, low, high = -scale, -offset, -low, -high
+    ends = (low if row.get("clamplow") == "1" else None, high if row.get("clamphigh") == "1" else None)
+    clamp = Clamp(*ends) if low < high else Clamp(*reversed(ends))
+    offset_cell = f"{float(offset):.15g}" if offset else ""
+    return tag._replace(scale=f"{float(scale):.15g}", offset=offset_cell, clamp=clamp.as_cell())

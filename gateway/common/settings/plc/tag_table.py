@@ -45,6 +45,7 @@ class Tag(NamedTuple):
     scale_register: str = ""
     deadband: str = ""
     interval: str = ""
+    clamp: str = ""
 
 
 class TagDefaults(NamedTuple):
