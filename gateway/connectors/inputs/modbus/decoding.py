@@ -57,6 +57,10 @@ def value_of(point: Point, entries: list[int], exponent_register: int | None = N
     return float(Decimal(repr(raw)).scaleb(exponent))
 
 
+def has_top_bit(point: Point, registers: list[int]) -> bool:
+    return _highest_byte_first(point, registers)[0] >= 0x80
+
+
 def _highest_byte_first(point: Point, registers: list[int]) -> bytes:
     if point.byte_order in (LOW_FIRST, DCBA) and point.type != STRING:
         registers = registers[::-1]

@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.settings.plc.modbus_tags import Point, RegisterSpan, points_of
+from gateway.common.settings.plc.modbus_tags import BOOL, Point, RegisterSpan, points_of
 from gateway.connectors.inputs.causes import SECOND_MASTER, Cause
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.modbus.answers import UnansweredError
-from gateway.connectors.inputs.modbus.decoding import value_of
+from gateway.connectors.inputs.modbus.decoding import has_top_bit, value_of
 from gateway.connectors.inputs.modbus.link import TOO_SLOW, Link
 from gateway.connectors.inputs.modbus.unit import Reading, Unit
 from gateway.connectors.inputs.model import (
@@ -22,9 +22,11 @@ from gateway.connectors.inputs.model import (
     unreadable_sample,
 )
 from gateway.connectors.inputs.polling import PolledDevice
-from gateway.values.model import GOOD
+from gateway.values.failures import names_set_of_bits
+from gateway.values.model import GOOD, UNCERTAIN
 
 FACTOR_CHECKS_MAX: Final = 3  # in one poll
+UNKNOWN_SIGN: Final = "it may be negative: give it the type int16 or uint16"
 
 
 def open_device(row: InputRow, data_dir: Path, resumes: bool, since: int) -> PolledDevice:
@@ -51,6 +53,11 @@ class ModbusReader:
         self.fault: Cause | None = None
         self._row = row
         self._points = points_of(row.tags, row.tag_defaults)
+        self._with_unknown_sign = {
+            point.name
+            for tag, point in zip(row.tags, self._points, strict=True)
+            if not tag.type and point.type != BOOL and not names_set_of_bits(tag.name)
+        }
         self._link = Link(row, self.traffic)
         self._units = [Unit(row, self._link, self.traffic, spans) for spans in _spans_by_unit(self._points)]
 
@@ -122,6 +129,8 @@ class ModbusReader:
             )
         except UnreadableError as unreadable:
             return unreadable_sample(point.name, point.unit, unreadable)
+        if point.name in self._with_unknown_sign and has_top_bit(point, reading.entries):
+            return Sample(point.name, value, reading.time, UNCERTAIN, point.unit, UNKNOWN_SIGN)
         return sample(point.name, value, reading.time, GOOD, point.unit)
 
     def _describe(self, outage: UnansweredError) -> str:

@@ -14,6 +14,7 @@ from gateway.connectors.inputs.conditioning import Scaler
 from gateway.connectors.inputs.modbus import link
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.runner import device_of
+from gateway.values.model import GOOD, UNCERTAIN
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 
 
@@ -96,6 +97,25 @@ async def connected(reader):
 
 async def values(reader):
     return [sample.error or sample.value for sample in await reader.read()]
+
+
+@pytest.mark.parametrize(
+    ("tag", "register", "value", "quality"),
+    [
+        ("temp,holding:1,", 32766, 32766, GOOD),
+        ("temp,holding:1,", 65486, 65486, UNCERTAIN),
+        ("temp,holding:1,uint16", 65486, 65486, GOOD),
+        ("temp,holding:1,int16", 65486, -50, GOOD),
+        ("temp,holding:1.15,", 65486, True, GOOD),
+        ("StatusWord,holding:1,", 65486, 65486, GOOD),
+    ],
+)
+async def test_register_without_a_type_is_uncertain_while_it_may_be_negative(device, tag, register, value, quality):
+    device.values[1] = register
+    async with connected(device.reader(tag, columns="name,address,type")) as reader:
+        (read,) = await reader.read()
+    assert (read.value, read.quality) == (value, quality)
+    assert ("int16 or uint16" in read.error) == (quality == UNCERTAIN)
 
 
 @pytest.mark.parametrize("tags", [["a,holding:1"], ["a,holding:1", "b,holding:100"]])
