@@ -10,7 +10,6 @@ from tests.support.peers.required import require
 
 # Every line that a successful command of the script writes to stderr
 WARNINGS = [
-    "stores each value of plant/press/+ twice",
     "historian still gets plant/#",
     "the history begins at",
     "any queued messages stay in the session",

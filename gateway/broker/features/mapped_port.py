@@ -38,6 +38,7 @@ class MappedNodePort:
         node = self._core.nodes.by_key.get(key)
         if node is not None and data == b"%d" % int(node.bd_seq):
             node.restore_as_mapped()
+            self._invalidate_routes()
         else:
             self._core.open_commit.put_state_row(MAPPED_KEY + key, None)
             self._core.commit_lazily(now)
@@ -53,6 +54,7 @@ class MappedNodePort:
                 return None
             node = source.node
             node.claim_for_mapping()
+            self._invalidate_routes()
         return int(node.bd_seq)
 
     def reclaim_node(self, key: str, now: int) -> bool:
@@ -63,9 +65,14 @@ class MappedNodePort:
         if node.connection is not None or (unborn is not None and not unborn.closed):
             return False
         node.claim_for_mapping()
+        self._invalidate_routes()
         core.open_commit.put_state_row(MAPPED_KEY + key, b"%d" % int(node.bd_seq))
         core.commit_by(now)
         return True
+
+    def _invalidate_routes(self) -> None:
+        """A mapped node has fewer receivers than a real one (core/client/mapped_nodes.py)."""
+        self._core.subscriptions.generation += 1
 
     def begin_node(self, key: str, bd_seq: int, will: bytes, now: int) -> None:
         """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""

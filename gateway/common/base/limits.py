@@ -152,6 +152,7 @@ class Limits:
         self.commit_window_ms: int = 20  # how long a write is deferred for acknowledgements; 0 = never
         self.shares_commits: bool = False  # PUBACKs are held while that slows no publisher
         self.tag_topics: dict[str, str] = {}  # the topic of a single tag -> that of its input
+        self.mappings: list[tuple[str, str]] = []  # the filters of each one's plain topics and of its nodes
         self.poll_intervals_ms: dict[str, int] = {}  # of the polled inputs, by client id
         self.qos0_delay_ms: int = 70  # how long the commit of a QoS 0 message may wait; 0 = not at all
         self.plain_qos0_delay_ms: int = 70  # the same for plain QoS 0 messages that a declaration upgrades

@@ -24,6 +24,7 @@ from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NDATA, NDEA
 from gateway.broker.core.outbound.flush_policy import only_buffers
 from gateway.broker.core.routing import fanout, history_intake
 from gateway.broker.core.routing.fanout import deliver_rest, note_state
+from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.births import store_birth, store_late_birth
 from gateway.broker.core.sparkplug.forwarded import Forwarded, forwarded_of
 from gateway.broker.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
@@ -51,11 +52,14 @@ def ingest(
         return True
     if packet.retain and not packet.qos:
         retain_qos0(core, route, packet, message, now)
+    was_mapped = source.node.mapped
     forwarded = forwarded_of(core, connection, source, packet, message)
     if forwarded is None:
         classification = classify(core, connection, source, message.payload, message.qos, packet.dup, now)
     else:
         classification = forwarded.classify(packet.dup, now)
+    if was_mapped and not source.node.mapped:  # this birth is a real node's, which may have more receivers
+        route.share_targets(route_of(core, route.name))
     _note_history(core, route, source, classification, packet.dup, now)
     if classification == LATE:
         route = with_origin(core, route)
