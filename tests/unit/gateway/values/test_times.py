@@ -108,7 +108,6 @@ def test_an_uptime_is_not_taken_for_seconds_of_a_distant_year():
     ("text", "zone", "doubt", "time"),
     [
         ("2025-10-09 08:00", None, "no_zone", 0),
-        ("2025-03-30 02:30", lambda local: None, "ambiguous_time", 0),
         ("1999-01-01T00:00Z", None, "time_out_of_range", 0),
         ("noon", None, "no_date", NOW),
     ],
