@@ -11,6 +11,7 @@ from gateway.common.base.value_options import NONE, Options
 from gateway.values.model import BAD, GOOD, UNCERTAIN, Result, Value, joined
 
 DEVICE_TIME: Final = "device_time"  # the series that keeps a time which is in doubt
+END_REMARK: Final = "the device no longer sends this series"
 _PREFIX_CHARS_MAX: Final = 128
 
 
@@ -132,5 +133,5 @@ def _end_series(result: Result, names: list[str], arrived: int) -> None:
     for name in names:
         if name not in present:
             end = Value(joined("", name), None, latest if latest > arrived else 0, BAD, "")
-            end.remark = "the device no longer sends this series"
+            end.remark = END_REMARK
             result.add(end)

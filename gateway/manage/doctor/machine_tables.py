@@ -142,14 +142,15 @@ def _lacking_fields(gateway: Gateway, settings: Settings) -> list[SourceRule]:
     rules = [rule for rule in settings.source if any(tag.is_stored for tag in rule.tags)]
     if not rules:
         return []
-    from gateway.broker.services.series.stored_values import StoredValues  # it loads the Sparkplug decoder
+    from gateway.broker.services.series.stored_values import StoredValues  # these load the Sparkplug decoder
+    from gateway.manage.machines.stopped_fields import is_sent
 
     options, values = settings.source_options, StoredValues()
     given: dict[str, set[str]] = {}  # the stored names, by topic or node
     for stored in current_messages(gateway, [part.filter for rule in rules for part in rule.present_parts]):
         topic = stored.message.topic.decode()
         pairs = values.pairs(stored, topic, Rules(options.for_topic(topic), options.tags_for(topic)))
-        given.setdefault(of_topic(topic), set()).update(tagged.name for _, tagged in pairs)
+        given.setdefault(of_topic(topic), set()).update(tagged.name for read, tagged in pairs if is_sent(read))
     topics, lacking = index_of(given), []
     for rule in rules:
         own = [given[topic] for part in rule.present_parts for topic in topics.overlapping(part.filter)]

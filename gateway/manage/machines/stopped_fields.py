@@ -1,7 +1,7 @@
 """Find the fields that were in every message of a topic and have stopped, as after an update of the firmware.
 
-Many devices send only what changes, so such a field's series is not ended: somebody is told. The evidence is samples
-of the history, which are the sparser the older they are. For Sparkplug, only the births count.
+Somebody is told, since the field may have been renamed. values/watch/fields.py ends its series. The evidence here is
+samples of the history, which are the sparser the older they are. For Sparkplug, only the births count.
 """
 
 from collections import deque
@@ -30,9 +30,10 @@ from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import read_machines
+from gateway.values.hinted import END_REMARK
+from gateway.values.model import Value
+from gateway.values.watch.fields import REGULAR_AFTER, STOPPED_AFTER
 
-REGULAR_AFTER: Final = 10  # sampled messages in a row that have a field
-STOPPED_AFTER: Final = 5  # the last messages, which lack it
 FOUND_MAX: Final = 50
 TOPICS_MAX: Final = 500
 _AGES_S: Final = (10, 80, 640, 5120, 40_960, 4 * 86_400, 30 * 86_400)  # at which the sampled periods begin
@@ -102,7 +103,7 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
             return set()
         topic = stored.message.topic.decode(errors="replace")
         options = rules_of(topic, place_of(stored.message, stored.arrived)).options
-        return {value.name for value in values.of(stored, topic, Rules(options, None)).values}
+        return {value.name for value in values.of(stored, topic, Rules(options, None)).values if is_sent(value)}
 
     last_with_former: dict[str, int] = {}  # by topic
     first_with_new: dict[str, int] = {}
@@ -129,6 +130,11 @@ def renamed_since(gateway: Gateway, is_wanted: Callable[[str], bool], former: Se
         return True
 
     return _last_time_before(is_renamed_from, start, end)
+
+
+def is_sent(value: Value) -> bool:
+    """Tell a value of the device from the null with which the gateway ends a series."""
+    return value.remark != END_REMARK
 
 
 def _last_time_before(has_happened: Callable[[int], bool], start: int, end: int) -> int:
@@ -196,9 +202,12 @@ def _read(stored: StoredMessage, values: StoredValues, rules_of: RulesOf, today:
     is_replaced = has_left and any(own.for_series(stored_topic) for own in today.tag_sets)
     if not place.ends and not is_replaced:
         rules = rules_of(topic, place._replace(for_options=0, for_tags=0, arrived=0))
+    pairs = list(values.pairs(stored, topic, rules))
+    is_farewell = all(read.bare_text or not is_sent(read) for read, _ in pairs)  # it stands for the series that it ends
     addresses = {  # a device's prefix is no change of its fields
         tagged.name.removeprefix(f"{read.prefix}/" if read.prefix else ""): read.address()
-        for read, tagged in values.pairs(stored, topic, rules)
+        for read, tagged in pairs
+        if is_farewell or is_sent(read)
     }
     sample = _Sample(stored.message.offset, stored.arrived, data_topic(topic), addresses, bool(place.ends))
     return data_topic(rules.stored_topic(topic)), sample

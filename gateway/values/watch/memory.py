@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.hints import NO_HINTS, Hints
 from gateway.values.failures import rating_in
@@ -16,8 +16,8 @@ NAME_CHARS_MAX: Final = 256  # a longer name is not followed
 ERROR_ENDING: Final = "_error"  # of a field that may come in place of its reading
 
 # Estimates of RAM
-_TOPIC_BYTES: Final = 700
-_SERIES_BYTES: Final = 160
+_TOPIC_BYTES: Final = 850
+_SERIES_BYTES: Final = 180
 _CLOCK_BYTES: Final = 300
 _LABEL_BYTES: Final = 600
 _SIGHTING_BYTES: Final = 1200
@@ -76,9 +76,30 @@ class Series:
         self.address_at: int = 0  # where its name goes on after the prefix; 0 if it has none
         self.is_ended: bool = False  # by the split of its topic
         self.has_device_in_name: bool = False  # as the payload gives it
+        # fields.py
+        self.is_regular: bool = False  # the present run has it, and is regular
+        self.repeats: i64 = 0  # how often it was seen unchanged
+        self.last_checksum: i64 = 0
 
     def is_shared(self) -> bool:
         return not self.address_at and not self.has_device_in_name
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Run:
+    """The latest messages that have the same fields, and the regular fields that they lack. Times are UTC ms."""
+
+    def __init__(self) -> None:
+        self.shape: i64 = 0  # see ``View.shape``
+        self.messages: i64 = 0
+        self.first: i64 = 0
+        self.last: i64 = 0
+        self.is_regular: bool = False
+        self.compared_from: i64 = 0  # the number of the next message whose values are compared
+        self.missing: list[str] = []
+        self.missing_from: i64 = 0  # so many messages
+        self.overdue_at: i64 = 0
 
 
 @final
@@ -101,6 +122,8 @@ class Memory:
         self.edition: object = object()  # is replaced when a series turns to numbers, so that plans are seen anew
         # counters.py
         self.last_payload: bytes = b""
+        # fields.py
+        self.run = Run()
         # senders.py
         self.apart_by: str = ""  # the field that is proven to tell the devices apart
         self.is_apart_by_login: bool = False

@@ -37,6 +37,22 @@ class View:
             return self.reading.result.values
         return self.notable
 
+    def names(self) -> list[str]:
+        reading = self.reading
+        if isinstance(reading, Match):
+            return [slot.name for slot in reading.plan.slots]
+        return [value.name for value in self.notable]
+
+    def shape(self) -> int:
+        """Return a number that is equal for messages with the same names."""
+        reading = self.reading
+        if isinstance(reading, Match) and reading.plan.shape:
+            return reading.plan.shape
+        shape = hash(frozenset(self.names())) >> 2  # compiled code keeps so small a number without an object
+        if isinstance(reading, Match):
+            reading.plan.shape = shape
+        return shape
+
     def remember_plan(self, memory: Memory) -> None:
         """Call this once the memory has the message's series."""
         reading = self.reading

@@ -255,6 +255,24 @@ def test_device_that_has_left_gets_a_first_row_only_while_it_keeps_its_rhythm(pl
     assert values(plant, "plant/press", "Pressure") == rows
 
 
+@pytest.mark.parametrize("is_continued", [False, True])
+def test_field_that_stops_ends_its_series_unless_another_continues_it(plant, is_continued):
+    add(plant, "press")
+    for count in range(20):
+        send(plant, "press", "plant/press", temp=20, count=count)
+        time.sleep(5)
+    for count in range(20):
+        send(plant, "press", "plant/press", temperature=21, count=count)
+        time.sleep(5)
+        if is_continued and count == 2:
+            plant.run("source replace press --field temp=temperature")
+    assert values(plant, "plant/press", "temp")[-1] == (21 if is_continued else None)
+    assert (None in values(plant, "plant/press", "temp")) != is_continued
+    plant.gateway.ask("history_flush")
+    time.sleep(2)
+    assert ("has stopped" in str(plant.run("source show press"))) != is_continued
+
+
 def test_named_field_that_stops_needs_attention(plant):
     add(plant, "press")
     send(plant, "press", "plant/press", ai1=1, rssi=1)

@@ -52,6 +52,11 @@ class _SharedArrival(Arrival):
     def is_of_owner(self) -> bool:
         return any(claim.login == self.login for claim in self._core.limits.owners.declared(self.topic))
 
+    def stored_name(self, name: str) -> str:
+        tags = self._core.limits.source_options.tags_for(self.topic)
+        rule = None if tags is None else tags.rule_of(name)
+        return name if rule is None else rule.name
+
 
 def _has_prompt_receiver(route: Route) -> bool:
     for target in route.targets:

@@ -102,7 +102,7 @@ COUNT_RESTARTED: Final = surveyed(
 )
 NAMED_FIELD_STOPPED: Final = surveyed(
     name="named_field_stopped",
-    message="{subject} no longer sends {names}, whose last value still counts as good",
+    message="{subject} no longer sends {names}",
     step="if the device has renamed it, continue its series: `forebay source show {arg}` lists the new fields; "
     "if it is gone for good, stop storing it in the tags",
     general_step="continue its series with `forebay source replace NAME --field OLD=NEW`, or stop storing it",
@@ -181,7 +181,7 @@ TIES_GUESSED: Final = note(
 FIELD_STOPPED: Final = warning(
     name="field_stopped",
     message="{fault}",
-    why="its series gets no more rows, and its last value still counts as good",
+    why="its series gets no more values",
     step="if the device has renamed it: {command}; if it is gone for good, stop storing it in the source's tags",
     meaning="A field that was in every message [has stopped](values.md#a-field-that-stops).",
 )
