@@ -6,6 +6,7 @@ import unicodedata
 from collections.abc import Container, Iterable, Mapping
 from itertools import islice
 
+from gateway.common.errors import reraised
 from gateway.common.settings.groups.source_tags import SOURCE_HEADINGS
 from gateway.common.settings.plc.scaling import number_of
 from gateway.common.settings.plc.tag_table import (
@@ -24,7 +25,7 @@ from gateway.manage.tag_editing.table import Cells
 from gateway.manage.tag_import import workbook
 from gateway.manage.tag_import.account import ROWS_MAX
 from gateway.manage.tag_import.columns import ALL_HEADINGS, GERMAN_HEADINGS
-from gateway.manage.tag_import.damaged_cells import require_split
+from gateway.manage.tag_import.damaged_cells import require_split, require_unshifted
 from gateway.manage.tag_import.grid import (
     COLUMNS_MAX,
     is_total,
@@ -56,6 +57,16 @@ def plain_cell(column: str, typed: str, before: str) -> str:
 def doubtful_among(rows: Iterable[Mapping[str, str]]) -> set[str]:
     """Return the numbers of these rows that may have thousands, such as 1.000 beside 0,25."""
     return doubtful_numbers({number_text(cells.get(column, "")) for cells in rows for column in NUMBER_COLUMNS})
+
+
+def is_sum_of(cell: str, others: Iterable[str]) -> bool:
+    """Tell whether a cell has the sum of several other numbers."""
+    try:
+        parts = [number_of("", number_text(other)) for other in others if other]
+        total = number_of("", number_text(cell))
+    except TagError:
+        return False
+    return sum(map(bool, parts)) > 1 and total == sum(parts)
 
 
 def composed(text: str) -> str:
@@ -141,6 +152,9 @@ def read_cells(text: str, column_of: ColumnOf) -> list[Cells]:
         raise TagError(f"it has more than {COLUMNS_MAX} columns")
     columns = columns_of(header, column_of, "correct its heading, or call it comment")
     identity = "address" if "address" in columns else "name"
+    place = locate_header(text, lambda cells: cells == header)
+    if place is not None and place.separator == ",":
+        lines = _unshifted(lines, columns)
     rows: list[Cells] = []
     for cells in cells_of_lines(_without_sums(lines, columns), header, columns, required=[identity]):
         if len(rows) == TAGS_MAX:
@@ -149,6 +163,14 @@ def read_cells(text: str, column_of: ColumnOf) -> list[Cells]:
     if not rows:
         raise TagError("it has no tags")
     return rows
+
+
+def _unshifted(lines: Lines, columns: list[str | None]) -> Lines:
+    """Raises TagError."""
+    for number, cells in lines:
+        with reraised(TagError, as_=TagError, about=f"line {number}"):
+            require_unshifted(columns, cells)
+        yield number, cells
 
 
 def _without_sums(lines: Lines, columns: list[str | None]) -> Lines:

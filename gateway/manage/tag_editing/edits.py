@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple, TypedDict, final
 
 from gateway.common.errors import UsageError
 from gateway.common.settings.plc.tag_table import TagError
-from gateway.manage.tag_editing.cells import composed, doubtful_among, plain_cell
+from gateway.manage.tag_editing.cells import composed, doubtful_among, is_sum_of, plain_cell
 from gateway.manage.tag_editing.device_table import DeviceTable
 from gateway.manage.tag_editing.table import Cells, EditedRow, MachineTable, cells_of, positions_found
 from gateway.manage.tag_import.damaged_cells import StoredColumn, require_sound
@@ -96,6 +96,7 @@ class EditedTable:
         try:
             loaded = [cells for cells in self.table.read_file(file) if not self._is_sum(cells)]
             self._require_sound(loaded)
+            self._require_no_sum(loaded)
         except TagError as error:
             self._refuse(None, None, "", f"the file cannot be used: {error}")
             return
@@ -142,6 +143,21 @@ class EditedTable:
         if is_sum:
             self.table.notes.append(f"the row {name or address!r} is left out, as a sum")
         return is_sum
+
+    def _require_no_sum(self, loaded: list[Cells]) -> None:
+        """The machine may have a tag that is named like the sum below the table. Raises TagError."""
+        *others, last = loaded or [{}]
+        label = last.get("address") or last.get("name", "")
+        if not is_total(label, ""):
+            return
+        row = self._by_key.get(self.table.key_of(last)) if "address" in last else self._only_named(label)
+        stored = {} if row is None else row.before
+        for column in NUMBER_COLUMNS:
+            cell, before = last.get(column, ""), stored.get(column, "")
+            is_changed = plain_cell(column, cell, before) != before
+            if is_changed and is_sum_of(cell, (cells.get(column, "") for cells in others)):
+                remedy = "remove its row, or move it up if it is a tag"
+                raise TagError(f"the {column} of {label!r} is the sum of the other rows: {remedy}")
 
     def _require_sound(self, loaded: list[Cells]) -> None:
         """Refuse what a spreadsheet has turned into numbers or dates. Raises TagError."""

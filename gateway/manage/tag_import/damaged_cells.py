@@ -1,7 +1,7 @@
-"""Refuse the cells of a tag table that a spreadsheet has turned into numbers or dates."""
+"""Refuse the cells of a tag table that a spreadsheet has turned into numbers or dates, or that a comma has split."""
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
 from typing import Final
 
@@ -13,7 +13,9 @@ _REMEDY: Final = (
     "format the column as text, as in the downloaded workbook, and type the cell again. "
     "If you mean this change, make it in the editor"
 )
-_NUMBER_COLUMNS: Final = ("scale", "offset", "deadband", "no_value")
+_DECIMAL_COLUMNS: Final = ("scale", "offset", "deadband")
+_NUMBER_COLUMNS: Final = (*_DECIMAL_COLUMNS, "no_value")
+_TEXT_COLUMNS: Final = ("unit", "")  # the second is that of comments
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,40}([.,][0-9]{1,40})?([eE][+-]?[0-9]{1,2})?")
 _GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}([.,' \xa0\u202f][0-9]{3})+")
 _MAY_LOSE_POINT: Final = re.compile(r"[+-]?[0-9]{1,40}[.,][0-9]{3,40}")
@@ -61,8 +63,6 @@ def require_sound(cells: Mapping[str, str], before: Mapping[str, str]) -> None:
             raise TagError(f"a spreadsheet has turned the {column} into the date {cell}: {_REMEDY}")
         if _GARBLED.search(cell):
             raise TagError(f"a spreadsheet has garbled the {column} {cell}: open the file as UTF-8, or type it again")
-        if column == "unit" and cell.isdigit() and _has_whole_factor(cells):
-            raise TagError(f"the unit is {cell}, so a decimal comma may have split a number: write it with a point")
         if column not in _NUMBER_COLUMNS and _SHORTENED.fullmatch(cell):
             raise TagError(f"a spreadsheet has shortened the {column} to {cell}: {_REMEDY}")
         if _has_other_value(cell, stored) if column in _NUMBER_COLUMNS else _readings(cell) & _saved_forms(stored):
@@ -79,8 +79,21 @@ def require_split(text: str, is_header: Callable[[list[str]], bool]) -> None:
             raise TagError(f"a spreadsheet has put each line into one cell: open it with {separator} as separator")
 
 
-def _has_whole_factor(cells: Mapping[str, str]) -> bool:
-    return any(cells.get(column, "").lstrip("+-").isdigit() for column in ("scale", "offset"))
+def require_unshifted(columns: Sequence[str | None], cells: Sequence[str]) -> None:
+    """Refuse a line of a table with commas in which 2,5 has probably become two cells. Raises TagError.
+
+    Two whole numbers are believed if both columns take numbers, and the line has a cell for each column.
+    """
+    is_complete = len(cells) == len(columns)
+    for column, next_column, whole, digits in zip(columns, [*columns[1:], None], cells, cells[1:], strict=False):
+        may_be_one_number = column in _DECIMAL_COLUMNS and whole.lstrip("+-").isdigit() and digits.isdigit()
+        if not may_be_one_number or next_column == "address":
+            continue
+        is_plausible = digits == "0" or (is_complete and not digits.startswith("0"))
+        if not is_plausible or next_column in _TEXT_COLUMNS:
+            raise TagError(
+                f"a decimal comma may have split a number: write the {column} as {whole}.{digits}, or else as {whole}.0"
+            )
 
 
 def _saved_forms(stored: str) -> set[str | Decimal]:

@@ -37,6 +37,7 @@ class Grid(NamedTuple):
     headings: list[str]
     lines: list[Line]
     title: str  # the last subheading above the header
+    separator: str
 
 
 class HeaderPlace(NamedTuple):
@@ -109,7 +110,7 @@ def read_grid(text: str, header: HeaderPlace, account: Account) -> Grid:
             lines.append(line)
     if not header.line:
         headings = [""] * max((len(line.cells) for line in lines), default=0)
-    return Grid(headings, lines, title)
+    return Grid(headings, lines, title, header.separator)
 
 
 def _has_swallowed_lines(cells: list[str], separator: str, width: int) -> bool:

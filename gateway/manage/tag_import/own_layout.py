@@ -10,7 +10,7 @@ from gateway.common.settings.plc.tag_table import Tag, TagError, cells_by_field,
 from gateway.manage.tag_import.account import NOTE, QUESTION, UNREADABLE, Account
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.columns import IGNORED, Header, question_comments
-from gateway.manage.tag_import.damaged_cells import StoredColumn, require_sound
+from gateway.manage.tag_import.damaged_cells import StoredColumn, require_sound, require_unshifted
 from gateway.manage.tag_import.grid import Grid, is_total
 from gateway.manage.tag_import.register_addresses import completed, has_manual_notation, table_in
 from gateway.manage.tag_import.register_map import is_hexadecimal, question_sint, question_texts
@@ -66,6 +66,8 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
             continue
         with account.reading(line.number, name):
             cells = cells_by_field(fields, line.cells)
+            if grid.separator == ",":
+                require_unshifted(fields, line.cells)
             cells |= {column: number_text(cells[column]) for column in NUMBER_COLUMNS if column in cells}
             tag = Tag(**cells)
             stored.check(line.number, tag)

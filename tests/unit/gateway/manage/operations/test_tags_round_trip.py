@@ -304,6 +304,37 @@ def test_a_number_that_a_decimal_comma_has_split_is_refused(machine):
         save(*machine, text=f"name,address,scale,unit\n{tag},2,5")
 
 
+@pytest.mark.parametrize(
+    ("columns", "cells"),
+    [
+        ("scale,offset,unit", "2,5"),
+        ("scale,offset,unit", "2,5,,"),
+        ("scale,offset,unit", "2,5,-40,"),
+        ("scale,offset,unit", "2,05,bar"),
+        ("offset,comment", "-2,5"),
+    ],
+)
+def test_a_decimal_comma_that_has_shifted_the_cells_is_refused(machine, columns, cells):
+    tag = "Flow,40100" if machine[1] == "oven" else "Flow,ai"
+    with pytest.raises(UsageError, match="a decimal comma may have split a number"):
+        save(*machine, text=f"name,address,{columns}\n{tag},{cells}")
+
+
+@pytest.mark.parametrize("line", ["{},2,5,bar", "{},2.0,5", "{},1,0", '{},"2,5"', "{};2;5"])
+def test_whole_numbers_in_their_columns_are_taken(machine, line):
+    text = "name,address,scale,offset,unit\n" + line.format("Flow,40100" if machine[1] == "oven" else "Flow,ai")
+    assert save(*machine, text=text.replace(",", ";") if ";" in line else text)["is_changed"]
+
+
+def test_a_sum_does_not_rescale_a_value_that_is_named_total(tmp_path):
+    write_history(tmp_path, [[("meter", b'{"a": 4, "b": 5, "Total": 9}', T0)]])
+    gateway = prepared(tmp_path, '[[source]]\nname = "meter"\ntopic = "meter"\n')
+    with pytest.raises(UsageError, match="the sum of the other rows"):
+        save(gateway, "meter", text="address;scale\na;0,1\nb;0,2\nTotal;0,3")
+    save(gateway, "meter", text="address;scale\na;0,1\nb;0,1\nTotal;0,1")
+    assert [tag.scale for tag in gateway.settings.source[0].tags] == ["0.1"] * 3
+
+
 def test_a_total_with_the_number_of_rows_is_no_tag_of_a_device(tmp_path):
     write_history(tmp_path, [[("meter", b'{"ai": 4}', T0)]])
     gateway = prepared(tmp_path, '[[source]]\nname = "meter"\ntopic = "meter"\n')
