@@ -108,6 +108,7 @@ class Refused:
 
     topic: str
     reason: str
+    data: bytes = field(default=b"", compare=False)  # a payload with the values that are not forwarded, if any
 
 
 Action = Publish | Subscribe | Disconnect | Command | Online | Offline | Data | Missing | Refused

@@ -162,7 +162,7 @@ class Republisher:
                 if found.type in BIRTHS and (repeated or not (late or is_certificate)) and found.id in self._nodes:
                     self._follow(found, uncompressed(data), now, new)
         except (TopicError, PayloadError) as error:
-            actions = [self._out.refuse(topic, str(error))] if new else []
+            actions = [self._out.refuse(topic, str(error), data)] if new else []
         if new:
             self._out.done(key)
         return actions
@@ -356,7 +356,7 @@ class Republisher:
         """Take the metrics that carry their names, and refuse the others: no known birth defines their aliases."""
         payload = compression.read(data)
         has_name = [bool(metric.name) for metric in payload.metrics]
-        actions: list[Output] = [] if all(has_name) else [self._out.refuse(str(topic), FOREIGN)]
+        actions: list[Output] = [] if all(has_name) else [self._out.refuse(str(topic), FOREIGN, data)]
         if any(has_name):
             keep_metrics(payload, has_name)
             for metric in payload.metrics:
@@ -376,7 +376,7 @@ class Republisher:
             try:
                 actions += self._data(key, topic, data, now, True, received, sequence, False)
             except PayloadError as error:
-                actions.append(self._out.refuse(str(topic), str(error)))
+                actions.append(self._out.refuse(str(topic), str(error), data))
             self._out.done(key)
         return actions
 
@@ -567,7 +567,7 @@ class Republisher:
                 current = node.epochs.then(topic.device, None) if self._scan.historical else None
                 rivals = [birth for birth in (dated, current) if birth is not None]
         if source is None:
-            return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
+            return [self._out.refuse(str(topic), "no known birth defines its metrics", data), *self._ask(node, now)]
         payload = decode(node.epochs.completed(source, data, rivals), types=source.types)
         target = self._target(node, topic.device)
         actions: list[Output] = []
@@ -583,11 +583,12 @@ class Republisher:
             known = source.find(metric)
             if known is None:
                 label = metric.alias if metric.name is None else repr(metric.name)
-                actions += [self._out.refuse(str(topic), f"the birth had no metric {label}"), *self._ask(node, now)]
+                actions.append(self._out.refuse(str(topic), f"the birth had no metric {label}", data))
+                actions += self._ask(node, now)
                 continue
             others = any(_contradicts(rival, metric, known) for rival in rivals)
             if metric.name != known.name and (others or (sequence.unseen and not in_order)):
-                actions.append(self._out.refuse(str(topic), AMBIGUOUS))
+                actions.append(self._out.refuse(str(topic), AMBIGUOUS, data))
                 continue
             if known.name in (BD_SEQ, REBIRTH) and topic.device is None:
                 continue

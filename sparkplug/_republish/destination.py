@@ -13,8 +13,9 @@ from sparkplug._replay.window import ReplayWindow
 from sparkplug._republish.device_values import try_encode
 from sparkplug._republish.sources import Kind, Output, QueuedPart, Target
 from sparkplug.actions import Action, Refused
-from sparkplug.model import Metric
+from sparkplug.model import Metric, Payload
 from sparkplug.node import EdgeNode, Phase
+from sparkplug.payload import encode
 from sparkplug.sequence import due
 from sparkplug.topic import NodeId
 
@@ -255,9 +256,8 @@ class Destination:
         for metric in untold:
             outgoing = encodable(metric) if known.get(metric.name or "") == metric.datatype else None
             if outgoing is None:
-                actions.append(
-                    self.refuse(target.name, f"{metric.name!r}: the value does not match the metric in the birth")
-                )
+                reason = f"{metric.name!r}: the value does not match the metric in the birth"
+                actions.append(self.refuse(target.name, reason, _payload_of(metric)))
             else:
                 metrics.append(outgoing)
         if metrics:
@@ -272,12 +272,17 @@ class Destination:
         else:
             self.done(entry.key)
 
-    def refuse(self, topic: str, reason: str) -> Refused:
+    def refuse(self, topic: str, reason: str, data: bytes = b"") -> Refused:
         self.refused += 1
-        return Refused(topic, reason)
+        return Refused(topic, reason, data)
 
     def online(self, target: Target) -> bool:
         return self.node.is_online(target.name)
+
+
+def _payload_of(metric: Metric) -> bytes:
+    own = encodable(metric)
+    return b"" if own is None else encode(Payload(metrics=[own]))
 
 
 def encodable(metric: Metric) -> Metric | None:

@@ -17,6 +17,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, w
 
 from gateway.client import Client, Delivery, LostError, RefusedError, Subscription, Will
 from gateway.common.util.times import utc_ms
+from gateway.connectors.republish.refused_file import RefusedFile
 from gateway.connectors.republish.state_file import SavedState, save
 from sparkplug._republish.sources import Output, ToSource
 from sparkplug.actions import Action, Disconnect, Publish, Refused, Subscribe
@@ -85,6 +86,7 @@ class RepublishDriver:
         report: Callable[[Refused], None] = lambda _: None,
     ) -> None:
         self._report = report
+        self._refused = RefusedFile(state)
         self.totals = Totals()
         self._machine = machine
         self._filters, self._state, self._retry_s = filters, state, retry_s
@@ -131,6 +133,7 @@ class RepublishDriver:
         self._wake.set()
 
     def _remember(self) -> None:
+        self._refused.save()  # the early data no longer has these messages
         save(self._state, SavedState(self._machine.node.bd_seq, self._machine.snapshot(), self._machine.early_data()))
         self._machine.births_changed = False
 
@@ -228,7 +231,8 @@ class RepublishDriver:
             self.stop()
 
     def _acknowledge(self) -> None:
-        """Acknowledge the settled messages, after storing their births. The client keeps the order of arrival."""
+        """Acknowledge the settled messages, in their order, after storing their births and what was refused."""
+        self._refused.save()
         if self._machine.births_changed:
             self._remember()
         for key in self._machine.settled():
@@ -241,6 +245,7 @@ class RepublishDriver:
             if isinstance(action, ToSource):
                 self._commands.put_nowait(action)
             elif isinstance(action, Refused):
+                self._refused.add(action)
                 self._report(action)
             else:
                 self._outbox.append(action)
@@ -320,6 +325,7 @@ class RepublishDriver:
                         await link.close(with_will=True)
                     return
                 self._do(self._machine.tick(utc_ms()))
+                self._acknowledge()  # data that has waited in vain for its birth
                 if not self._outbox:
                     await self._sleep()
         except BaseException:

@@ -1,7 +1,9 @@
 """The republish driver between two mosquitto servers, and the timing of its acknowledgements."""
 
 import asyncio
+import json
 import shutil
+from base64 import b64decode
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -185,6 +187,29 @@ async def test_reconnect_to_the_destination_starts_a_session_with_the_next_bdseq
         await until(lambda: runner.totals.sent["DBIRTH"] == 3)
     assert (runner.totals.lost, runner.totals.sessions) == (2, 3)
     assert load(tmp_path / "state").bd_seq == 2
+
+
+@pytest.mark.parametrize("has_birth", [False, True])
+async def test_data_that_no_birth_names_is_kept_once_in_a_file(
+    servers: tuple[Mosquitto, Mosquitto], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_birth: bool
+) -> None:
+    monkeypatch.setattr("sparkplug._republish.early_data.WAIT_MS", 200)
+    here, there = servers
+    kept = tmp_path / "state.refused"
+    unnamed = [
+        (
+            "spBv1.0/g/NDATA/e",
+            encode(Payload(T0 + n, [Metric(None, alias, T0, DataType.Int32, n) for alias in (8, 9)], n)),
+        )
+        for n in range(1, 21)
+    ]
+    async with listening(there.port) as ears, running(here.port, there.port, tmp_path / "state"):
+        await ears.until("NBIRTH")
+        await publish(here.port, *([nbirth()] if has_birth else []), *unnamed)
+        await until(lambda: kept.exists() and kept.read_text().count("\n") >= len(unnamed))
+    lines = [json.loads(line) for line in kept.read_text().splitlines()]
+    assert [(line["topic"], b64decode(line["payload_base64"])) for line in lines] == unnamed
+    assert all("birth" in line["reason"] for line in lines)
 
 
 async def test_unstorable_birth_stops_the_run_and_is_not_acknowledged(
