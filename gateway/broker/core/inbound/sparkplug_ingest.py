@@ -58,8 +58,7 @@ def ingest(
         classification = classify(core, connection, source, message.payload, message.qos, packet.dup, now)
     else:
         classification = forwarded.classify(packet.dup, now)
-    if was_mapped and not source.node.mapped:  # this birth is a real node's, which may have more receivers
-        route.share_targets(route_of(core, route.name))
+    _follow_takeover(core, route, source, was_mapped)
     _note_history(core, route, source, classification, packet.dup, now)
     if classification == LATE:
         route = with_origin(core, route)
@@ -89,6 +88,12 @@ def ingest(
         history_intake.note_unqueued(core, _for_queues(core, message, classification, forwarded, now))
     _keep_if_birth(core, source, message.payload, classification, offset, now)
     return True
+
+
+def _follow_takeover(core: Core, route: Route, source: NodeTopic, was_mapped: bool) -> None:
+    """The birth of a real node that has ended a mapped one may have more receivers than its route."""
+    if was_mapped and not source.node.mapped:
+        route.share_targets(route_of(core, route.name))
 
 
 def _keep_if_birth(core: Core, source: NodeTopic, payload: bytes, classification: i64, offset: i64, now: i64) -> None:
