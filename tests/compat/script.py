@@ -143,7 +143,7 @@ WITH_REAL_PEERS = """
 uplink add second mqtt://127.0.0.1:{broker} --out plant/#
 uplink test second
 uplink remove second
-input add oven {plc} --tag Temp=40001
+input add oven {plc} --tag Temp=40001,type=uint16
 input show oven
 source list
 status

@@ -13,7 +13,7 @@ from tests.unit.gateway.connectors.inputs.running import row_of
 
 TAGS = {
     "int16,holding:0,int16": -1234,
-    "uint16,holding:1": 65000,
+    "uint16,holding:1,uint16": 65000,
     "int32,holding:2,int32": -123456789,
     "uint32,holding:4,uint32": 4000000000,
     "float32,holding:6,float32": 21.3,

@@ -6,7 +6,7 @@ from gateway.broker.features.mapped_port import MappedNodePort
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from tests.support.core.core_rig import connect, core_of
 from tests.support.sparkplug.messages import T0, data, nbirth, ndeath
-from tests.unit.gateway.broker.features.conversion.test_sparkplug_values import NamedValuesRig
+from tests.support.sparkplug.named_values_rig import NamedValuesRig
 
 LINE = ("line/+", "spBv1.0/g/+/+/#")
 HALL = ("hall/+", "spBv1.0/g/+/e/#")
