@@ -84,5 +84,5 @@ def output_remarks(row: OutputStatus) -> str:
     if row.get("repairing_since") is not None:
         text += "; lost rows are being written again"
     if row.get("awaits_clock"):
-        text += "; undated values wait for the clock to be set, for at most 2 minutes"
+        text += "; undated values wait for the clock to be set, for at most 10 minutes"
     return text

@@ -112,7 +112,7 @@ class Site(ConfiguredGateway):
         cert, key = certificate(self.folder)
         counters = "".join(f"v{index},nsu=urn:line;s=v{index}\n" for index in range(self.opcua_tags))
         first = COUNTER_REGISTER + 1 - self.modbus_tags
-        registers = "".join(f"r{number},holding:{number}\n" for number in range(first, COUNTER_REGISTER + 1))
+        registers = "".join(f"r{number},holding:{number},uint16\n" for number in range(first, COUNTER_REGISTER + 1))
         opcua = {"name": "opcua", "address": self.opcua.address, "security": "none", "sampling": 0}
         mapping = {"name": "presses", "topic": "plant/+/data", "group": "Mapped", "node": "Line", "device": "{2}"}
         return {
@@ -124,7 +124,7 @@ class Site(ConfiguredGateway):
             "http": {"listen": [f"127.0.0.1:{self._http_port}"]},
             "input": [
                 opcua | {"tags": "name,address\n" + counters},
-                {"name": "modbus", "address": self.modbus.address, "tags": "name,address\n" + registers},
+                {"name": "modbus", "address": self.modbus.address, "tags": "name,address,type\n" + registers},
             ],
             "mapping": [mapping | {"values": True}],
         }

@@ -11,7 +11,8 @@ from typing import Final, NamedTuple, final
 from mypy_extensions import i64
 
 UNSET_KEY: Final = "arrival.unset"
-WAIT_MS: Final = 120_000  # after the start; shorter than the default delay of the alarms about delivery
+# After a power failure of the whole plant, the time server boots too, and more slowly than the gateway.
+WAIT_MS: Final = 600_000  # after the start; shorter than the default delay of the alarms about delivery
 ERROR_MIN_MS: Final = 2000  # a smaller step neither ends the wait nor counts as a wrong date
 
 

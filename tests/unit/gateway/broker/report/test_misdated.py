@@ -65,7 +65,7 @@ def test_undated_values_wait_until_the_clock_is_set(site, synchronised, restarts
     own_time = site.utc + WEEKEND
     site.put(payload=b'{"t": 1, "timestamp": %d}' % own_time)
     at = site.put()
-    site.wait(30_000)
+    site.wait(7 * 60_000)  # after a power failure of the plant, the time server boots too
     assert (times(collector), len(screen.take_all()), member.take_all()) == ([own_time], 2, [])
     set_clock(site, WEEKEND, synchronised)
     assert (times(collector), len(member.take_all())) == ([at + WEEKEND], 2)

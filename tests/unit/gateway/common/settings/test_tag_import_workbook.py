@@ -45,7 +45,7 @@ def test_the_user_chooses_among_sheets_with_tags(monkeypatch):
         (b"</sheetData>", b'<row r="300000"><c><v>1</v></c></row>', 1, "200000 rows"),
         (b"</sheetData>", b"<a>", 2_000_000, "memory"),
         (b"</sheetData>", b"<si/>", 200_001, "shared strings"),
-        (b"<worksheet", b'<!DOCTYPE a [<!ENTITY b "c">]>', 1, "EntitiesForbidden"),
+        (b"<worksheet", b'<!DOCTYPE a [<!ENTITY b "c">]>', 1, "it is damaged"),
     ],
     ids=["size", "rows", "nesting", "strings", "entities"],
 )

@@ -489,7 +489,7 @@ def test_start_waits_for_a_clock_that_is_behind_or_is_usually_set(era, behind_ms
     offline(b)  # causes a commit
     b.era, b.store.meta["clock.wall_ms"] = era, utc(b) + behind_ms
     b.crash()
-    assert b.router.port(ArrivalPort).clock_wait_ms(b.now + 500) == (119_500 if waits else 0)
+    assert b.router.port(ArrivalPort).clock_wait_ms(b.now + 500) == (599_500 if waits else 0)
 
 
 def test_failed_wait_for_the_clock_is_not_repeated_at_the_next_boot():
