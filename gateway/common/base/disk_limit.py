@@ -2,7 +2,7 @@
 
 "Space" is what the gateway holds plus what is free. The limit rises with the space at once. When other programs take
 space, the limit stops the gateway's growth at once, but it gives up little of what the gateway holds, since the space
-may soon return.
+may soon return. A new setting of the owner waits until the queues fit under it, so that an edit deletes nothing.
 """
 
 from typing import Final, final
@@ -16,6 +16,7 @@ OWNER_PERCENT: Final = 84  # wills may exceed the limit by an eighth, and the hi
 DEFAULT_BYTES_MAX: Final = 32 * 1024 * MIB  # bounds the time that a salvage takes
 DISK_PER_RAM: Final = 32  # the index of a full store then takes up to about a tenth of the RAM
 GIVE_BACK_MS: Final = 600_000  # in this time, the history gives one percent of the limit back
+FITTING_PERCENT: Final = 90  # of a lower limit, which the queues may fill when it takes effect
 
 
 def default_limit(space: int, ram_bytes: int, min_free_bytes: int = 0) -> int:
@@ -37,30 +38,53 @@ class DiskLimit:
     """Call ``measure`` about once a second, and read ``limit``. Times are monotonic ms."""
 
     def __init__(self) -> None:
-        self.owner_bytes: int = 0  # store.max_bytes; 0 = auto
+        self.wanted_bytes: int = 0  # store.max_bytes; 0 = auto
+        self.owner_bytes: int = 0  # the value of that setting which is in force
         self.min_free_bytes: int = 0
         self.highest: int = 0  # of the limits since the owner's setting has changed
+        self._auto_bytes: int = 0  # what "auto" stands for on this disk
         self._claim: int = 0  # the limit, apart from a lack of working room; 0 before the first measurement
         self._lacking: int = 0  # of the working room
         self._held: int = 0  # by the queues and the history
         self._measured_at: int = 0
 
-    def configure(self, owner_bytes: int, min_free_bytes: int) -> None:
-        if owner_bytes != self.owner_bytes:
+    def configure(self, wanted_bytes: int, min_free_bytes: int, needed_bytes: int = 0) -> None:
+        """Take the owner's settings. ``needed_bytes`` is what a lower limit could only evict."""
+        self.wanted_bytes, self.min_free_bytes = wanted_bytes, min_free_bytes
+        if self._claim:
+            self._end_wait(needed_bytes)
+        else:
+            self.owner_bytes = wanted_bytes
+
+    def is_waiting(self) -> bool:
+        """Tell whether an earlier setting is still in force."""
+        return self.wanted_bytes != self.owner_bytes
+
+    def _end_wait(self, needed_bytes: int) -> None:
+        new, old = self.wanted_bytes or self._auto_bytes, self.owner_bytes or self._auto_bytes
+        is_raised = new >= max(old, needed_bytes)
+        fits = needed_bytes < new * FITTING_PERCENT // 100
+        if self.is_waiting() and (is_raised or fits):
+            self.owner_bytes = self.wanted_bytes
             self.highest = 0
-        self.owner_bytes, self.min_free_bytes = owner_bytes, min_free_bytes
 
     def limit(self) -> int:
+        """Return the limit in force. It is 0, which means none, while only a measurement can tell."""
         if not self._claim:
-            return self.owner_bytes
+            return 0 if self.is_waiting() else self.owner_bytes
         limit = max(self._claim - min(self._lacking, self._claim // 8), LEAST_BYTES)
         return min(limit, self.owner_bytes or limit)
 
     def is_disk_full(self) -> bool:
         return self._lacking > 0
 
-    def measure(self, free: int, queue_bytes: int, history_bytes: int, ram_bytes: int, now: int) -> None:
+    def measure(
+        self, free: int, queue_bytes: int, history_bytes: int, ram_bytes: int, now: int, kept_bytes: int = 0
+    ) -> None:
+        """``kept_bytes`` is the part of ``queue_bytes`` that is delivered, and only kept for a resend."""
         held = queue_bytes + history_bytes
+        self._auto_bytes = default_limit(free + held, ram_bytes, self.min_free_bytes)
+        self._end_wait(queue_bytes - kept_bytes)
         claim = self._claim or held
         growth = limit_for(free, ram_bytes, self.min_free_bytes, self.owner_bytes)
         # Without room to grow, each deletion would lower the limit and cause the next one. So it is not followed.

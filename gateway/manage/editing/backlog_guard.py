@@ -1,4 +1,4 @@
-"""Find the queued messages that lower limits in the settings would delete."""
+"""Find the queued messages that lower limits of single queues would delete."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -54,33 +54,19 @@ class _QueueRules:
 
 def deletions(gateway: Gateway, old: Settings, new: Settings) -> list[str]:
     """Describe what a change of the settings would delete."""
-    found = list(_quota(gateway, old, new))
     before, after = _QueueRules(old), _QueueRules(new)
-    if before.summary() != after.summary():
-        try:
-            found += _queues(gateway, before, after)
-        except QueueError as error:
-            gateway.warn(f"the queues were not compared with the new limits: {error}")
-    return found
+    if before.summary() == after.summary():
+        return []
+    try:
+        return list(_queues(gateway, before, after))
+    except QueueError as error:
+        gateway.warn(f"the queues were not compared with the new limits: {error}")
+        return []
 
 
 def _is_lower(new: int, old: int) -> bool:
     """Compare two limits, of which 0 is none."""
     return new > 0 and (not old or new < old)
-
-
-def _quota(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
-    before, quota = (0 if settings.store_when_full == "block" else settings.store_max_bytes for settings in (old, new))
-    if not _is_lower(quota, before):
-        return
-    try:
-        store = gateway.ask(commands.status)["store"]
-        used, about = store["used_bytes"] - store["kept_bytes"], "about"
-    except NoBrokerError:
-        file = gateway.data_dir / DATABASE
-        used, about = file.stat().st_size if file.exists() else 0, "up to"
-    if quota < used:
-        yield f"store.max_bytes = {size(quota)} deletes {about} {size(used - quota)} of the {size(used)} on the disk"
 
 
 def _backlogs(gateway: Gateway, is_lowered: Callable[[Owner], bool]) -> Iterator[Backlog]:

@@ -14,7 +14,7 @@ _DISCARD: Final = Field(
     "discard",
     "Allow it to delete queued messages",
     SWITCH,
-    "This is needed only if the undo removes a destination, or lowers a limit of the storage.",
+    "This is needed only if the undo removes a destination, or lowers the limit of a queue.",
 )
 
 

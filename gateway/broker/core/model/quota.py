@@ -2,7 +2,7 @@
 
 The quota is the disk limit. This module only holds the numbers: log/quota_shares.py enforces the shares, and
 core/pressure acts on ``Quota.fill``. Segments that are held for the history give way to queues, so they
-must not count towards the fill. Nothing here is stored, except ``evicting``.
+must not count towards the fill. Nothing here is stored, except ``evicting`` and ``saved_limit``.
 """
 
 from typing import Final, final
@@ -80,6 +80,8 @@ class Quota:
         self.wills = Usage()
         # full_store.py
         self.full: bool = False
+        self.saved_limit: i64 = -1  # the setting in force, as the store has it; -1 = it has none
+        self.is_wait_logged: bool = False  # of a lower limit
         self.paused_ms: i64 = 0  # backpressure applied since the store last had room to spare
         self.evicting: bool = False  # the store has been full for store.push_back_s
         self.tight_at: i64 = 0  # when it was last nearly full

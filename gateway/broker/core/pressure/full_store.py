@@ -21,6 +21,7 @@ from gateway.common.status.store import QuotaStatus
 
 BLOCK: Final = "block"
 META_KEY: Final = "store.evicting"  # stores the eviction state, so that a restart does not apply backpressure again
+LIMIT_KEY: Final = "store.max_bytes"  # stores the setting in force, so that a lower one also waits after a restart
 TIGHT_PERCENT: Final = 90  # of the quota, from which the store counts as nearly full
 CALM_MS: Final = 60_000  # after so long below that level, a full store gets a new backpressure period
 TREND_MS: Final = 60_000  # over which the growth is measured
@@ -32,12 +33,21 @@ def load(core: Core, meta: dict[str, int | str], now: i64) -> None:
     if meta.get(META_KEY) == 1:
         core.quota.evicting = True
         core.quota.tight_at = now
-    configure(core, now)
+    core.quota.disk.configure(core.limits.store_bytes_max, core.limits.store_min_free_bytes)
+    saved_limit = meta.get(LIMIT_KEY)
+    if isinstance(saved_limit, int):
+        core.quota.saved_limit = core.quota.disk.owner_bytes = saved_limit
+    _apply(core, now)
 
 
 def configure(core: Core, now: i64) -> None:
     """Apply new limits."""
-    core.quota.disk.configure(core.limits.store_bytes_max, core.limits.store_min_free_bytes)
+    needed_bytes = core.quota.without_history() - _kept_bytes(core)
+    core.quota.disk.configure(core.limits.store_bytes_max, core.limits.store_min_free_bytes, needed_bytes)
+    _apply(core, now)
+
+
+def _apply(core: Core, now: i64) -> None:
     core.limits.store_bytes_max = core.quota.disk.limit()
     quota_shares.accept_current_usage(core)
     history_hold.configure(core, now)
@@ -50,11 +60,34 @@ def follow_disk(core: Core, free_bytes: int, ram_bytes: int, now: i64) -> None:
     """Adapt the quota to the free space."""
     quota = core.quota
     history_bytes = core.log.history.file_bytes + quota.history_bytes + quota.history_freed
-    quota.disk.measure(free_bytes, quota.without_history(), history_bytes, ram_bytes, now)
+    kept_bytes = _kept_bytes(core) if quota.disk.is_waiting() else 0
+    quota.disk.measure(free_bytes, quota.without_history(), history_bytes, ram_bytes, now, kept_bytes)
     limit = quota.disk.limit()
     if limit > core.limits.store_bytes_max:
         core.may_resume_publishers = True
     core.limits.store_bytes_max = limit
+    _note_setting(core)
+
+
+def _kept_bytes(core: Core) -> int:
+    """Return the disk space of the delivered messages that ``keep_bytes`` retains."""
+    if not core.limits.log_keep_bytes:
+        return 0
+    return sum([int(segment.disk_bytes) for segment in core.log.retained.values()])
+
+
+def _note_setting(core: Core) -> None:
+    """Store the setting that is in force with the next commit, and log it if a lower one waits."""
+    quota = core.quota
+    if quota.saved_limit != quota.disk.owner_bytes:
+        quota.saved_limit = quota.disk.owner_bytes
+        core.open_commit.put_meta(LIMIT_KEY, quota.disk.owner_bytes)
+    if quota.disk.is_waiting() and not quota.is_wait_logged:
+        core.alarms.append(
+            "the new store.max_bytes applies once the queues fit under it; "
+            f"until then, the quota stays at {core.limits.store_bytes_max} bytes"
+        )
+    quota.is_wait_logged = quota.disk.is_waiting()
 
 
 def check(core: Core, now: i64) -> None:

@@ -1,5 +1,6 @@
 """No setting deletes a backlog by surprise."""
 
+import json
 import random
 
 import pytest
@@ -46,13 +47,13 @@ def test_limit_below_the_backlog_needs_discard(site, tmp_path, stopped):
     before, wanted = file.read_text(), tmp_path / "wanted.toml"
     wanted.write_text(SETTINGS + 'max_bytes = "1MiB"\n')
     for words, said in (
-        (["set", "store.max_bytes=2MiB"], "store.max_bytes = 2"),
         (["set", "application_log.max_bytes=1MiB"], "the 30 messages queued for historian"),
         (["apply", str(wanted), "--yes"], "the 30 messages queued for $uplink/cloud"),
     ):
         refused = run("config", *words)
         assert (refused.code, said in refused.err, "--discard" in refused.err) == (1, True, True), refused.err
     assert file.read_text() == before
+    assert run("config", "set", "store.max_bytes=2MiB").code == 0
     assert run("config", "set", "store.max_bytes=64MiB", "application_log.max_bytes=32MiB").code == 0
     assert run("config", "set", "application_log.max_age=1h").code == 0
     allowed = run("config", "set", "application_log.max_bytes=1MiB", "--discard")
@@ -62,3 +63,16 @@ def test_limit_below_the_backlog_needs_discard(site, tmp_path, stopped):
     planned = run("config", "apply", str(wanted), "--dry-run").out
     assert "collector copied cannot log in" in planned
     assert "historian cannot" not in planned
+
+
+def test_lower_disk_limit_by_hand_keeps_the_backlog(site, tmp_path):
+    broker, run, file = site
+    with Wire.connect(broker.port, "plc") as plc:
+        for _ in range(30):
+            plc.expect(mqtt.PUBACK, pid=plc.publish("line/a", random.randbytes(100_000), 1))
+    broker.kill9()
+    file.write_text('store.max_bytes = "1MiB"\nstore.push_back_s = 0\n' + file.read_text())
+    with Broker(tmp_path / "data", arguments=["--config", str(file)]) as restarted:
+        with Wire.connect(restarted.port, "plc") as plc:
+            plc.expect(mqtt.PUBACK, pid=plc.publish("line/a", b"next", 1))
+        assert json.loads(run("sessions", "show", "historian", "--json").out)["queue_messages"] == 31

@@ -9,7 +9,6 @@ from tests.unit.gateway.manage.prepared import prepared, session, uplink_table
 MIB = 1 << 20
 APPLICATION = '\n[[client_type]]\nusername = "mes"\ntype = "application"\n'
 DEVICE = "mqtt.persistent-session.device.persisted-messages"
-QUOTA = 'store.max_bytes = "64MiB"\n'
 
 
 @pytest.mark.parametrize(
@@ -35,17 +34,13 @@ QUOTA = 'store.max_bytes = "64MiB"\n'
             uplink_table('max_bytes = "2MiB"'),
             "deletes 3.0 MiB",
         ),
-        ("", QUOTA + 'store.when_full = "block"', ""),
-        (QUOTA + 'store.when_full = "block"', QUOTA, "about 6.0 MiB of the 70.0 MiB"),
     ],
 )
 def test_only_a_new_limit_below_a_persistent_backlog_deletes(tmp_path, old, new, deleted):
     queue = {"user": "mes", "queue_messages": 7, "queue_bytes": 5 * MIB, "oldest_ms": 7_200_000}
     sessions = [session("mes-1", **queue), session("$uplink/hq", **queue), session("clean", persistent=False, **queue)]
     before = prepared(tmp_path, old).settings
-    gateway = prepared(
-        tmp_path, new, sessions=sessions, status={"store": {"used_bytes": 100 * MIB, "kept_bytes": 30 * MIB}}
-    )
+    gateway = prepared(tmp_path, new, sessions=sessions)
     found = deletions(gateway, before, gateway.settings)
     assert [deleted in line for line in found] == ([True] if deleted else []), found
 

@@ -216,3 +216,79 @@ def test_forecasts_follow_a_sudden_growth_and_the_compression():
     stay_at(b, 20)
     shown = full_store.status(core_of(b))
     assert [shown[key] for key in ("full_in_s", "evict_in_s", "lasts_s", "stored_share")] == [40, 70, 800, 0.25]
+
+
+def run_on_disk(b, seconds, free_bytes=1000 * MIB):
+    """Report the free space each second, as the store's driver does, and return the disk limit."""
+    for _ in range(seconds):
+        b.router.on_store_usage(b.store.used_bytes(), b.now)
+        limit = b.router.on_free_space(free_bytes, 1000 * MIB, b.now)
+        b.advance(1000)
+    return limit
+
+
+def edit_limit(b, max_bytes, restarts):
+    b.limits.store_bytes_max = max_bytes
+    if restarts:
+        b.crash()
+    else:
+        b.router.reload(b.limits, b.now)
+
+
+def started_with(max_bytes, **limits):
+    b = broker(store_min_free_bytes=0, push_back_ms=3000, **limits)
+    edit_limit(b, max_bytes, restarts=True)
+    return b
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("before", [0, 8 * MIB], ids=["auto", "size"])
+def test_a_lower_limit_waits_until_the_queues_fit(before, restarts):
+    b = started_with(before)
+    earlier = run_on_disk(b, 1)
+    offline(b, "laptop", "#")
+    send(b, "t", range(200))
+    edit_limit(b, MIB, restarts)
+    assert run_on_disk(b, 10) >= earlier
+    assert sum("store.max_bytes applies once" in line for line in b.router.take_alarms()) == 1
+    edit_limit(b, MIB, restarts=True)
+    run_on_disk(b, 10)
+    assert send(b, "t", range(200, 250)) == [0] * 50
+    assert collect(b, "laptop") == list(range(250))
+    assert run_on_disk(b, 10) == MIB
+
+
+def test_a_return_to_a_lower_automatic_limit_waits_too():
+    b = started_with(20 * MIB)
+    run_on_disk(b, 1, free_bytes=40 * MIB)
+    offline(b, "laptop", "#")
+    send(b, "t", range(120), size=100_000)
+    edit_limit(b, 0, restarts=True)
+    assert run_on_disk(b, 10, free_bytes=28 * MIB) == 20 * MIB
+    assert collect(b, "laptop") == list(range(120))
+
+
+@pytest.mark.parametrize("after", [0, MIB, 8 * MIB], ids=["auto", "same", "higher"])
+def test_a_full_store_gets_a_higher_limit_at_once_and_none_by_a_restart(after):
+    b = started_with(MIB)
+    run_on_disk(b, 1)
+    offline(b, "laptop", "#")
+    send(b, "t", range(200), wait_ms=10_000)
+    b.advance(2000)
+    evicted = drops(b, "laptop")["evicted"]
+    edit_limit(b, after, restarts=True)
+    limit = run_on_disk(b, 1)
+    assert limit == after or (after == 0 and limit > 100 * MIB)
+    assert drops(b, "laptop")["evicted"] == evicted
+
+
+def test_messages_that_are_only_kept_for_a_resend_do_not_delay_a_lower_limit():
+    b = started_with(8 * MIB, log_keep_bytes=4 * MIB)
+    run_on_disk(b, 1)
+    offline(b, "laptop", "#")
+    send(b, "t", range(200))
+    collect(b, "laptop")
+    run_on_disk(b, 5)
+    assert b.store.used_bytes() > MIB
+    edit_limit(b, MIB, restarts=False)
+    assert run_on_disk(b, 1) == MIB
