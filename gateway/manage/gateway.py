@@ -28,6 +28,7 @@ class Caller(NamedTuple):
     token: str = ""  # the name of its token
     host: str = ""  # the name or address by which it reached the gateway
     interface: str = ""  # the gateway's own address on that connection
+    maker: str = ""  # the user who has made its plain token
 
     def has(self, role: str) -> bool:
         return ROLES.index(self.role) >= ROLES.index(role)

@@ -95,6 +95,10 @@ class Roles:
         self._refresh()
         return self._access.admins
 
+    def is_banned(self, user: str) -> bool:
+        self._refresh()
+        return self._access.is_user_banned(user)
+
     def _role(self, user: str) -> str:
         self._refresh()
         return self._access.roles.get(user, "")
@@ -253,9 +257,12 @@ class Access:
         self.log.close()
 
     def mark(self, user: str) -> str:
-        """Return the password's fingerprint, so that a password change ends existing logins."""
+        """Return the password's fingerprint, so that a password change ends existing logins. It is "" for a user who
+        may not log in at all.
+        """
         self._refresh()
-        return self._passwords.mark(user) if user and not self._is_spent_code(user) else ""
+        is_shut_out = not user or self._is_spent_code(user) or self._roles.is_banned(user)
+        return "" if is_shut_out else self._passwords.mark(user)
 
     def _is_spent_code(self, user: str) -> bool:
         """Tell whether this is the setup code's user and the code is no longer valid, because another admin exists

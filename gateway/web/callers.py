@@ -5,7 +5,7 @@ from typing import Final, final
 from starlette.requests import Request
 
 from gateway.broker_access.login_lockout import BusyError
-from gateway.common.auth.tokens import LOGIN, OPERATOR, READ_ONLY, Tokens
+from gateway.common.auth.tokens import LOGIN, OPERATOR, READ_ONLY, ROLES, Holder, Tokens
 from gateway.common.installation import audit_log
 from gateway.common.messages import parts_of
 from gateway.common.util.hostname import is_host
@@ -78,13 +78,24 @@ class Callers:
         kind, _, token = request.headers.get("authorization", "").partition(" ")
         self._tokens.refresh()
         holder = self._tokens.holder(token.strip()) if kind.lower() == "bearer" else None
-        if holder is not None and holder.role != LOGIN:
-            return Caller(f"the token {holder.name}", holder.role, address=address, token=holder.name)
-        if holder is not None and self._access.role_of(holder.user) and self._access.mark(holder.user) == holder.mark:
-            return self._user(holder.user, address)._replace(token=holder.name)
+        if holder is not None and (role := self._role_of(holder)):
+            if holder.role == LOGIN:
+                return self._user(holder.user, address)._replace(token=holder.name)
+            return Caller(f"the token {holder.name}", role, address=address, token=holder.name, maker=holder.maker)
         self._log.noise("remote control", f"{address} requested remote control without a valid token", "warning")
         self._access.log.record(Caller("an unknown token", "", address=address), audit_log.LOGIN, audit_log.FAILED)
         raise HttpError(401, "the token is unknown or was revoked", _CHALLENGE)
+
+    def _role_of(self, holder: Holder) -> str:
+        """Return a token's present role, which is never above that of its user or maker; "" if it has ended."""
+        if holder.role == LOGIN:
+            return self._access.role_of(holder.user) if self._access.mark(holder.user) == holder.mark else ""
+        if not holder.maker:
+            return holder.role
+        makers_role = self._access.role_of(holder.maker)
+        if not makers_role or not self._access.mark(holder.maker):
+            return ""
+        return min(holder.role, makers_role, key=ROLES.index)
 
     async def by_password(self, request: Request) -> Caller:
         _require_https(request, "password")

@@ -67,7 +67,7 @@ class ConsoleLogin:
         user, password = ask("admin user", False), ask("admin password", True)
         with as_owner_of(self._places.data):
             passwords = Passwords(self._places.users)
-            admins = Access(self._places.access).admins - {setup_code.USER}
+            admins = Access(self._places.access).unbanned_admins() - {setup_code.USER}
             is_right = passwords.verify(user, password.encode()) and user in admins
             author = f"the user {user}" if user in passwords.names() else audit_log.UNKNOWN_USER
         if is_right:

@@ -29,7 +29,9 @@ def list_tokens(cli: Invocation) -> None:
     """List token names and roles."""
     rows = cli.call(tokens.list_)
     for row in () if cli.printed_json(rows) else rows:
-        typer.echo(f"{row['name']} (login of {row['user']})" if "user" in row else f"{row['name']} ({row['role']})")
+        kind = f"login of {row['user']}" if "user" in row else row["role"]
+        maker = f", made by {row['maker']}" if "maker" in row else ""
+        typer.echo(f"{row['name']} ({kind}{maker})")
 
 
 @command(app)

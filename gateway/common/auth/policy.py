@@ -139,6 +139,12 @@ class Access:
                 return ban
         return None
 
+    def is_user_banned(self, user: str) -> bool:
+        return self.banned("", "", user) is not None
+
+    def unbanned_admins(self) -> set[str]:
+        return {user for user in self.admins if not self.is_user_banned(user)}
+
     @contextmanager
     def change(self) -> Iterator[None]:
         """Save the changes that the ``with`` block makes to ``roles``, ``rules``, ``bans`` and ``removed``. Raises

@@ -2,6 +2,8 @@
 
 A token from ``forebay login`` is stored as ``name:login:hash:mark:user``. It has the current role of its user, and ends
 when the user's password (whose fingerprint is ``mark``) changes. A token has 256 random bits, so it needs no slow hash.
+
+Any other token that a user has made has the line ``#maker:hash:user`` beside it, which earlier releases skip.
 """
 
 import hashlib
@@ -27,6 +29,7 @@ TOKENS_MAX: Final = 1000  # besides logins
 _PREFIX: Final = "forebay-"  # makes tokens recognizable to people and secret scanners
 _SECRET: Final = re.compile(_PREFIX + r"[\w-]{32,}")  # also a token that was cut short
 _NAME_CHARS_MAX: Final = 100
+_MAKER: Final = "#maker:"
 
 
 class TokenError(Exception):
@@ -40,13 +43,15 @@ class HolderError(TokenError):
 class Holder(NamedTuple):
     """The owner of a token. ``role`` is one of ROLES, or LOGIN for a token that ``forebay login`` created.
 
-    A LOGIN token also records the user's name and a fingerprint of that user's password.
+    A LOGIN token also records the user's name and a fingerprint of that user's password. ``maker`` is the user who
+    has made another token, or "" if a local command has.
     """
 
     name: str
     role: str
     user: str = ""
     mark: str = ""
+    maker: str = ""
 
 
 @final
@@ -65,7 +70,9 @@ class Tokens:
         """Read the file again. Raises TokenError and keeps the tokens as they were."""
         found: dict[Holder, str] = {}
         damage: list[str] = []
-        for number, line in enumerate(self._lines(), 1):
+        lines = self._lines()
+        makers = dict(_maker_in(line) for line in lines if line.startswith(_MAKER))
+        for number, line in enumerate(lines, 1):
             if not line or line.startswith("#"):
                 continue
             name, role, hashed, mark, user, *_ = (*line.split(":", 4), "", "", "", "")
@@ -75,7 +82,7 @@ class Tokens:
             elif any(holder.name == name for holder in found):
                 damage.append(f'{self.path}: line {number}: duplicate entry for "{name}"; the first one is used')
             else:
-                found[Holder(name, role, user, mark)] = hashed
+                found[Holder(name, role, user, mark, makers.get(hashed, ""))] = hashed
         self._hashes, self.damage = found, damage
 
     def refresh(self) -> None:
@@ -101,7 +108,7 @@ class Tokens:
         """List the holders in file order."""
         return list(self._hashes)
 
-    def make(self, name: str, role: str) -> str:
+    def make(self, name: str, role: str, maker: str = "") -> str:
         """Create and return a token. Only its hash is stored. Raises TokenError."""
         if not _is_name(name):
             raise HolderError(
@@ -116,6 +123,8 @@ class Tokens:
             if sum(holder.role != LOGIN for holder in self._hashes) >= TOKENS_MAX:
                 raise TokenError(f"{self.path}: has {TOKENS_MAX} tokens; revoke one first")
             lines.append(f"{name}:{role}:{_hash(token)}")
+            if maker:
+                lines.append(f"{_MAKER}{_hash(token)}:{maker}")
         return token
 
     def make_login(self, user: str, mark: str) -> tuple[str, str]:
@@ -124,8 +133,7 @@ class Tokens:
         with self._changing() as lines:
             own = [holder for holder in self._hashes if holder.user == user]
             valid = [holder for holder in own if holder.mark == mark][1 - LOGINS_MAX :]
-            ended = {holder.name for holder in own if holder not in valid}
-            lines[:] = [line for line in lines if line.partition(":")[0] not in ended]
+            self._remove(lines, {holder.name for holder in own if holder not in valid})
             lines.append(f"{name}:{LOGIN}:{_hash(token)}:{mark}:{user}")
         return name, token
 
@@ -136,7 +144,25 @@ class Tokens:
                 if _SECRET.search(name):
                     raise TokenError(f"{self.path}: expected a token's name, not the token; see forebay token list")
                 raise TokenError(f'{self.path}: no token "{name}"')
-            lines[:] = [line for line in lines if line.partition(":")[0] != name]
+            self._remove(lines, {name})
+
+    def revoke_made_by(self, user: str) -> list[str]:
+        """Revoke the tokens that a user has made, and return their names. Raises TokenError."""
+        if not self._made_by(user):
+            return []
+        with self._changing() as lines:
+            names = self._made_by(user)
+            self._remove(lines, set(names))
+        return names
+
+    def _made_by(self, user: str) -> list[str]:
+        return [holder.name for holder in self._hashes if user and holder.maker == user]
+
+    def _remove(self, lines: list[str], names: set[str]) -> None:
+        """Delete the lines of these tokens, and every line of a maker whose token is gone."""
+        kept = [line for line in lines if line.partition(":")[0] not in names]
+        hashes = {field for line in kept if not line.startswith(_MAKER) for field in line.split(":")}
+        lines[:] = [line for line in kept if not line.startswith(_MAKER) or _maker_in(line)[0] in hashes]
 
     @contextmanager
     def _changing(self) -> Iterator[list[str]]:
@@ -154,6 +180,12 @@ class Tokens:
             return []
         except OSError as error:
             raise TokenError(f"{self.path}: cannot be read: {error.strerror}") from None
+
+
+def _maker_in(line: str) -> tuple[str, str]:
+    """Return the token's hash and the user."""
+    hashed, _, user = line.removeprefix(_MAKER).partition(":")
+    return hashed, user
 
 
 def _hash(token: str) -> str:

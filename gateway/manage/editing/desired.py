@@ -224,7 +224,7 @@ class SettingsPlan:
             raise RefusedError(f"{', '.join(sorted(fixed))}: {OVERRIDDEN}")
         if self._access.damage and (self.roles or self.rules is not None):
             raise RefusedError(f"{self._access.damage[0]}: fix this first")
-        users = set(Passwords(self._old.passwords).names())
+        users = {user for user in Passwords(self._old.passwords).names() if not self._access.is_user_banned(user)}
         admins = {user for user in users if self.roles.get(user, ADMIN * (user in self._access.admins)) == ADMIN}
         if self._gateway.caller.address and self._access.admins & users and not admins:
             raise RefusedError("access.roles: no admin with a password would be left; nothing was changed")

@@ -9,8 +9,9 @@ from gateway.common.auth.passwords import Passwords, check_user
 from gateway.common.auth.passwords import generate as generated
 from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban, read_ban, stored_role
 from gateway.common.auth.role_rules import password_fault, role_of_new_login
-from gateway.common.auth.tokens import READ_ONLY
-from gateway.common.base.acl import ANONYMOUS, DEVICE, OPERATOR, ROLES
+from gateway.common.auth.tokens import FILE as TOKENS
+from gateway.common.auth.tokens import READ_ONLY, Tokens
+from gateway.common.base.acl import ANONYMOUS, DEVICE, ROLES
 from gateway.common.base.name_patterns import matches
 from gateway.common.base.wording import first_few
 from gateway.common.control import commands
@@ -24,6 +25,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
 _NAMED_MAX: Final = 3
+_TOKENS_NAMED_MAX: Final = 20
 
 
 class UserRole(TypedDict):
@@ -183,10 +185,13 @@ def address(gateway: Gateway) -> ClientEndpoint:
 
 @operation("DELETE", "/users", ADMIN)
 def remove(gateway: Gateway, name: str) -> RemovedUser:
-    """Remove a user and close its connections. Return its persistent sessions, which keep their queues."""
+    """Remove a user, close its connections and revoke its tokens. Return its persistent sessions, which keep their
+    queues.
+    """
     name = _login_of(gateway, name)
     passwords, access = _passwords(gateway), Access(gateway.settings.access_file)
-    _keep_an_admin(gateway, access, name)
+    _keep_an_admin(gateway, access, {name})
+    _revoke_tokens(gateway, name)  # first: they would return with a new user of this name
     if name in passwords.names() or name not in access.roles:  # certificate users have no password
         passwords.remove(name)
     try:
@@ -218,19 +223,16 @@ def bans(gateway: Gateway) -> Bans:
 
 @operation("POST", "/bans", ADMIN)
 def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, str | bool]:
-    """Ban one of a user, a client id and an address, and disconnect matching clients."""
+    """Ban one of a user, a client id and an address, and disconnect matching clients. A banned user also loses the
+    web UI, the API and its tokens.
+    """
     banned, access = _ban(_login_of(gateway, name), client_id, address), Access(gateway.settings.access_file)
+    if name:
+        _keep_an_admin(gateway, access, {admin for admin in access.admins if matches(admin, banned.value)})
     with access.change():
         if banned not in access.bans:
             access.bans.append(banned)
     gateway.reload_users()
-    for user, role in access.roles.items():
-        if name and role in (OPERATOR, STORED_VIEWER) and matches(user, banned.value):
-            gateway.warn(
-                f"a ban covers only MQTT, so {user} keeps access to management as {access.role_of(user)}; "
-                f"to end their logins: forebay user remove {argument(user)}; "
-                "tokens from forebay token add stay valid until forebay token revoke"
-            )
     return {banned.kind: banned.value, "banned": True}
 
 
@@ -289,7 +291,7 @@ def _set_role(gateway: Gateway, name: str, role: str) -> None:
     if role == ADMIN and name == setup_code.USER and not setup_code.is_needed(_passwords(gateway), access):
         raise UsageError(f"{name}: reserved for the setup code, which ends with the first admin: expected another name")
     if role != ADMIN:
-        _keep_an_admin(gateway, access, name)
+        _keep_an_admin(gateway, access, {name})
     with access.change():
         access.set_role(name, "" if role == "none" or is_custom_admin else stored_role(role, custom))
         if is_custom_admin:
@@ -303,10 +305,19 @@ def _set_role(gateway: Gateway, name: str, role: str) -> None:
         )
 
 
-def _keep_an_admin(gateway: Gateway, access: Access, leaving: str) -> None:
+def _keep_an_admin(gateway: Gateway, access: Access, leaving: set[str]) -> None:
     """Refuse a remote change that leaves no admin who can log in."""
-    if gateway.caller.address and access.admins & set(Passwords(gateway.settings.passwords).names()) == {leaving}:
-        raise RefusedError(f"{leaving} is the only admin: add another one first")
+    if not gateway.caller.address:
+        return
+    admins = access.unbanned_admins() & set(Passwords(gateway.settings.passwords).names())
+    if admins and admins <= leaving:
+        who = f"{min(admins)} is the only admin" if len(admins) == 1 else "no admin would be left"
+        raise RefusedError(f"{who}: add another one first")
+
+
+def _revoke_tokens(gateway: Gateway, user: str) -> None:
+    if names := Tokens(gateway.data_dir / TOKENS).revoke_made_by(user):
+        gateway.warn(f"revoked the API tokens that {user} has made: {first_few(names, _TOKENS_NAMED_MAX)}")
 
 
 def _persistent_sessions(gateway: Gateway, user: str) -> list[str] | None:

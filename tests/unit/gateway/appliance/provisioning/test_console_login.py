@@ -9,6 +9,7 @@ from gateway.appliance.provisioning.console import Actions, answer
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import Places
 from gateway.broker_access.login_lockout import FAILURES_MAX, FAILURES_S
+from gateway.common.auth.policy import Access, Ban
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log
 
@@ -72,6 +73,15 @@ def test_each_action_of_a_locked_console_needs_an_admin(places: Places) -> None:
         ("the user boss", "system.reboot", "ok"),
     ]
     assert "secret" not in "".join(path.read_text() for path in places.data.glob("audit*"))
+
+
+def test_a_banned_admin_cannot_use_the_console(places: Places) -> None:
+    assert boot(places, ADMIN.format("secret of boss")) == []
+    access = Access(places.access)
+    with access.change():
+        access.bans.append(Ban("username", "boss"))
+    with pytest.raises(RefusedError, match="wrong user or password"):
+        Console(places).type("r", "boss", "secret of boss", "y")
 
 
 def test_the_owner_can_leave_the_console_open(places: Places) -> None:

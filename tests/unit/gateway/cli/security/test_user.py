@@ -147,13 +147,3 @@ def test_short_admin_password_is_refused_from_a_script_and_at_the_prompt(
     code, _, err = forebay("user", "add", "boss")
     assert code == 2 and "at least 8 characters for an admin" in err
     assert Passwords(tmp_path / "var" / "passwd").verify("boss", b"12345678")
-
-
-@pytest.mark.parametrize("role", ["admin", "operator", "viewer", "device"])
-def test_ban_warns_of_a_management_role(forebay: Forebay, role: str) -> None:
-    forebay("user", "role", "ann", role)
-    for name in ("ann", "a*"):
-        code, _, err = forebay("user", "ban", name)
-        assert (code, "forebay user remove ann" in err) == (0, role != "device")
-        assert ("forebay token revoke" in err) == (role != "device")
-    assert forebay("user", "ban", "bob").err == forebay("user", "ban", "--client-id", "ann").err == ""

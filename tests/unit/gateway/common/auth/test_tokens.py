@@ -142,3 +142,15 @@ def test_changes_keep_the_comments_and_damaged_lines(tmp_path):
     Tokens(path).make("a" * 100, OPERATOR)
     Tokens(path).revoke("a" * 100)
     assert path.read_bytes() == text
+
+
+def test_maker_is_a_comment_that_goes_with_its_token(tmp_path: Path) -> None:
+    """A release that does not know makers takes a token's line only if it has three fields."""
+    tokens = Tokens(tmp_path / "tokens")
+    made = {name: tokens.make(name, OPERATOR, maker) for name, maker in (("a", "ann"), ("b", "bob"), ("c", ""))}
+    assert [line.count(":") for line in tokens.path.read_text().splitlines() if line[0] != "#"] == [2, 2, 2]
+    assert (tokens.revoke_made_by("ann"), tokens.revoke_made_by(""), tokens.damage) == (["a"], [], [])
+    assert [(holder.name, holder.maker) for holder in tokens.holders()] == [("b", "bob"), ("c", "")]
+    assert tokens.holder(made["a"]) is None
+    tokens.revoke("b")
+    assert "#" not in tokens.path.read_text()
