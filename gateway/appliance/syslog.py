@@ -37,7 +37,7 @@ module(load="imfile")
 {audit_inputs}
 
 template(name="log" type="string"
-    string="<%PRI%>1 %TIMESTAMP:::date-rfc3339% %HOSTNAME% %APP-NAME% - - - %$.text:::space-cc%\n")
+    string="<%PRI%>1 %TIMESTAMP:::date-rfc3339% %HOSTNAME% %APP-NAME% - - - %msg:::space-cc%\n")
 template(name="audit" type="string"
     string="<%PRI%>1 %TIMESTAMP:::date-rfc3339% %HOSTNAME% forebay-audit - - - %msg:::space-cc%\n")
 template(name="dropped" type="string" string="%$.dropped%\n")
@@ -53,10 +53,6 @@ ruleset(name="audit" queue.type="LinkedList" queue.size="1000") {{
 
 # Of the journal, only the gateway's own units, without this one.
 if not ($!_SYSTEMD_UNIT startswith "forebay") or $!_SYSTEMD_UNIT == "forebay-syslog.service" then stop
-set $.text = $msg;
-# The user name of a refused MQTT login may be a password in the wrong field.
-if $msg contains "refused client " and $msg contains ", user " then
-    set $.text = field($msg, ", user ", 1) & ", user ***" & re_extract($msg, ".*(: [^\"].*)", 0, 1, "");
 action(template="log" {log_forwarding} {log_queue})
 """
 

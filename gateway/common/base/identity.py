@@ -50,6 +50,10 @@ class Users:
         passwords = self.passwords
         return user in self.removed or (proof == PASSWORD and passwords is not None and user not in passwords)
 
+    def knows(self, user: str) -> bool:
+        """Tell whether a name is that of a present or removed user, without the help of a certificate."""
+        return self.proof_for(user) == PASSWORD or user in self.inputs or user in self.removed
+
     def proof_for(self, user: str) -> int:
         """Return this user's authentication method, or UNVERIFIED if the user cannot log in."""
         if user in self.outputs or (self.passwords is not None and user in self.passwords):
@@ -62,6 +66,7 @@ def quoted(text: str) -> str:
     return repr(text) if len(text) <= LOGGED_CHARS_MAX else repr(text[:LOGGED_CHARS_MAX]) + "..."
 
 
-def describe(peer: str, client_id: str, user: str) -> str:
-    """Name a connection in the log."""
-    return f"client {quoted(client_id)} from {peer}, " + (f"user {quoted(user)}" if user else "no user")
+def describe(peer: str, client_id: str, user: str, is_known: bool = True) -> str:
+    """Name a connection in the log. An unknown user name is left out, since it may be a password in the wrong field."""
+    who = f"user {quoted(user)}" if is_known else "an unknown user"
+    return f"client {quoted(client_id)} from {peer}, {who if user else 'no user'}"

@@ -171,6 +171,8 @@ def test_uplink_status_and_dead_letters_are_protected(site: GatewayWithUsers) ->
 def test_logins_are_logged_and_logging_of_refusals_is_rate_limited(site: GatewayWithUsers) -> None:
     site.start("allow_anonymous = false", plc="device")
     site.connect("press", "plc", password="mistyped", code=4)
+    site.connect("swapped", "mistyped", password="plc", code=4)
+    site.connect("", "mistyped", password="plc", clean=False, code=2)  # refused before the login is checked
     for _ in range(100):
         site.connect("oven", code=5).close()
     site.connect("press", "plc").disconnect()
@@ -179,6 +181,7 @@ def test_logins_are_logged_and_logging_of_refusals_is_rate_limited(site: Gateway
     assert "INFO connected client 'press' from 127.0.0.1:" in log
     assert "refused client 'press' from 127.0.0.1:" in log
     assert "user 'plc': unknown user or wrong password" in log
+    assert "an unknown user: unknown user or wrong password" in log
     assert 0 < log.count("refused client 'oven'") < 100
     assert "mistyped" not in log
 

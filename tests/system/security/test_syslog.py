@@ -110,8 +110,8 @@ def test_log_arrives_without_the_user_name_of_a_refused_login(tmp_path: Path) ->
         Log(journal).info("the last line")
     with server.running(), rsyslogd(gateway.config):
         server.wait_for("forebay INFO the last line")
-    assert "user ***: unknown user or wrong password\n" in server.received()
-    assert 'user ***: unknown user or wrong password", "kind": "refused"}' in server.received()
+    assert "an unknown user: unknown user or wrong password\n" in server.received()
+    assert 'an unknown user: unknown user or wrong password", "kind": "refused"}' in server.received()
     assert "hunter2" not in server.received() and "mine" not in server.received()
 
 

@@ -45,6 +45,7 @@ from gateway.broker.core.session.wills import connection_ended, session_ended, s
 from gateway.broker.core.sparkplug.ingest import connection_ended as nodes_left
 from gateway.common.base.carried_decisions import KNOWS_LINES, SUPPORTS_DECISIONS
 from gateway.common.base.identity import (
+    CERTIFICATE,
     INPUT_USER_PREFIX,
     MONITOR_PREFIX,
     PASSWORD,
@@ -158,9 +159,10 @@ def refuse(core: Core, connection: Connection, reason: int, why: str) -> None:
     core.counters.connections_refused += 1
     connect = connection.connect
     if connect is not None:
-        core.log_lines.append(f"refused {describe(connection.peer, connect.client_id, connect.username or '')}: {why}")
-        kind = WRONG_PASSWORD if reason == BAD_USER_NAME_OR_PASSWORD else NOT_ADMITTED
         user = connect.username or ""
+        is_known = connection.auth_method == CERTIFICATE or users_of(core.limits, connection.realm).knows(user)
+        core.log_lines.append(f"refused {describe(connection.peer, connect.client_id, user, is_known)}: {why}")
+        kind = WRONG_PASSWORD if reason == BAD_USER_NAME_OR_PASSWORD else NOT_ADMITTED
         core.refusals.add(connection.peer, connect.client_id, user, why, connection.last_packet_at, kind)
     code = reason if connection.version == V5 else connack_v3(reason)
     data = fit(Connack(False, code), connection.version, connection.max_packet)
