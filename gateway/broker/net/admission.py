@@ -18,7 +18,7 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.flapping import Flapping
 from gateway.broker.net.throttle import Failures, host_of
-from gateway.broker.net.tls import user_of, validity_of
+from gateway.broker.net.tls import serial_of, user_of, validity_of
 from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED, VOUCHED
 from gateway.mqtt.packets import Connect
@@ -27,6 +27,7 @@ from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZE
 THREADS: Final = max(1, min(2, len(os.sched_getaffinity(0)) - 1))  # leave one core to the event loop
 WAITING_MAX: Final = 4096
 KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
+REVOKED: Final = "its certificate is revoked"
 
 
 def _never(username: str, password: bytes) -> bool:
@@ -49,7 +50,8 @@ class Admission:
     ``verify_at_once`` accepts only the passwords that need no slow hash.
     ``banned(host, client id, user)`` takes "" for unknown values. ``certificate_user`` is the setting
     tls.certificate_user. ``failures`` throttles failed logins, and the optional ``flapping`` bans flapping clients.
-    ``realms`` replaces ``verify`` and ``certificate_user`` on the listeners of a realm.
+    ``realms`` replaces ``verify`` and ``certificate_user`` on the listeners of a realm. ``revoked`` has the serial
+    numbers that the gateway's own CA has revoked.
     """
 
     def __init__(self, turn: Turn) -> None:
@@ -58,6 +60,7 @@ class Admission:
         self.banned: Callable[[str, str, str], bool] = _nobody
         self.certificate_user = "cn"
         self.realms: dict[int, Logins] = {}
+        self.revoked: set[int] = set()
         self.failures = Failures(0)
         self.flapping: Flapping | None = None
         self._turn = turn
@@ -95,6 +98,11 @@ class Admission:
     def logins(self, client: Connection) -> Logins:
         return self.realms.get(client.realm) or Logins(self.verify, self.certificate_user, self.verify_at_once)
 
+    def has_revoked_certificate(self, client: Connection) -> bool:
+        link = client.link
+        certificate = link.certificate() if self.revoked and isinstance(link, MqttProtocol) else None
+        return bool(certificate) and serial_of(certificate) in self.revoked
+
     def _decide(self, client: Connection, link: MqttProtocol) -> None:
         connect = client.connect
         assert connect is not None
@@ -108,13 +116,14 @@ class Admission:
             if not name:
                 self._refuse(client, NOT_AUTHORIZED, "its certificate contains no user name")
                 return
-            connect.username = name
-        if self.banned(host_of(client.peer), connect.client_id, connect.username or ""):
+            connect.username, client.auth_method = name, CERTIFICATE
+        if self.has_revoked_certificate(client):
+            self._refuse(client, NOT_AUTHORIZED, REVOKED)
+        elif self.banned(host_of(client.peer), connect.client_id, connect.username or ""):
             self._refuse(client, BANNED, "it is banned")
         elif self.flapping is not None and self.flapping.is_banned(connect.client_id, self._turn.now()):
             self._refuse(client, BANNED, "it reconnects too often")
         elif certificate:
-            client.auth_method = CERTIFICATE
             self._note_certificate(connect.username or "", client.peer, certificate)
             self._answer(client, True)
         elif client.peer == VOUCHED and connect.username is not None:  # the control socket's caller vouches for it

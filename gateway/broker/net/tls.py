@@ -82,6 +82,10 @@ def user_of(certificate: object, source: str) -> str:
     return found if found.isprintable() and len(found) <= NAME_CHARS_MAX else ""
 
 
+def serial_of(certificate: object) -> int:
+    return int(cast("dict[str, Any]", certificate).get("serialNumber", "0"), 16)
+
+
 def validity_of(certificate: object) -> tuple[int, int]:
     """Return the start and the end of a client certificate's validity, in UTC seconds; zeros if they are unreadable."""
     fields = cast("dict[str, Any]", certificate)

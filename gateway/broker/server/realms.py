@@ -1,8 +1,8 @@
 """Build the users and ACLs of the gateway and of its realms from the settings and the user files."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import final
+from typing import Final, final
 
 from gateway.broker.machines.owners import owners_of
 from gateway.broker.net.admission import Logins
@@ -17,6 +17,9 @@ from gateway.common.settings.ports import ports_of
 from gateway.common.settings.realm_kinds import UNIX_SOCKET, RealmRow
 from gateway.common.settings.table import Settings
 
+REALMS_KEY: Final = "realms.own_users"  # in the store: the ids of the realms that have had a password file of their own
+FORMER_REALMS_MAX: Final = 100
+
 
 @final
 class UserFiles:
@@ -28,6 +31,15 @@ class UserFiles:
         self._realms = settings.realm  # they change only with a restart
         paths = {row.password_file for row in self._realms if row.password_file not in (None, settings.passwords)}
         self._others = {path: Passwords(path, matches) for path in paths if path is not None}
+        self._former_realms: list[int] = []
+
+    def recall_realms(self, meta: Mapping[str, int | str]) -> dict[str, int | str]:
+        """Find the removed realms that had users of their own, and return the rows to store for the next start."""
+        stored = [int(word) for word in str(meta.get(REALMS_KEY, "")).split() if word.isdecimal()]
+        present = {row.id for row in self._realms}
+        self._former_realms = [realm for realm in stored if realm not in present][-FORMER_REALMS_MAX:]
+        with_own_users = [*self._former_realms, *(row.id for row in self._realms if row.password_file in self._others)]
+        return {} if with_own_users == stored else {REALMS_KEY: " ".join(map(str, with_own_users))}
 
     def reread(self) -> None:
         """Reload all user files or none, because a new user loaded without its role would be unrestricted."""
@@ -49,6 +61,7 @@ class UserFiles:
         limits.owners = owners_of(settings, set(self.passwords.names()), self.access.roles)
         users = {path: self._users(settings, file) for path, file in self._others.items()}
         limits.realms = {row.id: self._realm(row, settings, limits.users, users) for row in self._realms}
+        limits.former_users = dict.fromkeys(self._former_realms, _without_passwords(limits.users))
         limits.declared = [
             collector._replace(keep_queue=False) if _may_be_anonymous(collector, limits, settings) else collector
             for collector in limits.declared
@@ -92,6 +105,13 @@ class UserFiles:
         users.outputs = {row.client_id for row in settings.output if is_own}
         users.reserved |= {name: name for name in (*users.inputs, *users.outputs)}
         return users
+
+
+def _without_passwords(own: Users) -> Users:
+    """Describe a password file that is gone. Its sessions then stay closed to the gateway's users of the same names."""
+    users = Users()
+    users.passwords, users.certificates, users.removed = set(), own.certificates, own.removed
+    return users
 
 
 def _may_be_anonymous(collector: Collector, limits: Limits, settings: Settings) -> bool:

@@ -152,7 +152,7 @@ def uploads(
 
 @command(app)
 def revoke(cli: Invocation, name: str, folder: FolderOption = None) -> None:
-    """Revoke NAME's valid certificates. Existing connections stay open; use forebay user ban to close them."""
+    """Revoke NAME's valid certificates, and close the connections that use them."""
     count = _gateway(cli, folder).call(certificates.revoke, name)["revoked"]
     cli.say(f"{name}: {count} {plural(count, 'certificate')} revoked", name=name, revoked=count)
 

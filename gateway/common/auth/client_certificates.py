@@ -1,4 +1,4 @@
-"""Tell when the certificate of each client expires. Times are UTC seconds."""
+"""Tell when the certificate of each client expires, and which are revoked. Times are UTC seconds."""
 
 import functools
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -11,6 +11,11 @@ from gateway.common.util.files import FileVersion, file_version
 def issued_in(folder: Path) -> Sequence[Issued]:
     """Return the certificates that the gateway's CA has issued to clients; none if there is no readable index."""
     return _read(folder, file_version(folder / INDEX))
+
+
+def revoked_in(folder: Path) -> set[int]:
+    """Return the serial numbers of the revoked ones. They are random, so no other CA's certificate has one."""
+    return {int(issued.serial, 16) for issued in issued_in(folder) if issued.revoked}
 
 
 @functools.lru_cache(1)

@@ -80,6 +80,7 @@ class Limits:
         self.users = Users()
         self.owners: Owners = NO_OWNERS
         self.realms: dict[int, Realm] = {}  # by id; ``acl`` and ``users`` apply to all other ids
+        self.former_users: dict[int, Users] = {}  # of each removed realm that had a password file of its own
         self.acl_wide_subscriptions: bool = False  # grant any filter, and check each delivery
         self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS
         self.log_connections: bool = False  # report each connect and disconnect
@@ -209,4 +210,4 @@ def is_client_id_enough(limits: Limits) -> bool:
 
 def users_of(limits: Limits, realm: int) -> Users:
     found = limits.realms.get(realm)
-    return limits.users if found is None else found.users
+    return limits.former_users.get(realm, limits.users) if found is None else found.users

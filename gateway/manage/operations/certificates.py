@@ -1,6 +1,5 @@
 """The gateway's certificate authority (CA), and certificate files from elsewhere."""
 
-import contextlib
 import re
 import ssl
 from collections.abc import Sequence
@@ -12,7 +11,6 @@ from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority
 from gateway.common.auth.certificates import read_chain
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import RefusedError, UsageError, reraised
-from gateway.common.problems.problem import argument
 from gateway.common.settings.table import SettingsError
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.certificate_files import normalized
@@ -124,15 +122,13 @@ def renew(gateway: Gateway, name: str, days: Days = DAYS) -> KeyPair:
 
 @operation("DELETE", "/certificates", ADMIN)
 def revoke(gateway: Gateway, name: str) -> Revocation:
-    """Revoke the valid certificates of a name."""
+    """Revoke the valid certificates of a name, and close the connections that use them."""
     authority = _authority(gateway)
     revoked = authority.revoke(_login_of(gateway, name))
-    with contextlib.suppress(SettingsError):
-        if gateway.ca_folder is not None:
-            gateway.warn(f"the revocation takes effect once the gateway has {authority.revocations} as tls.crl")
-        elif gateway.settings.tls_client_ca is not None and gateway.settings.tls_crl is None:
-            setting = argument(f"tls.crl={authority.revocations.absolute()}")
-            gateway.warn(f"revoked certificates still work, because tls.crl is not set: forebay config set {setting}")
+    if gateway.ca_folder is None:
+        gateway.reload_users()
+    else:
+        gateway.warn(f"the revocation takes effect once the gateway has {authority.revocations} as tls.crl")
     return {"name": name, "revoked": revoked}
 
 

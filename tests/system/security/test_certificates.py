@@ -15,6 +15,7 @@ from gateway.common.auth.ca import Authority
 from gateway.common.system.clock import read_clocks
 from gateway.web.serving import CERTIFICATE_S
 from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.imported_gateway import run
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker, free_port
 from tests.support.process.status_page import Page
@@ -154,6 +155,32 @@ def test_ca_is_replaced_without_a_restart(plant: TlsGateway, record_property: Ca
         link.join(WAIT_S)
     assert link.failure is None
     assert plant.broker.log().count("takes over") == 0, "it was one connection all the time"
+
+
+@pytest.mark.parametrize("certificate_user", ["cn", "off"])
+def test_revocation_needs_no_list_and_closes_the_connection(tmp_path: Path, certificate_user: str) -> None:
+    authority, port = Authority(tmp_path / "data/ca", read_clocks().wall_ms), free_port()
+    authority.create("plant")
+    cert, key = authority.issue("gateway", server=True, hosts=["localhost", "127.0.0.1"])
+    settings = {"tls.cert": cert, "tls.key": key, "tls.client_ca": authority.certificate}
+    settings |= {"listeners.mtls": f"127.0.0.1:{port}", "tls.certificate_user": certificate_user}
+
+    def issued(name: str) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=str(authority.certificate))
+        context.load_cert_chain(*authority.issue(name))
+        return context
+
+    stolen, other = issued("plc"), issued("oven")
+    with Broker(tmp_path / "data", settings):
+        with Wire.connect(port, "plc", tls=stolen) as thief, Wire.connect(port, "oven", tls=other) as oven:
+            _, warnings = run("cert", "revoke", "plc", "--data-dir", str(tmp_path / "data"))
+            assert warnings == ""
+            thief.expect_closed()
+            oven.publish_done("oven/heat", b"1")
+        Wire.connect(port, "plc", tls=stolen, code=5).close()
+        Wire.connect(port, "plc", tls=issued("plc")).close()
+    with Broker(tmp_path / "data", settings):
+        Wire.connect(port, "plc", tls=stolen, code=5).close()
 
 
 def test_certificate_files_are_polled_often_enough() -> None:

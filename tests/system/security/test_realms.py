@@ -6,7 +6,7 @@ import pytest
 
 from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from tests.support.mqtt import wire_format as mqtt
-from tests.support.mqtt.imported_gateway import ImportedGateway
+from tests.support.mqtt.imported_gateway import ImportedGateway, run
 from tests.support.mqtt.mosquitto_files import hashed
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import free_port
@@ -71,6 +71,35 @@ def test_each_realm_keeps_its_users_and_rules_across_a_restart(tmp_path: Path) -
                 pass
             with Wire.connect(plant, "new", 5, keepalive=asked, username="ann", password="a") as new:
                 assert dict(new.connack["props"])[mqtt.SERVER_KEEP_ALIVE] == 60
+
+
+def test_sessions_of_a_removed_realm_do_not_go_to_namesakes(tmp_path: Path) -> None:
+    plant, office, guests = free_port(), free_port(), free_port()
+    (tmp_path / "plant").write_text(f"ann:{hashed('a')}\n")
+    (tmp_path / "guests").write_text(f"ann:{hashed('g')}\n")
+    gateway = ImportedGateway(tmp_path, plant, False)
+    settings = SETTINGS.format(plant=plant, office=office, guests=guests, folder=tmp_path)
+    gateway.config.write_text(settings)
+
+    def connect(port: int, name: str, password: str, code: int = 0) -> Wire:
+        return Wire.connect(port, name, clean=False, username="ann", password=password, code=code, timeout=60)
+
+    with gateway:
+        for port, name, password in ((guests, "guest", "g"), (office, "report", "a")):
+            with connect(port, name, password) as reader:
+                reader.subscribe("#", qos=1)
+        with connect(plant, "plc", "a") as plc:
+            plc.publish_done("lobby/news", b"")
+            plc.publish_done("kpi/oee", b"")
+        gateway.config.write_text(settings.partition("[[realm]]")[0])
+        for _ in range(2):
+            gateway.restart()
+            connect(plant, "guest", "a", 5).close()
+        with connect(plant, "report", "a") as reader:  # that realm had the gateway's own users
+            assert reader.take(1)[0]["topic"] == "kpi/oee"
+        run("sessions", "reassign", "guest", "ann", "--data-dir", str(gateway.data_dir))
+        with connect(plant, "guest", "a") as reader:
+            assert reader.take(1)[0]["topic"] == "lobby/news"
 
 
 def test_only_the_collector_user_can_claim_the_queue_for_its_client_id_pattern(tmp_path: Path) -> None:

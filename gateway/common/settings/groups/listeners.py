@@ -88,7 +88,7 @@ class ListenerSettings:
         "CA certificates used to verify clients. When set, TLS listeners request a client certificate.",
     )
     tls_crl: Path | None = setting(
-        "tls.crl", FilePath(), "", "Certificate revocation lists of tls.client_ca; empty = no revocation check."
+        "tls.crl", FilePath(), "", "Revocation lists of tls.client_ca. The gateway's own CA needs none."
     )
     tls_certificate_user: str = setting(
         "tls.certificate_user",

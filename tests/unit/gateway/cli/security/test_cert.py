@@ -79,12 +79,12 @@ def test_local_folder_never_revokes_on_a_remote_gateway(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("crl", "options", "warns"),
-    [("", "-c f.toml", True), ('tls.crl = "var/ca/ca.crl"', "-c f.toml", False), ("", "--dir var/ca", True)],
+    ("options", "warns"),
+    [("-c f.toml", False), ("--dir var/ca", True)],
 )
-def test_revocation_warns_if_the_gateway_lacks_the_list(forebay: Forebay, crl: str, options: str, warns: bool) -> None:
+def test_revocation_warns_if_the_ca_is_not_the_gateways(forebay: Forebay, options: str, warns: bool) -> None:
     forebay("cert", "init")
     forebay("cert", "issue", "plc")
-    Path("f.toml").write_text(f'tls.client_ca = "var/ca/ca.crt"\n{crl}')
+    Path("f.toml").write_text('tls.client_ca = "var/ca/ca.crt"')
     code, out, err = forebay("cert", "revoke", "plc", *options.split())
     assert (code, out, "tls.crl" in err) == (0, "plc: 1 certificate revoked\n", warns)
