@@ -81,7 +81,7 @@ class Consumer:
         receive_maximum: messages of QoS 1 and 2 that may be unsettled at once, 1 to 65535.
         version: "5.0", or "3.1.1", which has no attempts, no shared subscriptions and no overlapping filters.
         password, tls: a password kept out of the URL, and a TLS context other than the system default.
-        journal: the file for retry copies that the broker cannot delay; created on first use.
+        journal: the file for copies that the broker cannot delay, or that have no subscriber yet; created on first use.
         retry_count: the user property that carries a copy's attempt count.
         on_error, on_decode_error: the default policies for all handlers.
         shutdown_timeout: seconds to wait for handlers and copies at shutdown; None = no limit.

@@ -1,6 +1,7 @@
 """Publish retry copies: at once, through the broker's ``$delayed`` topics, or through the local journal.
 
-``make`` reports a copy as safe once the broker has acknowledged it or the journal has it on disk.
+``make`` reports a copy as safe once the broker has acknowledged it or the journal has it on disk. If the broker answers
+that nobody subscribes to it, the copy waits in the journal too.
 """
 
 import asyncio
@@ -22,6 +23,9 @@ from gateway.mqtt import reasons
 
 DELAYED_MAX_S: Final = 4_294_967
 """The longest delay that ``$delayed`` takes."""
+JOURNALED_MAX: Final = 100_000
+"""With so many copies in the journal, it takes none that lacks a subscriber."""
+UNHEARD_RETRY_MS: Final = 30_000
 
 _DELAYED_TOPIC_MAX: Final = 65_535 - len(f"$delayed/{DELAYED_MAX_S}/")
 _TRANSIENT: Final = frozenset(
@@ -54,7 +58,7 @@ class _Addition(NamedTuple):
     """A retry copy that waits for the next write of the journal."""
 
     message: Outgoing
-    delay_ms: int
+    delay_ms: int | None  # None = until it has a subscriber
     stored: asyncio.Future[None]
 
 
@@ -75,6 +79,7 @@ class Copies:
         self._committing: asyncio.Task[None] | None = None  # writes ``_adding``
         self._publishing: asyncio.Task[None] | None = None  # publishes the journal's due copies
         self._opening: asyncio.Task[None] | None = None  # waits for a journal that another process has locked
+        self._unheard_retry_at_ms = clock_ms() + UNHEARD_RETRY_MS
         self._lock = asyncio.Lock()
         self._changed = asyncio.Event()  # the journal has new copies
 
@@ -107,8 +112,9 @@ class Copies:
             retry=retry_if_result(lambda code: code in _TRANSIENT), wait=wait_exponential(_PAUSE_MIN_S, _PAUSE_MAX_S)
         )
         code: int = await retrying(attempt)
+        if code == reasons.NO_MATCHING_SUBSCRIBERS:
+            return await self._await_subscriber(message)
         if code < 0x80:
-            self._note_unread(message, code)
             return True
         _log.error(
             "the broker rejected a copy to %s (reason code 0x%02x)",
@@ -118,13 +124,16 @@ class Copies:
         )
         return False
 
-    def _note_unread(self, message: Outgoing, code: int) -> None:
-        if code == reasons.NO_MATCHING_SUBSCRIBERS:
-            _log.warning(
-                "no subscriber for %s: messages published there are discarded",
-                message.topic,
-                extra={"topic": message.topic},
-            )
+    async def _await_subscriber(self, message: Outgoing) -> bool:
+        """Store a copy that the broker has given to nobody, and return whether that has worked."""
+        about = {"topic": message.topic}
+        if self.journaled + len(self._adding) >= JOURNALED_MAX:
+            _log.error("no subscriber for %s, and the journal is full", message.topic, extra=about)
+            return False
+        _log.warning(
+            "no subscriber for %s: the copy waits in the journal until there is one", message.topic, extra=about
+        )
+        return await self._store(message, None)
 
     # The journal
 
@@ -175,8 +184,11 @@ class Copies:
         properties = message.properties  # made for this copy
         if properties is not None and properties.message_expiry_interval > delay_s:
             properties.message_expiry_interval -= int(delay_s)  # it runs while the copy waits
+        return await self._store(message, math.ceil(delay_s * 1000))
+
+    async def _store(self, message: Outgoing, delay_ms: int | None) -> bool:
         stored: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._adding.append(_Addition(message, math.ceil(delay_s * 1000), stored))
+        self._adding.append(_Addition(message, delay_ms, stored))
         if self._committing is None:
             self._committing = asyncio.get_running_loop().create_task(self._commit())
         try:
@@ -234,8 +246,9 @@ class Copies:
 
     async def _publish_some(self, journal: Journal) -> float:
         """Publish the retry copies that are due, and return the seconds until the next is due."""
-        now_ms = self._clock_ms()
         damaged = journal.damaged
+        await self._retry_unheard(journal)
+        now_ms = self._clock_ms()
         waiting = await self._in_thread(partial(journal.due, now_ms, _BURST))
         if journal.damaged > damaged:
             _log.error("%s: moved %d unreadable copies to the table damaged", self._path, journal.damaged - damaged)
@@ -252,6 +265,16 @@ class Copies:
                 await self._in_thread(partial(journal.postpone, copy.id, later_ms))
         self.journaled = await self._in_thread(journal.count)
         return 0.0
+
+    async def _retry_unheard(self, journal: Journal) -> None:
+        """Try the oldest copy of each topic without a subscriber. If it finds one, the others become due."""
+        if self._clock_ms() < self._unheard_retry_at_ms:
+            return
+        self._unheard_retry_at_ms = self._clock_ms() + UNHEARD_RETRY_MS
+        for copy in await self._in_thread(journal.oldest_unheard):
+            code = await self._publish(copy.message)
+            if code < 0x80 and code != reasons.NO_MATCHING_SUBSCRIBERS:
+                await self._in_thread(partial(journal.release, copy, self._clock_ms()))
 
     async def _publish_one(self, copy: Waiting) -> bool:
         """Publish a due copy unless it has expired. Return whether it can leave the journal."""
@@ -273,8 +296,7 @@ class Copies:
                 extra={"topic": copy.message.topic, "reason_code": code},
             )
             return False
-        self._note_unread(copy.message, code)
-        return True
+        return code != reasons.NO_MATCHING_SUBSCRIBERS or await self._await_subscriber(copy.message)
 
     async def close(self) -> None:
         """Stop publishing. Pending retry copies stay on disk."""

@@ -1,4 +1,4 @@
-"""Store delayed retry copies on the local disk, for brokers without ``$delayed``.
+"""Store copies on the local disk: delayed ones for brokers without ``$delayed``, and those that nobody subscribes to.
 
 Times are milliseconds since the boot that ``boot`` identifies. After a reboot, a copy waits its whole delay again, so
 it is never early. Two consumers may share a file, for example during a handover.
@@ -8,7 +8,7 @@ import contextlib
 import sqlite3
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import Final, Literal, NamedTuple, final
 
 from gateway.common.util.files import synced
 from gateway.consumer.message import Outgoing
@@ -26,6 +26,8 @@ CREATE TABLE IF NOT EXISTS copies (
 );
 CREATE INDEX IF NOT EXISTS due ON copies (due_ms);
 CREATE TABLE IF NOT EXISTS damaged (id INTEGER PRIMARY KEY, frame BLOB);
+CREATE TABLE IF NOT EXISTS unheard (id INTEGER PRIMARY KEY, topic TEXT NOT NULL, frame BLOB NOT NULL);
+CREATE INDEX IF NOT EXISTS unheard_topics ON unheard (topic);
 """
 
 
@@ -92,13 +94,39 @@ class Journal:
             self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
         return self._path.rename(aside)
 
-    def add(self, copies: Sequence[tuple[Outgoing, int]], now_ms: int) -> None:
-        """Store (message, delay in ms) pairs atomically and durably."""
-        rows = [(now_ms + delay_ms, delay_ms, self._boot, _frame(message)) for message, delay_ms in copies]
+    def add(self, copies: Sequence[tuple[Outgoing, int | None]], now_ms: int) -> None:
+        """Store (message, delay in ms) pairs atomically and durably. With None, a copy waits for a subscriber."""
+        delayed = [(now_ms + ms, ms, self._boot, _frame(message)) for message, ms in copies if ms is not None]
+        unheard = [(message.topic, _frame(message)) for message, ms in copies if ms is None]
+        with self._transaction() as database:
+            database.executemany("INSERT INTO copies (due_ms, delay_ms, boot, frame) VALUES (?, ?, ?, ?)", delayed)
+            database.executemany("INSERT INTO unheard (topic, frame) VALUES (?, ?)", unheard)
+
+    def oldest_unheard(self) -> list[Waiting]:
+        """Return the oldest copy of each topic that waits for a subscriber."""
+        with self._using() as database:
+            rows = database.execute(
+                "SELECT id, frame FROM unheard WHERE id IN (SELECT min(id) FROM unheard GROUP BY topic) ORDER BY id"
+            ).fetchall()
+        return [Waiting(id, message) for id, frame in rows if (message := self._read("unheard", id, frame)) is not None]
+
+    def release(self, heard: Waiting, now_ms: int) -> None:
+        """Remove a copy that has found a subscriber, and make the other copies of its topic due."""
+        topic = heard.message.topic
+        with self._transaction() as database:
+            database.execute(
+                "INSERT INTO copies (due_ms, delay_ms, boot, frame) SELECT ?, 0, ?, frame FROM unheard "
+                "WHERE topic = ? AND NOT (id = ? AND frame = ?) ORDER BY id",
+                (now_ms, self._boot, topic, heard.id, _frame(heard.message)),
+            )
+            database.execute("DELETE FROM unheard WHERE topic = ?", (topic,))
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._using() as database, synced(self._path.parent):
             database.execute("BEGIN IMMEDIATE")
             try:
-                database.executemany("INSERT INTO copies (due_ms, delay_ms, boot, frame) VALUES (?, ?, ?, ?)", rows)
+                yield database
                 database.execute("COMMIT")
             except BaseException:
                 if database.in_transaction:
@@ -114,16 +142,16 @@ class Journal:
         return [
             Waiting(id, _aged(message, now_ms - due_ms))
             for id, due_ms, frame in rows
-            if (message := self._read(id, frame)) is not None
+            if (message := self._read("copies", id, frame)) is not None
         ]
 
-    def _read(self, id: int, frame: bytes) -> Outgoing | None:
+    def _read(self, table: Literal["copies", "unheard"], id: int, frame: bytes) -> Outgoing | None:
         message = _message(frame)
         if message is None:
             self.damaged += 1
             with self._using() as database:
                 database.execute("INSERT INTO damaged (frame) VALUES (?)", (frame,))
-                database.execute("DELETE FROM copies WHERE id = ?", (id,))
+                database.execute(f"DELETE FROM {table} WHERE id = ?", (id,))
         return message
 
     def next_due_ms(self) -> int | None:
@@ -148,9 +176,11 @@ class Journal:
                     )
 
     def count(self) -> int:
-        """Return the number of pending retry copies."""
+        """Return the number of pending copies."""
         with self._using() as database:
-            found: tuple[int] = database.execute("SELECT count(*) FROM copies").fetchone()
+            found: tuple[int] = database.execute(
+                "SELECT (SELECT count(*) FROM copies) + (SELECT count(*) FROM unheard)"
+            ).fetchone()
         return found[0]
 
     def close(self) -> None:

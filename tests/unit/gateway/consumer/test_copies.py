@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.consumer.copies import DELAYED_MAX_S, Copies
+from gateway.consumer.copies import DELAYED_MAX_S, UNHEARD_RETRY_MS, Copies
 from gateway.consumer.journal import Journal, JournalError
 from gateway.consumer.message import Outgoing
 from gateway.mqtt.packets import Properties
@@ -79,12 +79,42 @@ async def test_retry_copy_is_not_published_again_after_a_permanent_refusal(
     assert said(caplog.records) == [f"the broker rejected a copy to t (reason code 0x{code:02x})"]
 
 
-async def test_retry_copy_without_subscribers_is_logged(
-    copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture
+async def test_copies_without_a_subscriber_wait_for_one_across_a_restart(
+    peer: Peer, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
+    letters = [Outgoing("dead", b"%d" % number, 1) for number in range(3)]
+    first = Copies(peer.publish, tmp_path / "j", clock)
+    peer.codes = [0x10] * 4
+    assert [await first.make(letter, 0) for letter in letters] == [True] * 3
+    await first.close()
+    assert set(said(caplog.records)) == {"no subscriber for dead: the copy waits in the journal until there is one"}
+    second = Copies(peer.publish, tmp_path / "j", clock)
+    await second.start()
+    assert second.journaled == 3
+    peer.published.clear()
+    clock.ms += UNHEARD_RETRY_MS
+    await until(lambda: peer.published)
+    clock.ms += UNHEARD_RETRY_MS
+    await until(lambda: second.journaled == 0)
+    await second.close()
+    assert peer.published == [letters[0], *letters], "only the oldest is tried while nobody listens"
+
+
+async def test_due_copy_without_a_subscriber_stays_in_the_journal(copies: Copies, peer: Peer, clock: Clock) -> None:
     peer.codes = [0x10]
-    assert await copies.make(COPY, 0)
-    assert said(caplog.records) == ["no subscriber for t: messages published there are discarded"]
+    assert await copies.make(COPY, 1)
+    clock.ms += 1000
+    await until(lambda: peer.published)
+    clock.ms += UNHEARD_RETRY_MS
+    await until(lambda: len(peer.published) == 2 and copies.journaled == 0)
+
+
+async def test_copy_without_a_subscriber_is_not_safe_if_the_journal_is_full(
+    copies: Copies, peer: Peer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gateway.consumer.copies.JOURNALED_MAX", 2)
+    peer.codes = [0x10] * 3
+    assert [await copies.make(COPY, 0) for _ in range(3)] == [True, True, False]
 
 
 @pytest.mark.parametrize(("delay_s", "topic"), [(5, "$delayed/5/t"), (0.2, "$delayed/1/t"), (1.01, "$delayed/2/t")])
