@@ -84,7 +84,7 @@ def issue(
     *,
     rsa: RsaOption = False,
 ) -> None:
-    """Issue a certificate. A client that presents it authenticates as the user NAME."""
+    """Issue a certificate. A client that presents it authenticates as the user NAME, which is a device if it is new."""
     gateway, copies = _gateway(cli, folder), _copies(name, out, not server)
     _report(cli, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies)
 

@@ -157,8 +157,7 @@ class Authority:
         key_type: KeyType | None = None,
         covering: "x509.Certificate | None" = None,
     ) -> tuple[Path, Path]:
-        if not _NAME.fullmatch(name):
-            raise SubjectError(f"{name!r}: expected a name of 1 to 64 letters, digits and . _ @ -")
+        check_name(name)
         x509 = _x509()
         from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -240,6 +239,12 @@ class Authority:
     def _changing(self) -> Iterator[None]:
         with os_errors_as(CertificateError, f"{self.folder}: cannot be written"), locked(self._index):
             yield
+
+
+def check_name(name: str) -> None:
+    """Raise SubjectError unless a certificate can have this name."""
+    if not _NAME.fullmatch(name):
+        raise SubjectError(f"{name!r}: expected a name of 1 to 64 letters, digits and . _ @ -")
 
 
 def read_index(folder: Path) -> list[Issued]:

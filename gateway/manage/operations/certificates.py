@@ -7,8 +7,11 @@ from pathlib import Path
 from typing import Annotated, BinaryIO, Final, NotRequired, TypedDict, cast
 
 from gateway.common.auth import trust
-from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority
+from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority, check_name
 from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
+from gateway.common.auth.role_rules import role_of_new_login
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import RefusedError, UsageError, reraised
 from gateway.common.settings.table import SettingsError
@@ -105,8 +108,15 @@ def issue(
     days: Days = DAYS,
     rsa: bool = False,
 ) -> KeyPair:
-    """Issue a certificate and return its paths on the gateway. A client that presents it is the user `name`."""
-    certificate, key = _authority(gateway).issue(
+    """Issue a certificate and return its paths on the gateway. A client that presents it is the user `name`.
+    A new user gets the role that it would get with a password.
+    """
+    authority = _authority(gateway)
+    check_name(name)
+    is_first = all(issued.name != name for issued in authority.issued())
+    if is_first and not server and gateway.ca_folder is None:
+        _give_role(gateway, name, hosts or ())  # first: a user without the role could do more
+    certificate, key = authority.issue(
         name, server=server, hosts=hosts or (), days=days, key_type="rsa" if rsa else None
     )
     return {"certificate": str(certificate), "key": str(key), "server": server}
@@ -175,6 +185,20 @@ def delete_upload(gateway: Gateway, name: str) -> dict[str, str | bool]:
         raise RefusedError(f"{path}: the settings use this file")
     remove_durably(path)
     return {"name": name, "deleted": True}
+
+
+def _give_role(gateway: Gateway, name: str, hosts: Sequence[str]) -> None:
+    """Give a role to the login that a certificate creates, since one without a role is unrestricted."""
+    settings = gateway.settings
+    if settings.tls_certificate_user == "off":
+        return
+    login = hosts[0] if hosts and settings.tls_certificate_user == "san" else name
+    access = Access(settings.access_file)
+    is_known = login in access.roles or login in access.removed or login in Passwords(settings.passwords).names()
+    if not is_known and (role := role_of_new_login(login, access, settings)):
+        with access.change():
+            access.set_role(login, role)
+        gateway.reload_users()
 
 
 def _login_of(gateway: Gateway, name: str) -> str:

@@ -4,8 +4,11 @@ import io
 
 import pytest
 
+from gateway.common.auth.ca import Authority, SubjectError
+from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
-from gateway.manage.operations import certificates
+from gateway.common.util.times import utc_ms
+from gateway.manage.operations import certificates, users
 from tests.unit.gateway.manage.prepared import prepared
 
 
@@ -57,3 +60,27 @@ def test_ca_file_in_use_is_not_replaced_by_one_that_admits_nobody(tmp_path):
 def test_upload_needs_a_plain_name_and_a_limited_size(tmp_path, name, size, reason):
     with pytest.raises(UsageError, match=reason):
         certificates.upload.function(prepared(tmp_path), name, io.BytesIO(bytes(size)))
+
+
+def test_certificate_of_a_new_login_is_that_of_a_device(tmp_path):
+    gateway = prepared(tmp_path, 'collector = [{ name = "historian" }]')
+    certificates.create_ca.function(gateway)
+    users.add.function(gateway, "plain", role="none", generate=True)
+    users.set_role.function(gateway, "mes", "application")
+    Authority(tmp_path / "ca", utc_ms()).issue("earlier")
+    certificates.revoke.function(gateway, "earlier")
+    for name in ("press", "historian", "plain", "mes", "earlier"):
+        certificates.issue.function(gateway, name)
+    certificates.issue.function(gateway, "edge", server=True)
+    with pytest.raises(SubjectError):
+        certificates.issue.function(gateway, "../x")
+    roles = Access(gateway.settings.access_file).roles
+    assert roles == {"press": "device", "historian": "application", "mes": "application"}
+
+
+@pytest.mark.parametrize(("source", "logins"), [("cn", ["press"]), ("san", ["press.plant"]), ("off", [])])
+def test_role_goes_to_the_login_that_the_certificate_gives(tmp_path, source, logins):
+    gateway = prepared(tmp_path, f'tls.certificate_user = "{source}"')
+    certificates.create_ca.function(gateway)
+    certificates.issue.function(gateway, "press", hosts=["press.plant"])
+    assert list(Access(gateway.settings.access_file).roles) == logins
