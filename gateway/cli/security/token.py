@@ -31,7 +31,7 @@ def list_tokens(cli: Invocation) -> None:
     for row in () if cli.printed_json(rows) else rows:
         kind = f"login of {row['user']}" if "user" in row else row["role"]
         maker = f", made by {row['maker']}" if "maker" in row else ""
-        typer.echo(f"{row['name']} ({kind}{maker})")
+        typer.echo(f"{row['name']} ({kind}){maker}")
 
 
 @command(app)
